@@ -13,7 +13,7 @@ use crate::messaging::Messaging;
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
 /// The keys below it.
-pub(crate) const KEYS: [&str; 9] = [
+pub(crate) const KEYS: [&str; 10] = [
     "survives",
     "recovers_from",
     "memory_safe",
@@ -23,6 +23,7 @@ pub(crate) const KEYS: [&str; 9] = [
     "other_workloads",
     "faulty_return",
     "messaging",
+    "watches_logs",
 ];
 
 /// The guarantees of a real system.
@@ -57,6 +58,9 @@ pub struct Guarantees {
     /// Which messages its receivers owe.
     #[serde(skip_serializing_if = "Messaging::is_default")]
     pub messaging: Messaging,
+    /// Whether the run records how its logs are flushed and what each kill interrupts, and ends with a demand.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watches_logs: bool,
 }
 
 /// A failure that leaves a node half alive.

@@ -9,6 +9,7 @@ mod applied;
 mod classification;
 mod coverage;
 mod definitions;
+mod demands;
 mod down_nodes;
 mod evidence;
 mod exits;
@@ -26,6 +27,7 @@ mod reads;
 mod registers;
 mod reports;
 mod requests;
+mod sends;
 mod service;
 mod transactions;
 

@@ -17,6 +17,45 @@ pub const STOP: &str = "stop-programs";
 /// The `f` of the nemesis's op with the [`Summary`].
 pub const SUMMARY: &str = "logs-read";
 
+/// The `f` of a node's op: an attempt to send a message that has no place in the node's order.
+pub const SEND: &str = "log-send";
+/// The same: the system has acknowledged a message of this node.
+pub const ACKNOWLEDGED: &str = "log-acknowledged";
+/// The same: the system has refused every attempt to send a message.
+pub const REFUSED: &str = "log-refused";
+/// The same: the node never learned what became of a message.
+pub const ABANDONED: &str = "log-abandoned";
+/// The `f` of the nemesis's ops that begin and end the *demand*: the wait, after the time to settle, for all that is
+/// still owed.
+pub const DEMAND: &str = "demand";
+/// The `f` of the nemesis's note that a long stretch without faults has ended.
+pub const FAULT_FREE: &str = "fault-free";
+
+/// When a program writes its lines. The later variants prove less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Flushing {
+    /// Its description says that it writes each line at once, and its log looks like that.
+    Declared,
+    /// Nothing is declared, and its log shows no buffering.
+    Undeclared,
+    /// It buffers its lines, by its description or visibly.
+    Buffered,
+}
+
+/// What a demand that has not ended yet still waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Owed {
+    /// Until when to wait, in ns. The demand is over if that time has passed.
+    pub until_ns: u64,
+    /// Whether a promised delivery is missing.
+    pub lacks_delivery: bool,
+    /// Whether a promise about leaders is unmet.
+    pub lacks_leader: bool,
+}
+
 /// What is known once all logs have been read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -73,6 +112,14 @@ pub struct Summary {
     /// By property: what the ambiguous deliveries suggest against it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,
+    /// By node, in a run that has watched its logs: when its programs write their lines.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub flushing: BTreeMap<String, Flushing>,
+}
+
+/// Whether a node's op with this `f` is an attempt to send a message, or its outcome.
+pub(crate) fn is_of_send(f: &str) -> bool {
+    [SEND, ACKNOWLEDGED, REFUSED, ABANDONED].contains(&f)
 }
 
 fn is_zero(count: &u64) -> bool {

@@ -116,5 +116,5 @@ pub fn group_of(value: &Value) -> Result<Option<String>, String> {
 
 /// Whether the `group` of a node's op with this `f` is a group of messages. Elections have groups of their own.
 pub fn takes_group(f: &str) -> bool {
-    ["broadcast", "deliver", crate::applied::INSTALLED, crate::applied::STATE, SESSION].contains(&f)
+    ["broadcast", "deliver", crate::applied::INSTALLED, crate::applied::STATE, SESSION, crate::logs::SEND].contains(&f)
 }

@@ -172,15 +172,26 @@ pub struct Op {
     pub event: Event,
 }
 
+impl Other {
+    /// The message of a node's op that is a delivery at an index, an attempt to send, or the outcome of one.
+    pub(crate) fn message(&self) -> Option<Message> {
+        if self.f == "deliver" || crate::logs::is_of_send(&self.f) { self.value["message"].as_u64() } else { None }
+    }
+}
+
 impl Op {
-    /// Turns the delivery of a message at an index, which is read as [`Event::Other`], into [`Event::Deliver`]. Other ops stay as they are.
+    /// Turns the delivery of a message at an index into [`Event::Deliver`], and a send without a place in its sender's
+    /// order into [`Event::Broadcast`]. Both are read as [`Event::Other`]. Other ops stay as they are.
     #[must_use]
     pub fn without_index(mut self) -> Self {
         if let (Process::Node(_), Event::Other(other)) = (self.process, &self.event)
-            && other.f == "deliver"
-            && let Some(message) = other.value["message"].as_u64()
+            && let Some(message) = other.message()
         {
-            self.event = Event::Deliver { message, pos: None };
+            match other.f.as_str() {
+                "deliver" => self.event = Event::Deliver { message, pos: None },
+                crate::logs::SEND => self.event = Event::Broadcast(message),
+                _ => {}
+            }
         }
         self
     }

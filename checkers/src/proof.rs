@@ -241,7 +241,11 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
         Event::Start { incarnation } => format!("starts, incarnation {incarnation}"),
         Event::Leader { term } => format!("leads term {term}"),
         Event::Other(other) if matches!(op.process, Process::Client(_)) => wording::of_client(op.kind, other),
-        Event::Other(other) => other.f.clone(),
+        Event::Other(other) => match (other.f.as_str(), other.message()) {
+            (crate::logs::ACKNOWLEDGED, Some(message)) => format!("gets an acknowledgement for m{message}"),
+            (crate::logs::REFUSED, Some(message)) => format!("gets a refusal for m{message}"),
+            _ => other.f.clone(),
+        },
         Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
             let node = names.name(*node);
             let is_read = matches!(op.event, Event::Read { .. });

@@ -10,8 +10,9 @@ use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::Absences;
-use crate::ledger::logs::backlogs::Backlog;
-use crate::ledger::messages::Id;
+use crate::ledger::logs::estimates::backlogs::Backlog;
+use crate::ledger::logs::{BROADCAST, Logs};
+use crate::ledger::messages::{Id, MessageFlag};
 pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub use crate::ledger::requests::RecordedRequest;
 use crate::op::{Names, Node};
@@ -140,14 +141,16 @@ pub struct Finding {
     pub exercised: u64,
     /// What else the verdict has to say.
     pub remark: Option<Remark>,
+    /// Why the property is not proven, even if it holds.
+    pub unproven: Option<String>,
+    /// Whether missing deliveries had to be excused. The history then proves no model of broadcast.
+    pub has_excused_loss: bool,
 }
 
 /// An addition to a finding.
 pub enum Remark {
     /// What was excused, if the property held.
     Excused(String),
-    /// What was excused, if that includes missing deliveries. The history then proves no model of broadcast.
-    ExcusedLoss(String),
     /// Why the promise does not cover these violations.
     NotInForce(String),
     /// What would stay open without these violations, since a user may expect them.
@@ -157,7 +160,7 @@ pub enum Remark {
 impl Finding {
     /// The finding of a safety checker: a violation is a proof, whatever comes later.
     pub fn of_safety(tally: Tally<Proof>, exercised: u64) -> Finding {
-        Finding { tally, doubt: None, unknown: None, exercised, remark: None }
+        Finding { tally, doubt: None, unknown: None, exercised, remark: None, unproven: None, has_excused_loss: false }
     }
 
     /// Makes the property unknown if there is a cause, unless it is unknown already.
@@ -170,11 +173,16 @@ impl Finding {
         Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
     }
 
+    /// Marks the property as not proven if there is a cause, unless it has such a mark already.
+    pub fn or_unproven(self, cause: Option<String>) -> Finding {
+        Finding { unproven: self.unproven.or(cause), ..self }
+    }
+
     /// Adds what was not judged, for a property that held.
     pub fn noting(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
         for note in notes.into_iter().flatten() {
             match &mut self.remark {
-                Some(Remark::Excused(text) | Remark::ExcusedLoss(text)) => *text += &format!("; {note}"),
+                Some(Remark::Excused(text)) => *text += &format!("; {note}"),
                 remark => *remark = Some(Remark::Excused(note)),
             }
         }
@@ -182,14 +190,14 @@ impl Finding {
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    pub fn with_absences(self, absences: &Absences) -> Finding {
-        let mut finding = self.or_unknown(absences.unknown()).noting(absences.notes());
-        if absences.has_excused_loss()
-            && let Some(Remark::Excused(notes)) = finding.remark.take()
-        {
-            finding.remark = Some(Remark::ExcusedLoss(notes));
-        }
-        finding
+    pub fn with_absences(mut self, absences: &Absences, logs: &Logs) -> Finding {
+        let losses = absences.excused_losses();
+        self.has_excused_loss |= losses.is_some();
+
+        // An adapter reports acknowledgements, so what a crashed sender had not acknowledged was never owed.
+        let is_from_logs = logs.has_deliveries || logs.declares(BROADCAST);
+        let finding = if is_from_logs { self.or_unproven(losses) } else { self.noting([losses]) };
+        finding.or_unknown(absences.unknown(logs)).noting([absences.in_flight()])
     }
 }
 
@@ -258,6 +266,12 @@ impl Ending<'_> {
         self.ledger.ok == Acknowledges::Delivered
     }
 
+    /// Whether a message has an acknowledgement that binds whatever becomes of its sender. One in a log always does.
+    pub fn is_acknowledged_for_ever(&self, id: Id) -> bool {
+        self.acknowledged_for_ever() && self.ledger.messages.get(id).is(MessageFlag::Acknowledged)
+            || self.ledger.logs.sends.acknowledgement(id).is_some()
+    }
+
     /// Whether the acknowledgements of this node still count at the end.
     pub fn binds(&self, node: Node) -> bool {
         let has_handed_over = self.ledger.members.has_left(node) && self.ledger.nodes.get(node).left_in_order;
@@ -301,7 +315,7 @@ impl Ending<'_> {
     pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
         let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
         let finding = self.finding_of_liveness(tally, exercised).or_unknown(no_receiver);
-        finding.or_unknown(self.largest_backlog(absences)).with_absences(absences)
+        finding.or_unknown(self.largest_backlog(absences)).with_absences(absences, &self.ledger.logs)
     }
 
     /// Why these absences leave a property unknown, with the names of a receiver that is far behind and its sender.
@@ -315,7 +329,7 @@ impl Ending<'_> {
             "{} lacks {missing} of the {late} messages of {} from after the heal; {}",
             self.name(receiver),
             self.name(sender),
-            absences.unknown()?
+            absences.unknown(&self.ledger.logs)?
         ))
     }
 

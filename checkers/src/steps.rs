@@ -27,6 +27,8 @@ pub struct TypedVerdict {
     /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this too.
     pub checker_error: Option<String>,
     pub(crate) order_form: OrderForm,
+    /// What the history's demand still waits for, if it has one that has not ended.
+    pub owed: Option<crate::logs::Owed>,
 }
 
 /// The form in which FIFO and causal order were judged.

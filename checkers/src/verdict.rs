@@ -145,6 +145,16 @@ pub struct Verdict {
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 
+/// The beginning of the `reason` of a property that holds only because something was excused, or never demanded.
+pub const NOT_PROVEN: &str = "not proven: ";
+
+impl PropertyVerdict {
+    /// Why the property is not proven, if it holds only because something was excused, or never demanded.
+    pub fn unproven(&self) -> Option<&str> {
+        self.reason.as_deref().filter(|_| self.judgement == Judgement::Valid)?.strip_prefix(NOT_PROVEN)
+    }
+}
+
 /// Why the promises of other workloads are not judged in a run of tests or of a script.
 pub const OTHER_WORKLOAD: &str = "its workload did not run";
 

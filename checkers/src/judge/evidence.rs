@@ -18,8 +18,9 @@ use crate::header::Header;
 use crate::ledger::logs::{BROADCAST, DELIVER};
 use crate::ledger::reads::ReadValue;
 use crate::ledger::streams::Reporting;
-use crate::messaging::Redelivery;
+use crate::messaging::{Redelivery, Subscriptions};
 use crate::op::Node;
+use crate::options::FifoGaps;
 use crate::properties::applied_log;
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, find};
@@ -121,7 +122,8 @@ impl Evidence<'_> {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
             finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
             let redeliveries = if is_promised { self.redeliveries() } else { None };
-            finding = finding.noting([self.assumed_publishers(), redeliveries]);
+            finding =
+                finding.noting([self.assumed_publishers(), redeliveries]).or_unproven(self.excused_skips(checker));
         }
         finding
     }
@@ -273,6 +275,19 @@ impl Evidence<'_> {
         }
         let verb = if names.len() == 1 { "sends" } else { "send" };
         Some(format!("assumed: {} only {verb}", listed(names)))
+    }
+
+    /// The deliveries that an order which forbids gaps takes for granted, because lost lines can hold them.
+    fn excused_skips(&self, checker: &Checker) -> Option<String> {
+        let ledger = self.end.ledger;
+        let has_sessions = ledger.guarantees.as_ref()?.messaging.subscriptions == Subscriptions::FromNow;
+        let forbids_gaps = match checker.name {
+            "causal-order" => self.end.fifo_gaps == FifoGaps::Forbidden && !has_sessions,
+            name => name == "gap-free-order",
+        };
+        let count = ledger.logs.lost.assumed;
+        (forbids_gaps && count > 0)
+            .then(|| format!("missing deliveries that the lost end of a log can explain: {count}"))
     }
 
     /// A note on the repeated deliveries of a described system.

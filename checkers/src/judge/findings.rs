@@ -17,7 +17,7 @@ use super::down_nodes::down_nodes;
 use super::evidence::Evidence;
 use super::outcome::{Conclusion, Judged, conclude, judged};
 use super::own::Own;
-use super::{Close, Judge};
+use super::{Close, Judge, demands};
 use crate::budgets::Census;
 use crate::header::Condition;
 use crate::isolation;
@@ -25,6 +25,7 @@ use crate::latencies::statistics;
 use crate::ledger::Ledger;
 use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
+use crate::logs::Owed;
 use crate::messaging::Subscriptions;
 use crate::options::FifoGaps;
 
@@ -62,6 +63,7 @@ pub struct Findings {
     down: DownNodes,
     checker_error: Option<String>,
     order_form: OrderForm,
+    owed: Option<Owed>,
 }
 
 impl Findings {
@@ -110,6 +112,7 @@ impl Findings {
             down: self.down,
             checker_error: self.checker_error,
             order_form: self.order_form,
+            owed: self.owed,
         }
     }
 }
@@ -213,7 +216,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     let violated_before_return = first_findings.violated();
 
     // Judge the user's custom property first, then the built-in ones, and derive the run's outcome from all of them.
-    let (mut judged, conclusion) = judge.with_evidence(processes, names, |evidence| {
+    let (mut judged, conclusion, owed) = judge.with_evidence(processes, names, |evidence| {
         let mut all = Vec::new();
         if let Some(custom) = custom_checker {
             let name = custom.checker.property.clone();
@@ -224,7 +227,8 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         }
         first_findings.merge_into(&mut all);
         let conclusion = conclude_run(&judge, &all, reasons, evidence);
-        (all, conclusion)
+        let owed = demands::owed(&all, evidence.end);
+        (all, conclusion, owed)
     });
     let (outcome, reasons) = conclusion.into_parts();
     let checker_error = judged.iter().find_map(Judged::checker_error);
@@ -271,6 +275,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         down,
         checker_error,
         order_form,
+        owed,
     }
 }
 

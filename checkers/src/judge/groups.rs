@@ -16,10 +16,10 @@ use std::sync::Arc;
 use self::projection::Projection;
 pub(super) use self::recording::Recording;
 use self::silences::Silences;
-use super::Judge;
 use super::evidence::Evidence;
-use super::findings::{weigh_finding, weighed};
+use super::findings::{finding_of, weigh_finding};
 use super::outcome::Judged;
+use super::{Judge, demands};
 use crate::messaging::{Group, Messaging};
 use crate::op::{Names, Node, Op};
 use crate::proof::Proof;
@@ -29,9 +29,14 @@ use crate::table::Checker;
 use crate::tally::Tally;
 use crate::text::{quoted, shortened};
 
-/// The findings of all groups together, by property. Empty for a history without groups.
+/// What is known about each property beside the finding of the checker that has seen the whole history.
 #[derive(Default)]
-pub(super) struct GroupFindings(BTreeMap<&'static str, Merged>);
+pub(super) struct GroupFindings {
+    /// The findings of all groups together. Empty for a history without groups.
+    merged: BTreeMap<&'static str, Merged>,
+    /// What the periods without faults show.
+    demanded: BTreeMap<&'static str, Finding>,
+}
 
 /// The findings of one property so far.
 struct Merged {
@@ -63,7 +68,9 @@ impl Judge {
 
     /// Judges each group, once the history has ended.
     pub(super) fn judge_groups(&mut self, processes: &[Node], names: &Names) -> GroupFindings {
-        let mut findings = GroupFindings::default();
+        let demanded =
+            self.with_evidence(processes, names, |evidence| demands::judge(evidence, self.recording.as_deref()));
+        let mut findings = GroupFindings { demanded, ..GroupFindings::default() };
         let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
         let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
 
@@ -112,11 +119,20 @@ impl Judge {
 impl GroupFindings {
     /// Judges a property by its groups, or else by `state`, which has seen the whole history.
     pub fn weighed(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
-        let Some(Merged { finding, remarks }) = self.0.remove(checker.name) else {
-            return weighed(checker, state, evidence);
+        let mut finding = match self.merged.remove(checker.name) {
+            Some(Merged { finding, remarks }) => {
+                finding.noting([(remarks > 1).then(|| format!("other groups with such remarks: {}", remarks - 1))])
+            }
+            None => finding_of(checker, state, evidence.end),
         };
-        let more = (remarks > 1).then(|| format!("other groups with such remarks: {}", remarks - 1));
-        weigh_finding(checker, finding.noting([more]), evidence)
+
+        // A message that never arrived was overdue too, and must not count twice.
+        if let Some(demanded) = self.demanded.remove(checker.name)
+            && severity(&finding) != Severity::Proven
+        {
+            finding = worst(finding, demanded);
+        }
+        weigh_finding(checker, finding, evidence)
     }
 
     /// Adds the signs that the user has named the groups wrongly.
@@ -129,20 +145,20 @@ impl GroupFindings {
             Some(format!("{} subscribes to {}, but no message has that group", shortened(node), quoted(pattern)))
         });
 
-        let each = self.0.into_iter().map(|(property, Merged { finding, remarks })| {
+        let each = self.merged.into_iter().map(|(property, Merged { finding, remarks })| {
             let finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone()).noting([unused.clone()]);
             (property, Merged { finding, remarks })
         });
-        Self(each.collect())
+        Self { merged: each.collect(), demanded: self.demanded }
     }
 
     fn add(&mut self, property: &'static str, finding: Finding) {
-        let remarks = u64::from(finding.remark.is_some());
-        let merged = match self.0.remove(property) {
+        let remarks = u64::from(finding.remark.is_some() || finding.unproven.is_some());
+        let merged = match self.merged.remove(property) {
             Some(known) => Merged { finding: worst(known.finding, finding), remarks: known.remarks + remarks },
             None => Merged { finding, remarks },
         };
-        self.0.insert(property, merged);
+        self.merged.insert(property, merged);
     }
 }
 
@@ -155,12 +171,10 @@ fn worst(mut first: Finding, mut second: Finding) -> Finding {
         first.tally.merge(second.tally);
     }
 
-    // An excused loss changes the classification, so that remark must stay.
-    if !matches!(first.remark, Some(Remark::ExcusedLoss(_))) {
-        first.remark = second.remark.or(first.remark);
-    }
+    first.remark = second.remark.or(first.remark);
+    first.has_excused_loss |= second.has_excused_loss;
     first.exercised += second.exercised;
-    first.or_unknown(second.unknown)
+    first.or_unknown(second.unknown).or_unproven(second.unproven)
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -184,8 +198,11 @@ fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
     if let Some(unknown) = &mut finding.unknown {
         name_in(&mut unknown.why);
     }
-    if let Some(Remark::Excused(text) | Remark::ExcusedLoss(text)) = &mut finding.remark {
+    if let Some(Remark::Excused(text)) = &mut finding.remark {
         name_in(text);
+    }
+    if let Some(why) = &mut finding.unproven {
+        name_in(why);
     }
 
     finding.tally = finding.tally.map(|mut proof: Proof| {

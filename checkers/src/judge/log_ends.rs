@@ -10,11 +10,12 @@ use super::hold_back::WaitingLine;
 use crate::guarantees::Guarantees;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::backlogs::Backlogs;
+use crate::ledger::logs::estimates::backlogs::Backlogs;
+use crate::ledger::logs::estimates::send_times::{MARGIN_NS, SendTimes};
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::lost_lines::LostLines;
-use crate::ledger::logs::send_times::{MARGIN_NS, SendTimes};
 use crate::ledger::logs::{BROADCAST, DELIVER};
+use crate::logs::Flushing;
 use crate::op::{Message, Node};
 use crate::table::find;
 
@@ -30,7 +31,9 @@ impl Judge {
     /// Takes the value of a `log-cut` in the middle of a run.
     pub(super) fn cut_log(&mut self, node: Node, value: &Value) {
         let intact = Vec::<String>::deserialize(&value["intact"]).unwrap_or_default();
-        self.ledger.logs.get_mut(node).last_cut = Some(self.last.index);
+        let log = self.ledger.logs.get_mut(node);
+        log.last_cut = Some(self.last.index);
+        log.busy_threads.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
 
         if !intact.iter().any(|key| key == BROADCAST) {
             self.ledger.logs.record(node, self.last, EventKind::SenderCut);
@@ -68,7 +71,7 @@ impl Judge {
         if let Some(whole) = whole {
             return self.close_logs_of_group(whole);
         }
-        self.ledger.logs.due = self.ledger.due_messages();
+        self.ledger.logs.due = self.ledger.due_messages(self.last);
         self.find_backlogs();
 
         let mut promises = self.promises.clone();
@@ -95,6 +98,9 @@ impl Judge {
     }
 
     fn find_backlogs(&mut self) {
+        if self.ledger.logs.watch.is_some() {
+            return;
+        }
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
         let find = if must_agree { Backlogs::of_each_receiver } else { Backlogs::of_workers };
 
@@ -147,10 +153,14 @@ impl Judge {
         let logs = &self.ledger.logs;
         let mut ends = Vec::new();
         for (sender, _) in self.ledger.nodes.iter().filter(|(node, _)| logs.declares_at(BROADCAST, *node)) {
+            // A flushed sender logs a message before it sends it, so only a cut that is no kill can lose that line.
+            let is_flushed = self.ledger.flushing(sender) == Some(Flushing::Declared);
+            let is_kill = |line: u64| logs.get(sender).is_some_and(|log| log.busy_threads.contains_key(&line));
             let mut start = 0;
             for event in logs.events.of_node(sender) {
                 match event.kind {
                     EventKind::Start => start = event.at.index,
+                    EventKind::SenderCut if is_flushed && is_kill(event.at.index) => {}
                     EventKind::SenderCut => ends.push(LostEnd { sender, start, cut: event.at.index }),
                     _ => {}
                 }

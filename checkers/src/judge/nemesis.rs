@@ -34,6 +34,9 @@ impl Judge {
         if other.f == "part" {
             return self.part(other);
         }
+        if self.ledger.logs.watch.as_mut().is_some_and(|watch| watch.record(op, other)) {
+            return;
+        }
         if op.kind == Kind::Info && self.record_note(op, other, names) {
             return;
         }
@@ -60,7 +63,7 @@ impl Judge {
         match other.f.as_str() {
             // The programs whose logs are parsed got SIGTERM, or their logs have been read.
             logs::STOP => self.ledger.logs.stopped = Some(op.index),
-            logs::SUMMARY => self.logs_read(value),
+            logs::SUMMARY => self.logs_read(value, names),
             // The harness or a node had to wait for a processor.
             "late" if self.follows => {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
@@ -182,8 +185,12 @@ impl Judge {
     }
 
     /// Stores the log parser's summary, which says what was missing or unclear in the programs' logs.
-    fn logs_read(&mut self, value: &Value) {
+    fn logs_read(&mut self, value: &Value, names: &Names) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
+            if let Some(watch) = &mut self.ledger.logs.watch {
+                let named = summary.flushing.iter();
+                watch.flushing = named.filter_map(|(name, flushing)| Some((names.find(name)?, *flushing))).collect();
+            }
             self.ledger.logs.summary = summary;
             self.ledger.logs.has_summary = true;
         }
@@ -227,6 +234,9 @@ impl Judge {
 
         // Mark this line in each record that distinguishes the events after the heal.
         self.ledger.logs.named_at_heal = Some(self.ledger.messages.len());
+        if let Some(watch) = &mut self.ledger.logs.watch {
+            watch.heal(self.last);
+        }
         self.ledger.applied.heal = Some(self.last.index);
         self.ledger.reads.healed(self.last.index);
         self.ledger.requests.heal(self.last.index);

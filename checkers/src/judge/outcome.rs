@@ -29,8 +29,9 @@ use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
 use crate::unknown::{Unknown, UnknownKind};
-use crate::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing};
-use standing::{outside_the_model, standing};
+use crate::verdict::{Counts, Judgement, NOT_PROVEN, Outcome, PropertyVerdict, Standing};
+pub(super) use standing::outside_the_model;
+use standing::standing;
 
 /// One property, judged.
 pub struct Judged {
@@ -96,7 +97,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let counts = |sender| !needs_living_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
-    let Finding { tally, doubt, unknown, exercised, remark } = finding;
+    let Finding { tally, doubt, unknown, exercised, remark, unproven, has_excused_loss } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
     let kept = tally.into_causes(counts);
     if needs_living_sender && only_crashed_senders {
@@ -115,13 +116,16 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
-    let has_excused_loss = matches!(remark, Some(Remark::ExcusedLoss(_)));
     // `Excused` names what the checker let pass, and `Undecided` what would stay open without the violations.
     match remark {
-        Some(Remark::Excused(what) | Remark::ExcusedLoss(what)) if judgement == Judgement::Valid => reason = Some(what),
+        Some(Remark::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
         Some(Remark::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
         Some(Remark::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
         _ => {}
+    }
+    if let Some(why) = unproven.filter(|_| judgement == Judgement::Valid) {
+        let notes = reason.map_or(String::new(), |notes| format!("; {notes}"));
+        reason = Some(format!("{NOT_PROVEN}{why}{notes}"));
     }
 
     let verdict = PropertyVerdict {

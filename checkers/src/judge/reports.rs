@@ -43,6 +43,7 @@ impl Judge {
                 self.ledger.logs.gaps.add(node, self.last.index, other.value["anywhere"] == true);
                 return self.ledger.applied.restart(node, self.last);
             }
+            f if logs::is_of_send(f) && self.ledger.logs.are_declared() => return self.send(node, other),
             logs::CUT | logs::AMBIGUOUS | logs::NEW_SEQUENCE if self.ledger.logs.are_declared() => {
                 return self.log_mark(node, other);
             }

@@ -15,6 +15,7 @@ use super::Judge;
 use crate::faults::RecoveryStep;
 use crate::guarantees::Guarantees;
 use crate::ledger::attempts::{Access, Attempt, Completion, Part};
+use crate::ledger::logs::watch::Watch;
 use crate::ledger::nodes::{Comeback, MAX_NODES};
 use crate::ledger::service::Reply;
 use crate::ledger::transactions::micro_ops::MicroOps;
@@ -26,6 +27,8 @@ impl Judge {
         self.ledger.guarantees = Guarantees::read(value).ok().flatten();
         if let Some(guarantees) = &self.ledger.guarantees {
             self.ledger.logs.declare(&guarantees.logs, names);
+            let settle_us = self.header.as_ref().and_then(|header| header.settle_us);
+            self.ledger.logs.watch = settle_us.filter(|_| guarantees.watches_logs).map(Watch::new);
 
             // With sessions or rules for redelivery, messages are checked group by group at the end.
             if !guarantees.messaging.is_default() {

@@ -217,13 +217,19 @@ impl Ledger {
         let entry = self.messages.get(id);
         let has_crashed = self.nodes.get(entry.sender).crashes > 0;
         let is_binding = self.ok == Acknowledges::Delivered || !has_crashed;
-        entry.is(MessageFlag::Broadcast) || entry.is(MessageFlag::Acknowledged) && is_binding
+        entry.is(MessageFlag::Broadcast)
+            || entry.is(MessageFlag::Acknowledged) && is_binding
+            || self.logs.sends.stands(id)
     }
 
     /// Whether the sender of a message crashed without acknowledging or resending it, so that it may never have left.
     pub fn is_open(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
-        !entry.outlasts_crash() && self.stream(entry.sender).has_crashed_after(entry.after)
+        let has_crashed = match self.logs.sends.last_attempt(id) {
+            Some(attempt) => self.logs.get(entry.sender).is_some_and(|log| log.last_cut > Some(attempt.index)),
+            None => self.stream(entry.sender).has_crashed_after(entry.after),
+        };
+        has_crashed && !entry.outlasts_crash()
     }
 
     /// Whether some messages have no position, because their sender had more lives than a `u8` distinguishes.

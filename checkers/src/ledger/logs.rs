@@ -11,23 +11,26 @@
 //! its own `Logs`. The sentences that explain an unknown result are in `doubts`.
 
 pub mod absence;
-pub mod backlogs;
 mod doubts;
+mod due;
+pub mod estimates;
 pub mod events;
 pub mod gaps;
 pub mod lost_lines;
 pub mod neighbours;
-pub mod send_times;
-mod shared_lag;
+pub mod sends;
+pub mod watch;
 
 use std::collections::BTreeMap;
 
-use self::backlogs::Backlogs;
+use self::estimates::backlogs::Backlogs;
+use self::estimates::send_times::SendTimes;
 use self::events::{EventKind, LogEvents};
 use self::gaps::Gaps;
 use self::lost_lines::LostLines;
 use self::neighbours::Neighbours;
-use self::send_times::SendTimes;
+use self::sends::Sends;
+use self::watch::Watch;
 use super::bits::Bits;
 use super::faults::Moment;
 use super::messages::Id;
@@ -49,6 +52,10 @@ pub struct Logs {
     pub events: LogEvents,
     /// Whether `events` is complete. Only then are `lost` and `due` known.
     is_closed: bool,
+    /// What the run has observed and demanded. `None` for log files, and for the runs of temblor 0.8 or earlier.
+    pub watch: Option<Watch>,
+    /// What became of the sends.
+    pub sends: Sends,
     /// Which deliveries can be among the lines lost at each cut.
     pub lost: LostLines,
     /// The *due* messages, which were sent early enough to have arrived by the end; `None` if all are.
@@ -80,6 +87,8 @@ pub struct Logs {
 pub struct NodeLog {
     /// The lines after which deliveries may be missing, because the program was killed.
     pub cuts: Vec<u64>,
+    /// By the line of a cut: how many threads were busy at the kill, if the run saw that.
+    pub busy_threads: BTreeMap<u64, u64>,
     /// The line of the latest cut, whichever kinds of lines it may have lost.
     pub last_cut: Option<u64>,
     /// The first line after which ambiguous deliveries are left out.

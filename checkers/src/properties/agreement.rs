@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use crate::ledger::bits::ones;
 use crate::ledger::logs::absence::Absences;
-use crate::ledger::messages::{Id, MessageFlag};
+use crate::ledger::messages::Id;
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
 use crate::proof::{OpRef, Point, Proof};
@@ -141,10 +141,7 @@ impl Agreement {
         let by_correct = delivered_by(&nodes.correct, word, end);
         match self.obliges {
             Obliges::Correct => by_correct,
-            Obliges::Any if end.acknowledged_for_ever() => {
-                by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end)
-            }
-            Obliges::Any => by_correct | delivered_by(&nodes.others, word, end),
+            Obliges::Any => by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end),
         }
     }
 
@@ -256,12 +253,11 @@ fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {
     nodes.iter().fold(0, |any, node| any | end.ledger.nodes.get(*node).word(word))
 }
 
-/// The messages of a word for which a client got `ok`.
+/// The messages of a word that were acknowledged for ever.
 fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
     let messages = &end.ledger.messages;
     let ids = 64 * word..messages.len().min(64 * word + 64);
-    ids.filter(|at| messages.get(Id(*at as u32)).is(MessageFlag::Acknowledged))
-        .fold(0, |bits, at| bits | 1 << (at % 64))
+    ids.filter(|at| end.is_acknowledged_for_ever(Id(*at as u32))).fold(0, |bits, at| bits | 1 << (at % 64))
 }
 
 impl Missing {
@@ -307,7 +303,9 @@ fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (St
     let number = end.ledger.messages.get(id).number;
     let message = end.message(id);
     let Some(node) = deliverer else {
-        let point = Point::find(OpRef::Acknowledgement(number), "an acknowledged message must never be lost");
+        let logged = end.ledger.logs.sends.acknowledgement(id).map(|at| OpRef::Line(at.index));
+        let point =
+            Point::find(logged.unwrap_or(OpRef::Acknowledgement(number)), "an acknowledged message must never be lost");
         return (format!("{message} was acknowledged as delivered"), point);
     };
 

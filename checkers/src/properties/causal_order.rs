@@ -31,7 +31,7 @@ use crate::flight::Flight;
 use crate::header::Crashes;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::{gaps as log_holes, lost_lines};
+use crate::ledger::logs::gaps as log_holes;
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
@@ -246,8 +246,8 @@ impl Property for CausalOrder {
         // The two notes count the requests and the deliveries whose order could not be checked.
         Finding::of_safety(tally, self.exercised)
             .or_unknown(unknown)
-            .or_unknown(lost_lines::implausible(implausible))
-            .noting([unordered(ledger), ledger.logs.left_out()])
+            .or_unknown(ledger.logs.implausible(implausible))
+            .noting([unordered(ledger), ledger.logs.sends.unordered(), ledger.logs.left_out()])
     }
 }
 
@@ -256,12 +256,12 @@ fn frontiers_are_insufficient(ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     let logs_broadcasts_and_deliveries_apart = logs.summary.separate_streams;
     let has_sender_that_starts_over = logs.has_sequences();
-    let has_messages_without_sender = logs.anonymous > 0;
+    let has_messages_without_place = logs.anonymous > 0 || logs.sends.has_unordered();
     let logs_show_causal_cycle = ledger.circular && logs.has_deliveries;
     let may_have_lost_deliveries = !logs.lost.is_empty();
     if logs_broadcasts_and_deliveries_apart
         || has_sender_that_starts_over
-        || has_messages_without_sender
+        || has_messages_without_place
         || logs_show_causal_cycle
         || may_have_lost_deliveries
     {

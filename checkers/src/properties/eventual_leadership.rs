@@ -3,7 +3,8 @@
 //! This is the accuracy of an eventual leader elector, seen from the leader's side: Cachin, Guerraoui and Rodrigues
 //! 2011, 2.6.5. No system can promise a leader at every moment, so we judge this at the `drained` line: all faults are
 //! healed, and there is a leader or the bound of the model has passed. A node leads if its current life (incarnation)
-//! has claimed a term and has neither stepped down nor entered a later one.
+//! has claimed a term and has neither stepped down nor entered a later one. If the run ends with a demand, a leader at any
+//! time of that will do.
 //!
 //! Most systems have no leader, so this is judged only if the system promises it, or if imported log files show who
 //! leads in the end.
@@ -44,6 +45,8 @@ struct EventualLeadership {
     has_resigned: bool,
     /// The nodes that led when they got the final SIGTERM.
     led_until_stop: BTreeSet<Node>,
+    /// By node: the latest line in which it ceased to lead.
+    resignations: BTreeMap<Node, u64>,
     /// By node: the line of its latest claim.
     claim_lines: BTreeMap<Node, u64>,
     /// The roles whose nodes have claimed to lead.
@@ -82,6 +85,9 @@ impl Property for EventualLeadership {
         };
 
         // This must come first, while a node that steps down is still among the claimants.
+        if may_end_claim && self.leads(ledger, node) {
+            self.resignations.insert(node, at.index);
+        }
         if let Some(sigterm_line) = ledger.logs.stopped
             && may_end_claim
             && self.leads(ledger, node)
@@ -139,10 +145,20 @@ impl EventualLeadership {
         leads_term || self.claimants.iter().any(|(claimant, _)| *claimant == node)
     }
 
+    /// Whether a node was still leading when the demand began, or led later. The run may then end between two leaders.
+    fn led_in_demand(&self, ledger: &Ledger, node: Node) -> bool {
+        let demand = ledger.logs.watch.as_ref().and_then(|watch| watch.demand);
+        let (Some(demand), Some(&line)) = (demand, self.resignations.get(&node)) else { return false };
+        // A line that was buffered may be much older than its place in the history.
+        let is_timely = !ledger.is_buffered(node) && ledger.logs.stopped.is_none_or(|stopped| line < stopped);
+        is_timely && demand.began.index < line
+    }
+
     /// Adds a violation if there are candidates and none of them led in the end.
     fn require_leader(&self, candidates: &[Node], tally: &mut Tally<Proof>, end: &Ending<'_>) {
-        let has_leader =
-            candidates.iter().any(|node| self.leads(end.ledger, *node) || self.led_until_stop.contains(node));
+        let has_leader = candidates.iter().any(|node| {
+            self.leads(end.ledger, *node) || self.led_until_stop.contains(node) || self.led_in_demand(end.ledger, *node)
+        });
         if !candidates.is_empty() && !has_leader {
             tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
         }

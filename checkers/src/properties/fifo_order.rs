@@ -38,7 +38,7 @@ use std::ops::Range;
 
 use crate::header::Crashes;
 use crate::ledger::faults::Moment;
-use crate::ledger::logs::{gaps as log_holes, lost_lines};
+use crate::ledger::logs::gaps as log_holes;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::{Reporting, Stream};
 use crate::ledger::{Ledger, StreamPosition};
@@ -158,11 +158,11 @@ impl Property for FifoOrder {
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         // Each call gives the reason for an unknown result if its count is above 0.
         let unknown = log_holes::unproven(self.skips_at_holes, "skipped deliveries")
-            .or(lost_lines::implausible(self.implausible));
+            .or(end.ledger.logs.implausible(self.implausible));
 
-        Finding::of_safety(tally, self.exercised).or_unknown(unknown).noting([
+        Finding::of_safety(tally, self.exercised).or_unknown(unknown).or_unproven(explained_note).noting([
             unordered(end.ledger),
-            explained_note,
+            end.ledger.logs.sends.unordered(),
             // A note on the deliveries that no order property compares.
             end.ledger.logs.left_out(),
         ])

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::logs::Flushing;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
@@ -99,7 +100,8 @@ impl Property for OneLeaderInTheEnd {
         let mut unknown = None;
         for (group, claims) in self.claims {
             let all = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
-                ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node) && claim.is_current(*node, ledger)
+                let is_correct = ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node);
+                is_correct && claim.is_current(*node, ledger) && !claim.follows_demand(*node, ledger)
             }));
             let proven = Vec::from_iter(all.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
             let leaders_at_sigterm = all.iter().filter(|(_, claim)| !claim.began_late).count();
@@ -168,6 +170,12 @@ impl Claim {
         ledger.nodes.get(node).lives == self.life && last_kill.is_none_or(|line| line < self.at.index)
     }
 
+    /// Whether the claim was made after the demand had ended, so that nobody waited for the old leader to step down.
+    fn follows_demand(&self, node: Node, ledger: &Ledger) -> bool {
+        let ended = ledger.logs.watch.as_ref().and_then(|watch| watch.demand?.ended);
+        !ledger.is_buffered(node) && ended.is_some_and(|ended| ended.index < self.at.index)
+    }
+
     /// The line of this claim, as a step of a proof.
     fn point(&self, node: Node, end: &Ending<'_>) -> Point {
         let what = self.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
@@ -193,7 +201,7 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
         Some(UNFLUSHED)
     } else if logs.gaps.is_after(node, claim.at.index) && logs.gaps.hides_role(node) {
         Some(HIDDEN)
-    } else if claim.began_late || claim.ended_late {
+    } else if claim.began_late || claim.ended_late && end.ledger.flushing(node) != Some(Flushing::Declared) {
         Some("the leaders changed in lines that came after SIGTERM")
     } else {
         let is_recent = end.last.time.saturating_sub(since_ns) / 1_000 < end.settle_us.unwrap_or(0) / 2;

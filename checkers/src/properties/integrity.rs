@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use crate::header::Crashes;
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
+use crate::ledger::logs::BROADCAST;
 use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
@@ -145,17 +146,24 @@ impl Property for NoCreation {
         let (exercised, unlogged) = (end.deliveries, end.ledger.logs.summary.unlogged);
         let mut tally = self.tally.map(|invention| created(&invention, end));
 
-        // Only the protocol of users' nodes and adapters defines a refusal as having no effect.
-        if end.settle_us.is_some() {
+        // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no effect.
+        if end.settle_us.is_some() || end.ledger.logs.declares("refused") {
             add_refused(&mut tally, end);
         }
-        Finding::of_safety(tally, exercised).noting([
-            (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"))
-        ])
+        let excused =
+            (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"));
+        let finding = Finding::of_safety(tally, exercised);
+        // A line that only the end of the run may have cut off is like a message in flight.
+        let logs = &end.ledger.logs;
+        let may_lack_lines = end.processes.iter().any(|node| {
+            logs.declares_at(BROADCAST, *node)
+                && logs.get(*node).is_some_and(|log| log.last_cut.is_some() || log.is_unflushed)
+        });
+        if may_lack_lines { finding.or_unproven(excused) } else { finding.noting([excused]) }
     }
 }
 
-/// Adds the messages that were delivered although their only request was refused.
+/// Adds the messages that were delivered although their only request, or each logged attempt, was refused.
 fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
     for (id, entry) in end.ledger.messages.iter() {
         if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
@@ -164,10 +172,20 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
         let Some((node, _)) = end.ledger.nodes.iter().find(|(_, state)| state.ever(id)) else { continue };
 
         let (name, sender) = (end.name(node), end.name(entry.sender));
-        tally.add(None, Rank::First, end.last.index, || Proof {
-            sentence: format!("{name} delivered {}, although {sender} refused to broadcast it", end.message(id)),
-            points: vec![
+        let (cause, refusal) = match end.ledger.logs.sends.failure(id) {
+            Some(at) => (
+                format!("{sender} got a refusal for it"),
+                Point::find(OpRef::Line(at.index), "no attempt to send it took effect"),
+            ),
+            None => (
+                format!("{sender} refused to broadcast it"),
                 Point::find(OpRef::Request(entry.number), format!("{sender} refuses this request")),
+            ),
+        };
+        tally.add(None, Rank::First, end.last.index, || Proof {
+            sentence: format!("{name} delivered {}, although {cause}", end.message(id)),
+            points: vec![
+                refusal,
                 Point::find(OpRef::DeliveryAt(entry.number, node), "a refused request has no effect"),
             ],
             nodes: vec![node, entry.sender],

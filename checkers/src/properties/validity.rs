@@ -18,8 +18,8 @@
 //!
 //! Deliveries may come from log files that lack lines, so an [`Absence`] grades each missing delivery. The grades are
 //! ordered by how certain it is that the delivery never happened:
-//! 1. Excused: the message may still be in flight, its sender crashed before acknowledging it (`Abandoned`), or its
-//!    line was plausibly lost. The property holds, with a note.
+//! 1. Excused: the message may still be in flight, its sender crashed before acknowledging it (`SenderCrashed`), or its
+//!    line was plausibly lost. The property holds, but only a message in flight leaves it proven.
 //! 2. Inconclusive, from `Implausible` on: missing or unflushed lines could explain it, but an OK can't rest on that.
 //!    The result is unknown.
 //! 3. `Proven`: a violation.
@@ -88,7 +88,7 @@ impl Property for Validity {
             let sender = entry.sender;
             match find_breach(id, &receivers, end) {
                 // An open message may never have left: its sender crashed without acknowledging it.
-                Some(_) if ledger.is_open(id) => absences.add(Absence::Abandoned),
+                Some(_) if ledger.is_open(id) => absences.add(Absence::SenderCrashed),
                 Some((breach, Absence::Proven)) => {
                     exercised += 1;
                     // The tally keeps the earliest messages of each sender. `First`: no other violation caused this.
@@ -102,7 +102,7 @@ impl Property for Validity {
         }
 
         let tally = tally.map(|(id, sender, breach)| breach_proof(id, sender, breach, end));
-        end.finding_of_deliveries(tally, exercised, &absences)
+        end.finding_of_deliveries(tally, exercised, &absences).noting([ledger.logs.sends.failures()])
     }
 }
 
@@ -145,7 +145,7 @@ impl Receivers {
 /// Whether a message was acknowledged for ever, or broadcast by a correct node.
 fn is_owed(id: Id, end: &Ending<'_>) -> bool {
     let entry = end.ledger.messages.get(id);
-    if end.acknowledged_for_ever() && entry.is(MessageFlag::Acknowledged) {
+    if end.is_acknowledged_for_ever(id) {
         return true;
     }
 
@@ -160,8 +160,8 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
     let entry = ledger.messages.get(id);
     let sender = entry.sender;
 
-    // The sender is a publisher.
-    if !ledger.is_receiver(sender) {
+    // The sender is a publisher, or the probe command that ran on its node.
+    if !ledger.is_receiver(sender) || ledger.logs.sends.is_probe(id) {
         if receivers.correct.is_empty() {
             return None;
         }
@@ -178,7 +178,11 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
     // A missing report of the broadcast counts only if the node never crashed, and no kill has cut lines off its log.
     let state = ledger.nodes.get(sender);
     let is_unreported = ledger.stream(sender).reporting == Reporting::Reports && !entry.is(MessageFlag::Broadcast);
-    if is_unreported && state.crashes == 0 && !ledger.logs.has_cut(sender) {
+    if is_unreported
+        && ledger.logs.sends.last_attempt(id).is_none()
+        && state.crashes == 0
+        && !ledger.logs.has_cut(sender)
+    {
         return Some((Breach::NotBroadcast, ledger.absence(sender, id)));
     }
 
@@ -200,9 +204,11 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
     let message = end.message(id);
     // `except` is empty unless the node reported the message at a log position that already held another.
     let except = end.except_in_conflict(&[sender], id);
+    let sends = &end.ledger.logs.sends;
+    let is_reported = entry.is(MessageFlag::Broadcast) || sends.last_attempt(id).is_some();
 
     let (sentence, fact) = match breach {
-        Breach::Undelivered if entry.is(MessageFlag::Broadcast) => {
+        Breach::Undelivered if is_reported => {
             let sentence = format!("{name} broadcast {message} but never delivered it{except}");
             (sentence, format!("{name} must deliver its own message"))
         }
@@ -219,16 +225,20 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
             (sentence, "an acknowledged message must never be lost".to_owned())
         }
         Breach::Unreceived => {
-            let verb = if entry.is(MessageFlag::Broadcast) { "broadcast" } else { "acknowledged" };
+            let verb = if is_reported { "broadcast" } else { "acknowledged" };
             let sentence = format!("{name} {verb} {message}, but no correct receiver delivered it");
             (sentence, "some receiver must deliver it".to_owned())
         }
     };
 
     // Show where the obligation arose, then the end of the history, where it is still unmet.
-    let is_owed_by_broadcast =
-        entry.is(MessageFlag::Broadcast) && matches!(breach, Breach::Undelivered | Breach::Unreceived);
-    let mut points = if is_owed_by_broadcast {
+    let is_owed_by_broadcast = is_reported && matches!(breach, Breach::Undelivered | Breach::Unreceived);
+    let mut points = if let Some(acknowledgement) = sends.acknowledgement(id) {
+        vec![
+            Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
+            Point::find(OpRef::Line(acknowledgement.index), fact),
+        ]
+    } else if is_owed_by_broadcast {
         vec![Point::find(OpRef::Broadcast(entry.number), fact)]
     } else {
         vec![

@@ -104,9 +104,7 @@ impl MessageIds {
             Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
                 Some(*message)
             }
-            Event::Other(other) if other.f == "deliver" && matches!(op.process, Process::Node(_)) => {
-                other.value["message"].as_u64()
-            }
+            Event::Other(other) if matches!(op.process, Process::Node(_)) => other.message(),
             _ => None,
         };
         let Some(message) = message else { return Ok(()) };

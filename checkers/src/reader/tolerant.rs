@@ -290,6 +290,11 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
     match f.as_str() {
         "broadcast" if has_group => Ok(Event::Broadcast(message(value.get("message"), "a node's broadcast")?)),
         "broadcast" => Ok(Event::Broadcast(message(Some(&value), "a node's broadcast")?)),
+        _ if crate::logs::is_of_send(&f) => {
+            let number = message(value.get("message"), "a send")?;
+            value["message"] = number.into();
+            Ok(other(f, value))
+        }
         // The op names an index of a replicated log.
         _ if applied::has_index(&f, &value) => {
             applied::validate(&f, &value)?;

@@ -1,27 +1,37 @@
-//! Runs that pass only because dequeues without a reply may have taken the missing elements of a queue.
+//! Runs that pass only because a loss was excused, or because a delivery was never demanded.
 
-use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
+use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 
-use crate::host::text::counted;
+use crate::host::text::{counted, listed};
 
-/// Where this property holds, it has a reason only if elements are missing.
-const PROPERTY: &str = "acknowledged-survives";
+/// Where this property holds, it has a reason only if dequeues without a reply may have taken missing elements.
+const OF_QUEUES: &str = "acknowledged-survives";
 
 /// The sentence that qualifies such a run's OK; `None` for any other run.
 pub(crate) fn of_run(verdict: &Verdict) -> Option<String> {
-    let property = verdict.properties.iter().find(|property| property.property == PROPERTY)?;
-    let has_held = property.standing == Standing::Promised && property.judgement == Judgement::Valid;
-    if verdict.outcome != Outcome::Clean || !has_held {
+    if verdict.outcome != Outcome::Clean {
         return None;
     }
-    Some(format!("{PROPERTY} is not proven: {}", property.reason.as_ref()?))
+    let promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
+    let unproven = Vec::from_iter(promised.filter_map(|property| Some((&*property.property, excuse(property)?))));
+
+    let (_, why) = unproven.first()?;
+    let verb = if unproven.len() == 1 { "is" } else { "are" };
+    Some(format!("{} {verb} not proven: {why}", listed(unproven.iter().map(|(name, _)| *name))))
+}
+
+fn excuse(property: &PropertyVerdict) -> Option<&str> {
+    if property.property == OF_QUEUES && property.judgement == Judgement::Valid {
+        return property.reason.as_deref();
+    }
+    property.unproven()
 }
 
 /// The line for a summary with so many such runs, if there are any.
 pub(crate) fn of_runs(runs: u64) -> Option<String> {
     (runs > 0).then(|| {
         format!(
-            "{PROPERTY} is not proven in {}: elements are missing, and only dequeues without a reply excuse them",
+            "a promise is not proven in {}: a loss had to be excused, or nothing fresh was sent",
             counted(runs, "run", "runs")
         )
     })

@@ -22,6 +22,10 @@ pub(crate) enum Command {
     Call(u32, CallOrder),
     /// Ask the adapter of a node to read its log again, if it can.
     Reread(usize),
+    /// Run each probe command of the description, on the first of these nodes that has it.
+    Probe(Vec<usize>),
+    /// Judge the history so far, and report what the demand still waits for.
+    Preview,
     /// Tell the person who follows the run.
     News(String),
 }

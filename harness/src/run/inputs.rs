@@ -1,5 +1,6 @@
 //! The conductor's only entry. It does no IO, so a new conductor that gets the same inputs writes the same history.
 
+use temblor_checkers::logs::Owed;
 use temblor_workloads::plan::Call;
 
 use super::conductor::Conductor;
@@ -35,6 +36,8 @@ pub(crate) enum Input {
     },
     /// The adapter of a node has read its log again, or can't.
     Reread(usize),
+    /// What the demand still waits for; `None` if the history is too long to judge it now.
+    Owed(Option<Owed>),
     /// The node whose exit comes next never read these requests: each has its client and its `msg_id`.
     Unread {
         node: usize,
@@ -215,6 +218,7 @@ impl Conductor<'_> {
             }
             Input::Delayed(delay_ns) => self.phases.note_delay(delay_ns),
             Input::Reread(node) => self.phases.note_reread(node),
+            Input::Owed(owed) => self.handle_owed(now_ns, owed),
             Input::Offered { node, reports } => self.offers.add(node, reports),
             Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
             Input::NewExecutor => self.start_the_others(),
@@ -250,6 +254,7 @@ impl Conductor<'_> {
             Input::Request { connection, line } => self.requested(now_ns, connection, &line),
             Input::Disconnected { connection } => self.disconnected(now_ns, connection),
         }
+        self.follow_stretch();
         assert_eq!(self.input_count(), recorded, "an input within another would be replayed twice");
         applied
     }

@@ -43,6 +43,7 @@ impl Conductor<'_> {
             JobId::Upgrade => self.with_nemesis(|nemesis, cx| nemesis.on_upgrade_result(&outcome, cx)),
             JobId::Copy(id) => self.handle_copy_outcome(id, &outcome),
             JobId::Background(id) => self.background_ended(id, &outcome),
+            JobId::Probe(_) => unreachable!("the executor records probes with the logs"),
         }
         self.advance_start();
         self.dispatch_queued_operations();
@@ -54,7 +55,7 @@ impl Conductor<'_> {
         match job {
             JobId::SetUp(_) | JobId::Readiness(_) => self.advance_start(),
             JobId::Upgrade => self.with_nemesis(Nemesis::on_upgrade_timer),
-            JobId::Fault(_) | JobId::Test(_) | JobId::Copy(_) | JobId::Background(_) => {
+            JobId::Fault(_) | JobId::Test(_) | JobId::Copy(_) | JobId::Background(_) | JobId::Probe(_) => {
                 unreachable!("{job:?} sets no timer")
             }
         }

@@ -75,11 +75,16 @@ const OF_COMMANDS: [&str; 40] = [
 ];
 
 /// Those that the tests of order and leaders have.
-const OF_LOGS: [&str; 17] = [
+const OF_LOGS: [&str; 22] = [
     "subscriptions",
     "subscribes",
     "redelivery",
     "session",
+    "acknowledged",
+    "refused",
+    "abandoned",
+    "flushed",
+    "probe",
     "installed",
     "state",
     "start",

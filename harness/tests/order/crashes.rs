@@ -203,12 +203,11 @@ fn the_kill_of_one_daemon_excuses_no_line_of_another() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
-fn only_a_few_messages_can_be_on_their_way_at_sigterm() {
+fn messages_that_are_sent_at_sigterm_are_not_owed_and_prove_nothing() {
     let script =
         |first: &str, last: &str| format!("trap '{last}; exit 0' TERM; echo {first} >&2; touch ready; sleep 99 & wait");
-    let receiver = script("d 1", ":");
-    run_daemons([&script("b 1", "seq -f \"b %g\" 2 5 >&2"), &receiver], None, 0);
-    assert_says(&run_daemons([&script("b 1", "seq -f \"b %g\" 2 6 >&2"), &receiver], None, 3), "lack deliveries (5)");
+    let sender = script("b 1", "seq -f \"b %g\" 2 6 >&2");
+    assert_says(&run_daemons([&sender, &script("d 1", ":")], None, 0), "not proven: n1 sent nothing");
 
     // The sender did not get to log its last message.
     run_daemons([&script("b 1", ":"), &script("d 1", "echo d 2 >&2")], None, 0);

@@ -80,6 +80,6 @@ fn a_last_session_that_never_gets_anything_is_not_ok() {
         .replace("\"agreement\",", "");
     temblor.write("my-test/my.toml", description);
 
-    let ended = temblor.run_in_time("run my-test/my.toml --nodes 2 --nemesis none --time-limit 1 --settle 3", 3);
-    assert_says(&ended, "the last session of n2 got none");
+    let ended = temblor.run_in_time("run my-test/my.toml --nodes 2 --nemesis none --time-limit 1 --settle 3", 1);
+    assert_says(&ended, "n2 got neither");
 }

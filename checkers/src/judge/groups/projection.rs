@@ -60,7 +60,10 @@ impl Projection<'_> {
                 if !is_settled {
                     return found;
                 }
-                silences = sessions.silences(evidence.end);
+                // A run that watches its logs demands a fresh message instead.
+                if evidence.end.ledger.logs.watch.is_none() {
+                    silences = sessions.silences(evidence.end);
+                }
                 worst(found, sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
             });
             findings.insert("fifo-order", found);
@@ -134,6 +137,7 @@ impl Projection<'_> {
         judge.close.clone_from(&self.whole.close);
         judge.ledger.service.overloaded = whole.service.overloaded;
         judge.ledger.logs.summary.clone_from(&whole.logs.summary);
+        judge.ledger.logs.watch.clone_from(&whole.logs.watch);
 
         // This judge has not seen the faults, so it can't tell which nodes are correct.
         for &node in self.processes {

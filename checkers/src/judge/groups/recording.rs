@@ -55,7 +55,11 @@ impl Recording {
             return;
         };
 
-        let new = Assignment { group: number, is_by_broadcast: matches!(op.event, Event::Broadcast(_)) };
+        let is_by_broadcast = match &op.event {
+            Event::Other(other) => other.f == logs::SEND,
+            event => matches!(event, Event::Broadcast(_)),
+        };
+        let new = Assignment { group: number, is_by_broadcast };
         let known = self.of_messages.entry(message).or_insert(new);
         if new.is_by_broadcast && !known.is_by_broadcast {
             *known = new;
@@ -76,7 +80,11 @@ impl Recording {
             _ if self.of_lines.contains_key(&op.index) => &mut self.own,
             (Process::Node(_), Event::Start { .. }) => &mut self.shared,
             (Process::Node(_), Event::Other(other)) if SHARED_REPORTS.contains(&&*other.f) => &mut self.shared,
-            (Process::Node(_), Event::Other(other)) if messaging::takes_group(&other.f) => &mut self.own,
+            (Process::Node(_), Event::Other(other))
+                if messaging::takes_group(&other.f) || logs::is_of_send(&other.f) =>
+            {
+                &mut self.own
+            }
             (Process::Nemesis, Event::Other(other))
                 if SHARED_FAULTS.contains(&&*other.f) || other.value["class"] == "membership" =>
             {
@@ -102,14 +110,20 @@ impl Recording {
         self.numbers.keys().any(|name| messaging::matches(pattern, name))
     }
 
+    /// Tells the name of a message's group.
+    pub fn groups_of_messages<'a>(&'a self) -> impl Fn(Message) -> Option<&'a str> + 'a {
+        let names = BTreeMap::from_iter(self.numbers.iter().map(|(name, number)| (*number, name.as_str())));
+        move |message| Some(names[&self.of_messages.get(&message)?.group])
+    }
+
     /// Tells whether a node subscribes to the group of a message. A message without a group is only for the nodes that
     /// subscribe to all.
     pub fn subscriptions<'a>(&'a self, messaging: &'a Messaging) -> impl Fn(Node, Message) -> bool + 'a {
-        let groups = BTreeMap::from_iter(self.numbers.iter().map(|(name, number)| (*number, name.as_str())));
+        let group_of = self.groups_of_messages();
         move |node, message| {
             let name = self.names.name(node);
-            match self.of_messages.get(&message) {
-                Some(assignment) => messaging.is_subscribed(name, groups[&assignment.group]),
+            match group_of(message) {
+                Some(group) => messaging.is_subscribed(name, group),
                 None => !messaging.subscribes.contains_key(name),
             }
         }
@@ -156,7 +170,7 @@ fn session_group(op: &Op) -> Option<&str> {
 pub(super) fn message_of(op: &Op) -> Option<Message> {
     match &op.event {
         Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => Some(*message),
-        Event::Other(other) if other.f == "deliver" => other.value["message"].as_u64(),
+        Event::Other(other) if matches!(op.process, Process::Node(_)) => other.message(),
         _ => None,
     }
 }

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::recording::message_of;
-use super::silences::{Offer, Receiver, Silences, UNHEARD_MIN};
+use super::silences::{UNHEARD_MIN, backlog_of_session};
 use crate::applied;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
-use crate::ledger::logs::backlogs::Backlog;
 use crate::ledger::logs::{DELIVER, Logs};
 use crate::ledger::members::Members;
 use crate::ledger::messages::Id;
@@ -30,9 +29,9 @@ const CANDIDATES: usize = 1_000;
 pub(super) struct Sessions {
     pub by_node: BTreeMap<Node, Vec<Session>>,
     /// When the run lifted its faults.
-    heal: Option<Moment>,
+    pub heal: Option<Moment>,
     /// By sender: the broadcasts after the heal, each with its line.
-    calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
+    pub calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
 }
 
 #[derive(Default)]
@@ -40,7 +39,7 @@ pub(super) struct Session {
     /// The line at which it began.
     pub line: u64,
     /// The time of that line, ns.
-    began_ns: u64,
+    pub began_ns: u64,
     /// Whether it began within an incarnation.
     pub continues_life: bool,
     /// Whether an earlier incarnation may have delivered something.
@@ -50,18 +49,18 @@ pub(super) struct Session {
 
 /// A delivery of a message that has a place in its sender's order.
 #[derive(Clone, Copy)]
-struct Placed {
+pub(super) struct Placed {
     id: Id,
-    place: StreamPosition,
+    pub place: StreamPosition,
     at: Moment,
 }
 
 /// A message that a session lacks.
-struct Hole {
-    node: Node,
+pub(super) struct Hole {
+    pub node: Node,
     id: Id,
     /// The deliveries of an earlier message and, unless the session ends with the hole, of a later one.
-    earlier: Placed,
+    pub earlier: Placed,
     later: Option<Placed>,
 }
 
@@ -86,6 +85,7 @@ impl Sessions {
                 self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
             }
             Event::Broadcast(_) => {}
+            Event::Other(other) if logs::is_of_send(&other.f) => {}
             Event::Other(other) if other.f == SESSION => {
                 sessions.push(Session { continues_life: true, ..Session::beginning_with(op) });
             }
@@ -110,9 +110,7 @@ impl Sessions {
                 continue;
             }
             for delivered in sessions.iter().flat_map(|session| session.by_sender(end.ledger)) {
-                for hole in holes_among(&delivered, node, end.ledger) {
-                    holes.add(hole, end);
-                }
+                holes.add_among(&delivered, node, end);
             }
         }
 
@@ -136,8 +134,13 @@ impl Sessions {
             for delivered in open.by_sender(ledger) {
                 let sender = delivered[0].place.sender;
                 let mut missing = missing_after(&delivered, node, ledger);
-                missing.retain(|hole| !ledger.faulty(sender) && !ledger.is_open(hole.id));
-                silence = silence.or(deafness(delivered[0], &missing, end));
+                missing.retain(|hole| !ledger.faulty(sender) || ledger.logs.sends.acknowledgement(hole.id).is_some());
+                for _ in missing.extract_if(.., |hole| ledger.is_open(hole.id)) {
+                    holes.absences.add(Absence::SenderCrashed);
+                }
+                if ledger.logs.watch.is_none() {
+                    silence = silence.or(backlog_of_session(delivered[0], &missing, end));
+                }
                 for hole in missing {
                     holes.add(hole, end);
                 }
@@ -146,88 +149,6 @@ impl Sessions {
 
         holes.into_finding(end).or_unknown(silence).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
     }
-
-    /// What the last sessions of each correct receiver got after the heal.
-    pub fn silences(&self, end: &Ending<'_>) -> Silences {
-        let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
-        for node in end.correct_receivers() {
-            let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
-            if !sessions.is_empty() {
-                silences.by_receiver.insert(node, self.receiver(node, sessions, end.ledger));
-            }
-        }
-        silences
-    }
-
-    fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
-        let is_silent = |at: usize| sessions[at].deliveries.is_empty();
-        let follows_heal = |at: usize| self.heal.is_some_and(|heal| heal.index < sessions[at].line);
-        let last_delivery = sessions.iter().rev().find_map(|session| session.deliveries.last());
-        let mut receiver = Receiver {
-            has_delivery: !is_silent(sessions.len() - 1),
-            last_delivery: last_delivery.map(|(_, at)| at.index),
-            ..Receiver::default()
-        };
-
-        if !receiver.has_delivery {
-            receiver.offered = self.all_offers(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
-            receiver.offered_since_heal = self.all_offers(last_sessions(sessions, is_silent), ledger);
-        }
-
-        let heard = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
-        for (&sender, &line) in heard.iter().flatten() {
-            receiver.by_sender.entry(sender).or_default().last_delivery = Some(line);
-        }
-
-        for &sender in self.calm_broadcasts.keys().filter(|sender| !ledger.faulty(**sender)) {
-            let reception = receiver.by_sender.entry(sender).or_default();
-            let last = last_sessions(sessions, |at| !heard[at].contains_key(&sender) && follows_heal(at));
-            for (offer, id) in self.offers(last, sender, ledger) {
-                if ledger.nodes.get(node).ever(id) {
-                    reception.delivered.push(offer.line);
-                } else if !ledger.is_open(id) {
-                    reception.missing.push(offer);
-                }
-            }
-        }
-        receiver
-    }
-
-    fn all_offers(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Offer> {
-        let offers = self.calm_broadcasts.keys().flat_map(|sender| self.offers(sessions, *sender, ledger));
-        offers.map(|(offer, _)| offer).collect()
-    }
-
-    /// The broadcasts of a sender that follow the heal, during these last sessions.
-    fn offers(&self, sessions: &[Session], sender: Node, ledger: &Ledger) -> Vec<(Offer, Id)> {
-        let logs = &ledger.logs;
-        let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
-        // A buffered line may be much younger than its message, which another log may have shown before.
-        let is_newer = |id: Id, time_ns: u64| {
-            !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > time_ns)
-        };
-
-        let mut offers = Vec::new();
-        for &(line, message) in self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > sessions[0].line) {
-            let Some(id) = ledger.messages.lookup(message).filter(|id| is_newer(*id, since_ns)) else { continue };
-            let during = sessions[1..].partition_point(|next| next.line < line && is_newer(id, next.began_ns));
-            let closed_session = (during + 1 < sessions.len()).then(|| sessions[during].line);
-            offers.push((Offer { line, closed_session }, id));
-        }
-        offers
-    }
-}
-
-/// A node's *last sessions*: the open one and, if that is a silent reconnection, the silent reconnections just before
-/// it. `is_silent` gets the position of a session.
-fn last_sessions(sessions: &[Session], is_silent: impl Fn(usize) -> bool) -> &[Session] {
-    let is_silent_reconnection = |at: usize| sessions[at].continues_life && is_silent(at);
-
-    let mut first = sessions.len() - 1;
-    while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
-        first -= 1;
-    }
-    &sessions[first..]
 }
 
 /// Whether the program that delivers has ended or started with this event.
@@ -245,7 +166,7 @@ fn separates_lives(event: &Event) -> bool {
 }
 
 /// The sessions up to the one that was open after the drain. The final SIGTERM may have caused later ones.
-fn until_drain<'a>(sessions: &'a [Session], logs: &Logs) -> &'a [Session] {
+pub(super) fn until_drain<'a>(sessions: &'a [Session], logs: &Logs) -> &'a [Session] {
     match logs.stopped {
         Some(stopped) if !logs.summary.may_be_buffered => {
             &sessions[..sessions.partition_point(|session| session.line < stopped)]
@@ -258,17 +179,6 @@ impl Session {
     /// The session that begins with this op.
     fn beginning_with(op: &Op) -> Self {
         Self { line: op.index, began_ns: op.time, ..Self::default() }
-    }
-
-    /// The line of its last delivery from each sender.
-    fn last_deliveries(&self, ledger: &Ledger) -> BTreeMap<Node, u64> {
-        let mut lines = BTreeMap::new();
-        for (message, at) in &self.deliveries {
-            if let Some(place) = ledger.messages.lookup(*message).and_then(|id| ledger.place(id)) {
-                lines.insert(place.sender, at.index);
-            }
-        }
-        lines
     }
 
     /// Its deliveries from each sender, in that sender's order.
@@ -287,25 +197,6 @@ impl Session {
     }
 }
 
-/// The messages of one sender that a node lacks between these deliveries.
-fn holes_among(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole> {
-    let stream = ledger.stream(delivered[0].place.sender);
-    let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
-
-    let mut holes = Vec::new();
-    for rank in ranks.filter(|rank| !ledger.nodes.get(node).ever(stream.at(*rank))) {
-        let id = stream.at(rank);
-        let (before, after) = delivered.split_at(delivered.partition_point(|one| one.place.after <= rank));
-        let later = after[0];
-        if let Some(earlier) = last_sent_before(id, before, ledger)
-            && precedes(rank, later.place, ledger)
-        {
-            holes.push(Hole { node, id, earlier, later: Some(later) });
-        }
-    }
-    holes
-}
-
 /// The messages of one sender that a node lacks after these deliveries.
 fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole> {
     let last = delivered[delivered.len() - 1].place;
@@ -315,29 +206,6 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
     missing
         .filter_map(|id| Some(Hole { node, id, earlier: last_sent_before(id, delivered, ledger)?, later: None }))
         .collect()
-}
-
-/// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
-/// `first` is the session's first delivery from that sender.
-fn deafness(first: Placed, missing: &[Hole], end: &Ending<'_>) -> Option<String> {
-    let ledger = end.ledger;
-    let Hole { node, earlier, .. } = missing.first()?;
-
-    let stream = ledger.stream(earlier.place.sender);
-    let backlog = Backlog {
-        missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
-        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
-    };
-    if !backlog.is_too_large() {
-        return None;
-    }
-    Some(format!(
-        "the last session of {} lacks {} of the {} messages of {} from after the heal",
-        end.name(*node),
-        backlog.missing,
-        backlog.late,
-        end.name(earlier.place.sender)
-    ))
 }
 
 /// The last of these deliveries whose message was sent before this one, preferably one that it can't have overtaken.
@@ -368,6 +236,28 @@ impl Holes {
         Self { tally: Tally::new(), absences: Absences::default(), uncertain: Vec::new() }
     }
 
+    /// Adds the messages of one sender that a node lacks between these deliveries.
+    fn add_among(&mut self, delivered: &[Placed], node: Node, end: &Ending<'_>) {
+        let ledger = end.ledger;
+        let stream = ledger.stream(delivered[0].place.sender);
+        let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
+
+        for rank in ranks.filter(|rank| !ledger.nodes.get(node).ever(stream.at(*rank))) {
+            let id = stream.at(rank);
+            let (before, after) = delivered.split_at(delivered.partition_point(|one| one.place.after <= rank));
+            let later = after[0];
+            let Some(earlier) = last_sent_before(id, before, ledger) else { continue };
+            if precedes(rank, later.place, ledger) {
+                self.add(Hole { node, id, earlier, later: Some(later) }, end);
+            } else if ledger.is_open(id) {
+                self.absences.add(Absence::SenderCrashed);
+            } else if ledger.logs.sends.acknowledgement(id).is_some() {
+                // The sender's restart does not excuse the loss of a message that was acknowledged.
+                self.add(Hole { node, id, earlier, later: Some(later) }, end);
+            }
+        }
+    }
+
     /// Counts a hole as a violation, unless the node's log may just lack the line.
     fn add(&mut self, hole: Hole, end: &Ending<'_>) {
         match hole.absence(end.ledger) {
@@ -393,13 +283,13 @@ impl Holes {
             )
         });
         Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0)
-            .with_absences(&self.absences)
+            .with_absences(&self.absences, &end.ledger.logs)
             .or_unknown(uncertain)
     }
 }
 
 impl Hole {
-    fn absence(&self, ledger: &Ledger) -> Absence {
+    pub fn absence(&self, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
         let until = self.later.map_or(u64::MAX, |later| later.at.index);
         if logs.gaps.stretch(self.node, self.earlier.at.index) != logs.gaps.stretch(self.node, until) {

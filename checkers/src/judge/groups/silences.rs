@@ -1,12 +1,18 @@
-//! Finds the subscribers that may have been deaf since the heal.
+//! Estimates which subscribers may have been deaf since the heal, in a history whose run made no demand: one from an
+//! adapter, or from temblor 0.8 or earlier.
 //!
 //! A session owes nothing before its first delivery, so a deaf one has no hole. Its silence proves no violation, but the
 //! run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.
 
 use std::collections::BTreeMap;
 
-use crate::ledger::logs::backlogs::Backlog;
+use super::sessions::{Hole, Placed, Session, Sessions, until_drain};
+use crate::ledger::Ledger;
+use crate::ledger::logs::absence::Absence;
+use crate::ledger::logs::estimates::backlogs::Backlog;
+use crate::ledger::messages::Id;
 use crate::op::{Names, Node};
+use crate::property::Ending;
 
 /// If so many messages don't arrive, then a late subscription is an unlikely explanation.
 pub(super) const UNHEARD_MIN: usize = 10;
@@ -120,4 +126,124 @@ impl Reception {
     fn missing_after(&self, line: u64) -> usize {
         self.missing.iter().filter(|offer| offer.line > line && offer.counts_after(self.last_delivery)).count()
     }
+}
+
+impl Sessions {
+    /// What the last sessions of each correct receiver got after the heal.
+    pub fn silences(&self, end: &Ending<'_>) -> Silences {
+        let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
+        for node in end.correct_receivers() {
+            let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
+            if !sessions.is_empty() {
+                silences.by_receiver.insert(node, self.receiver(node, sessions, end.ledger));
+            }
+        }
+        silences
+    }
+
+    fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
+        let is_silent = |at: usize| sessions[at].deliveries.is_empty();
+        let follows_heal = |at: usize| self.heal.is_some_and(|heal| heal.index < sessions[at].line);
+        let last_delivery = sessions.iter().rev().find_map(|session| session.deliveries.last());
+        let mut receiver = Receiver {
+            has_delivery: !is_silent(sessions.len() - 1),
+            last_delivery: last_delivery.map(|(_, at)| at.index),
+            ..Receiver::default()
+        };
+
+        if !receiver.has_delivery {
+            receiver.offered = self.all_offers(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
+            receiver.offered_since_heal = self.all_offers(last_sessions(sessions, is_silent), ledger);
+        }
+
+        let heard = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
+        for (&sender, &line) in heard.iter().flatten() {
+            receiver.by_sender.entry(sender).or_default().last_delivery = Some(line);
+        }
+
+        for &sender in self.calm_broadcasts.keys().filter(|sender| !ledger.faulty(**sender)) {
+            let reception = receiver.by_sender.entry(sender).or_default();
+            let last = last_sessions(sessions, |at| !heard[at].contains_key(&sender) && follows_heal(at));
+            for (offer, id) in self.offers(last, sender, ledger) {
+                if ledger.nodes.get(node).ever(id) {
+                    reception.delivered.push(offer.line);
+                } else if !ledger.is_open(id) {
+                    reception.missing.push(offer);
+                }
+            }
+        }
+        receiver
+    }
+
+    fn all_offers(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Offer> {
+        let offers = self.calm_broadcasts.keys().flat_map(|sender| self.offers(sessions, *sender, ledger));
+        offers.map(|(offer, _)| offer).collect()
+    }
+
+    /// The broadcasts of a sender that follow the heal, during these last sessions.
+    fn offers(&self, sessions: &[Session], sender: Node, ledger: &Ledger) -> Vec<(Offer, Id)> {
+        let logs = &ledger.logs;
+        let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
+        // A buffered line may be much younger than its message, which another log may have shown before.
+        let is_newer = |id: Id, time_ns: u64| {
+            !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > time_ns)
+        };
+
+        let mut offers = Vec::new();
+        for &(line, message) in self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > sessions[0].line) {
+            let Some(id) = ledger.messages.lookup(message).filter(|id| is_newer(*id, since_ns)) else { continue };
+            let during = sessions[1..].partition_point(|next| next.line < line && is_newer(id, next.began_ns));
+            let closed_session = (during + 1 < sessions.len()).then(|| sessions[during].line);
+            offers.push((Offer { line, closed_session }, id));
+        }
+        offers
+    }
+}
+
+/// A node's *last sessions*: the open one and, if that is a silent reconnection, the silent reconnections just before
+/// it. `is_silent` gets the position of a session.
+fn last_sessions(sessions: &[Session], is_silent: impl Fn(usize) -> bool) -> &[Session] {
+    let is_silent_reconnection = |at: usize| sessions[at].continues_life && is_silent(at);
+
+    let mut first = sessions.len() - 1;
+    while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
+        first -= 1;
+    }
+    &sessions[first..]
+}
+
+impl Session {
+    /// The line of its last delivery from each sender.
+    fn last_deliveries(&self, ledger: &Ledger) -> BTreeMap<Node, u64> {
+        let mut lines = BTreeMap::new();
+        for (message, at) in &self.deliveries {
+            if let Some(place) = ledger.messages.lookup(*message).and_then(|id| ledger.place(id)) {
+                lines.insert(place.sender, at.index);
+            }
+        }
+        lines
+    }
+}
+
+/// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
+/// `first` is the session's first delivery from that sender.
+pub(super) fn backlog_of_session(first: Placed, missing: &[Hole], end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let Hole { node, earlier, .. } = missing.first()?;
+
+    let stream = ledger.stream(earlier.place.sender);
+    let backlog = Backlog {
+        missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
+        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
+    };
+    if !backlog.is_too_large() {
+        return None;
+    }
+    Some(format!(
+        "the last session of {} lacks {} of the {} messages of {} from after the heal",
+        end.name(*node),
+        backlog.missing,
+        backlog.late,
+        end.name(earlier.place.sender)
+    ))
 }

@@ -86,7 +86,7 @@ fn within_model_until(header: &Header, end: &Ending<'_>) -> u64 {
 }
 
 /// How the run exceeded the system's fault model, if it did.
-pub(super) fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
+pub(in crate::judge) fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
     let names = |nodes: &[Node]| listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
     if let Some(role) = end.censuses.iter().find(|role| role.is_exceeded()) {
         let verb = if role.faulty.iter().all(|node| end.ledger.members.has(*node)) { "crashed" } else { "dropped out" };

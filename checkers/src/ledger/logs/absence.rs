@@ -1,11 +1,9 @@
 //! What it proves that a node's log has no delivery of a message.
 
-use super::events::EventKind;
-use super::{BROADCAST, gaps, lost_lines};
+use super::{BROADCAST, Logs, gaps};
 use crate::ledger::Ledger;
-use crate::ledger::bits::{Bits, ones};
+use crate::ledger::bits::ones;
 use crate::ledger::messages::{Id, MessageFlag};
-use crate::ledger::streams::Reporting;
 use crate::op::Node;
 
 /// The meaning of a missing delivery, from the most harmless one on.
@@ -14,9 +12,11 @@ pub enum Absence {
     /// The message may still have been on its way in the end.
     InFlight,
     /// Its sender crashed without acknowledging it.
-    Abandoned,
+    SenderCrashed,
     /// A kill may have cut off the line.
     LostLine,
+    /// A log is buffered, so it may lack the line, or not show when the message was sent.
+    Buffered,
     /// The line may be among those that were left out, because their numbers fit several lives of the sender.
     Ambiguous,
     /// A kill can have cut off the line, but that is not plausible.
@@ -39,18 +39,26 @@ impl Ledger {
         if !logs.has_deliveries {
             return Absence::Proven;
         }
-        if self.may_be_in_flight(id) && !logs.backlogs.is_behind(node, self.messages.get(id).sender) {
-            return Absence::InFlight;
+        let sender = self.messages.get(id).sender;
+        if self.may_be_in_flight(id) && !logs.backlogs.is_behind(node, sender) {
+            return if self.is_buffered(node) || self.is_buffered(sender) {
+                Absence::Buffered
+            } else {
+                Absence::InFlight
+            };
         }
 
         let excuse = logs.lost.excuse(node, id);
+        let is_unflushed = logs.get(node).is_some_and(|log| log.is_unflushed);
         if excuse.is_some_and(|excuse| excuse.is_plausible) {
             Absence::LostLine
         } else if self.may_be_left_out(node, id) {
             Absence::Ambiguous
         } else if !logs.gaps.covers(node, id) {
             Absence::InGap
-        } else if !logs.is_due(id) || logs.get(node).is_some_and(|log| log.is_unflushed) {
+        } else if is_unflushed && self.is_buffered(node) {
+            Absence::Buffered
+        } else if is_unflushed || !logs.is_due(id) {
             Absence::Undecided
         } else if excuse.is_some() {
             Absence::Implausible
@@ -76,13 +84,15 @@ impl Ledger {
         proven
     }
 
-    /// Whether a message first showed up after the heal, in logs that do show earlier ones in time.
+    /// Whether a message is too young to be due, in logs that do show earlier ones in time.
     pub fn may_be_in_flight(&self, id: Id) -> bool {
         let logs = &self.logs;
         let Some(due) = &logs.due else { return false };
 
         // Logs that are only written in the end don't show which messages had their time.
-        let shows_times = if logs.declares(BROADCAST) {
+        let shows_times = if logs.watch.as_ref().is_some_and(|watch| !watch.has_buffered()) {
+            true
+        } else if logs.declares(BROADCAST) {
             logs.named_at_heal != Some(0)
         } else {
             !due.is_empty() || logs.has_due_elsewhere
@@ -96,39 +106,11 @@ impl Ledger {
         let has_restarted = self.logs.has_cut(message.sender) || self.nodes.get(message.sender).lives > 1;
         self.logs.is_ambiguous_before(node, u64::MAX) && (has_restarted || !message.is(MessageFlag::Broadcast))
     }
-
-    /// The messages that provably existed at the heal; `None` if all have had their time to arrive.
-    pub fn due_messages(&self) -> Option<Bits> {
-        let heal = self.applied.heal.filter(|_| !self.logs.summary.settled)?;
-        let mut due = Bits::default();
-        for event in self.logs.events.iter().flat_map(|(_, events)| events).filter(|event| event.at.index < heal) {
-            if let EventKind::Deliver(id) | EventKind::Broadcast(id) | EventKind::Request(id) = event.kind {
-                due.insert(id.at());
-            }
-        }
-
-        // A sender's line may come late. Its message is older than the next one, though, which a receiver may have shown.
-        for (_, stream) in self.streams().filter(|(_, stream)| stream.reporting == Reporting::Reports) {
-            let is_shown = |rank: &u32| {
-                let id = stream.at(*rank);
-                due.contains(id.at()) && !self.messages.get(id).is(MessageFlag::Invoked)
-            };
-            for rank in 0..(0..stream.len()).rfind(is_shown).unwrap_or(0) {
-                due.insert(stream.at(rank).at());
-            }
-        }
-        Some(due)
-    }
 }
 
 impl Absences {
     pub fn add(&mut self, absence: Absence) {
         self.0[absence as usize] += 1;
-    }
-
-    /// Whether a delivery that was due had to be excused.
-    pub fn has_excused_loss(&self) -> bool {
-        self.count(Absence::Abandoned) + self.count(Absence::LostLine) + self.count(Absence::Ambiguous) > 0
     }
 
     /// Whether a missing delivery is neither excused nor proven, because its message was not due or its log not flushed.
@@ -137,28 +119,37 @@ impl Absences {
     }
 
     /// Why they leave a property unknown, if they do.
-    pub fn unknown(&self) -> Option<String> {
+    pub fn unknown(&self, logs: &Logs) -> Option<String> {
         let undecided = self.count(Absence::Undecided);
         if undecided > 0 {
             let why = "lines may be unflushed, or messages still on their way; if your senders finish before the end, set `settled = true`";
-            return Some(format!("the logs lack deliveries ({undecided}), but {why}"));
+            let key = if logs.watch.is_some() { ", and if lines are written at once, `flushed = true`" } else { "" };
+            return Some(format!("the logs lack deliveries ({undecided}), but {why}{key}"));
         }
         gaps::unproven(self.count(Absence::InGap), "deliveries")
-            .or_else(|| lost_lines::implausible(self.count(Absence::Implausible)))
+            .or_else(|| logs.implausible(self.count(Absence::Implausible)))
     }
 
-    /// What was excused, in words.
-    pub fn notes(&self) -> [Option<String>; 4] {
+    /// The losses that had to be excused, in words.
+    pub fn excused_losses(&self) -> Option<String> {
         let causes = [
-            (Absence::Abandoned, "a crash of their sender"),
+            (Absence::SenderCrashed, "a crash of their sender"),
             (Absence::LostLine, "the lost end of a log"),
+            (Absence::Buffered, "a buffered log"),
             (Absence::Ambiguous, "reused numbers"),
-            (Absence::InFlight, "the end of the run"),
         ];
-        causes.map(|(absence, cause)| {
-            let count = self.count(absence);
-            (count > 0).then(|| format!("missing deliveries that {cause} can explain: {count}"))
-        })
+        let notes = Vec::from_iter(causes.into_iter().filter_map(|(absence, cause)| self.note(absence, cause)));
+        (!notes.is_empty()).then(|| notes.join("; "))
+    }
+
+    /// The deliveries that were not due, in words.
+    pub fn in_flight(&self) -> Option<String> {
+        self.note(Absence::InFlight, "the end of the run")
+    }
+
+    fn note(&self, absence: Absence, cause: &str) -> Option<String> {
+        let count = self.count(absence);
+        (count > 0).then(|| format!("missing deliveries that {cause} can explain: {count}"))
     }
 
     fn count(&self, absence: Absence) -> u64 {

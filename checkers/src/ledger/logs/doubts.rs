@@ -81,11 +81,25 @@ impl Logs {
     /// Why a line that feeds this report was not used.
     pub fn skipped(&self, report: &str) -> Option<String> {
         let keys: &[&str] = match report {
-            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start", "session"],
+            DELIVER => {
+                &[DELIVER, BROADCAST, "acknowledged", "refused", "abandoned", "installed", "state", "start", "session"]
+            }
             "leader" => &["leader", "follows", "steps-down", "term", "start"],
             _ => &["vote", "term"],
         };
         keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()
+    }
+
+    /// Why a property is unknown if it needs this many excuses that are not plausible.
+    pub fn implausible(&self, count: u64) -> Option<String> {
+        let is_undeclared = self.watch.as_ref().is_some_and(|watch| watch.has_undeclared());
+        let why = if is_undeclared {
+            "the kill may have cut off their lines (if the program writes each line at once, set `flushed = true` on its \
+             process; if not, `flushed = false`)"
+        } else {
+            "they are unlikely to be among its lost lines, but the logs can't rule that out"
+        };
+        (count > 0).then(|| format!("a killed node lacks deliveries ({count}); {why}"))
     }
 
     /// The deliveries that no order compares, in words.

@@ -21,6 +21,8 @@ pub struct LogEvent {
 pub enum EventKind {
     Deliver(Id),
     Broadcast(Id),
+    /// An attempt to send a message that has no place in the node's order.
+    Send(Id),
     /// A client asks the node to broadcast.
     Request(Id),
     /// temblor starts the node.
@@ -33,6 +35,15 @@ pub enum EventKind {
     SenderCut,
     /// The node's next broadcasts are not ordered after anything that it did before.
     NewSequence,
+}
+
+impl EventKind {
+    pub fn message(self) -> Option<Id> {
+        match self {
+            Self::Deliver(id) | Self::Broadcast(id) | Self::Send(id) | Self::Request(id) => Some(id),
+            _ => None,
+        }
+    }
 }
 
 impl LogEvents {

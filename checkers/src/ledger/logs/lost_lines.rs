@@ -8,10 +8,14 @@
 //!
 //! Some excuses are only possible, not plausible. If one life logs 2, 3 and 5, then the life before may have delivered 2, 3 and 4,
 //! and the broker may have sent only 2 and 3 again. A property that needs such an excuse is unknown.
+//!
+//! A run that watches its logs knows better. Only a buffered log has plausible lost lines. Any other can lack just the
+//! messages that the kill found [`in_hand`], or, if the user has not declared that, implausibly more.
 
 mod constraints;
 mod delivery_order;
 mod happens_before;
+mod in_hand;
 mod precedence;
 mod receiver;
 
@@ -23,11 +27,12 @@ use self::delivery_order::{SenderOrder, logged_order};
 use self::happens_before::HappensBefore;
 use self::receiver::{Cut, Receiver, Repeats};
 use super::DELIVER;
-use super::send_times::{Certainty, MARGIN_NS, SendTimes};
+use super::estimates::send_times::{Certainty, MARGIN_NS, SendTimes};
 use crate::header::{Condition, Crashes};
 use crate::ledger::Ledger;
 use crate::ledger::applied::comparison::Comparison;
 use crate::ledger::messages::Id;
+use crate::logs::Flushing;
 use crate::op::Node;
 
 /// The deliveries that logs may have lost.
@@ -38,6 +43,8 @@ pub struct LostLines {
     pub may_repeat: bool,
     /// How many lines are out of order, unless they repeat a lost one.
     pub possible_repeats: u64,
+    /// How many deliveries that some property may ask for are assumed to be among lost lines.
+    pub assumed: usize,
 }
 
 /// A delivery that lost lines can hold.
@@ -49,6 +56,8 @@ pub struct Excuse {
     pub is_plausible: bool,
     /// Whether the node logs the message after all, but out of order.
     pub is_logged_later: bool,
+    /// Whether a busy thread may have been about to log it.
+    is_in_hand: bool,
 }
 
 /// By node and position of a cut: the messages that its lost lines are assumed to hold.
@@ -98,6 +107,7 @@ impl LostLines {
         if !placements.is_empty() && !cx.fit_together(&placements, &in_one_order) {
             lost.excuses.values_mut().for_each(|excuse| excuse.is_plausible = false);
         }
+        lost.assumed = placements.values().map(Vec::len).sum();
         lost
     }
 
@@ -110,7 +120,7 @@ impl LostLines {
     /// Limits the excuses of a group to those that the whole history allows. `ids` has the id of each message there.
     pub fn narrow_to(&mut self, whole: &LostLines, ids: &[Option<Id>]) {
         self.excuses.retain(|(node, id), excuse| {
-            let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later) else { return true };
+            let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later && !excuse.is_in_hand) else { return true };
             let Some(allowed) = whole.excuse(*node, id) else { return false };
 
             excuse.line = excuse.line.max(allowed.line);
@@ -139,7 +149,7 @@ impl LostLines {
         for receiver in group.iter().filter(|receiver| cx.needs_excuses(receiver.node)) {
             for (nth, orders) in strongest_first.iter().enumerate() {
                 let constraints = Constraints::new(cx, receiver, orders, &likely);
-                if nth == 0 {
+                if nth == 0 && cx.ledger.flushing(receiver.node) != Some(Flushing::Declared) {
                     self.excuse_late(&constraints, orders);
                 }
 
@@ -156,17 +166,29 @@ impl LostLines {
     /// Adds the messages that a receiver never logged.
     fn excuse_missing(&mut self, constraints: &Constraints<'_>, placements: &mut Placements) {
         let Constraints { cx, receiver, .. } = constraints;
+        let flushing = cx.ledger.flushing(receiver.node);
+        let in_hand = in_hand::assign(constraints, self);
         for (id, _) in cx.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
             let Some(first) = constraints.first_possible_cut(id) else { continue };
             let has_index = cx.has_free_index || cx.is_logged(id);
-            let plausible = if has_index { constraints.last_plausible_cut(id) } else { None };
+            let plausible = match (in_hand.get(&id), flushing) {
+                (Some(cut), _) => Some(*cut),
+                (None, Some(Flushing::Declared)) => continue,
+                (None, Some(Flushing::Undeclared)) => None,
+                (None, None | Some(Flushing::Buffered)) => constraints.last_plausible_cut(id).filter(|_| has_index),
+            };
             if let Some(cut) = plausible
                 && cx.is_needed(id)
             {
                 placements.entry((receiver.node, cut.position)).or_default().push(id);
             }
 
-            let excuse = Excuse { line: first.at.index, is_plausible: plausible.is_some(), is_logged_later: false };
+            let excuse = Excuse {
+                line: first.at.index,
+                is_plausible: plausible.is_some() || flushing == Some(Flushing::Buffered),
+                is_logged_later: false,
+                is_in_hand: in_hand.contains_key(&id),
+            };
             self.excuses.insert((receiver.node, id), excuse);
         }
     }
@@ -179,21 +201,13 @@ impl LostLines {
 
         for line in constraints.late_lines() {
             if let Some(cut) = constraints.cut_with_original(line, &proven) {
-                let excuse = Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true };
+                let excuse =
+                    Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true, is_in_hand: false };
                 self.excuses.insert((receiver.node, line.id), excuse);
                 self.possible_repeats += 1;
             }
         }
     }
-}
-
-/// Why a property is unknown if it needs this many excuses that are not plausible.
-pub fn implausible(count: u64) -> Option<String> {
-    (count > 0).then(|| {
-        format!(
-            "a killed node lacks deliveries ({count}); they are unlikely to be among its lost lines, but the logs can't rule that out"
-        )
-    })
 }
 
 /// Whether no log shows some index between 1 and the highest one.
@@ -279,8 +293,13 @@ impl<'a> Context<'a> {
 
     /// Whether a property may ask for a delivery of this message.
     fn is_needed(&self, id: Id) -> bool {
-        let is_owed = self.promises.validity && !self.ledger.is_open(id) && self.ledger.logs.is_due(id);
-        is_owed || self.is_logged(id)
+        self.is_owed(id) || self.is_logged(id)
+    }
+
+    /// Whether validity asks for a delivery of this message.
+    fn is_owed(&self, id: Id) -> bool {
+        let logs = &self.ledger.logs;
+        self.promises.validity && !self.ledger.is_open(id) && logs.is_due(id) && !logs.sends.has_failed(id)
     }
 
     fn is_logged(&self, id: Id) -> bool {

@@ -9,8 +9,8 @@
 
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
-use crate::ledger::logs::lost_lines::{self, Excuse};
-use crate::ledger::logs::send_times::Certainty;
+use crate::ledger::logs::estimates::send_times::Certainty;
+use crate::ledger::logs::lost_lines::Excuse;
 use crate::ledger::messages::Id;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
@@ -47,7 +47,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
         }
         likely_skips += 1;
     }
-    finding.or_unknown(lost_lines::implausible(likely_skips))
+    finding.or_unknown(ledger.logs.implausible(likely_skips))
 }
 
 /// Whether only kills have taken lines from the log of a node.

@@ -32,6 +32,7 @@ impl ProcessExecutor<'_> {
         if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
         }
+        self.node_handles[node].is_terminating |= admin == Admin::Terminate;
         // The servers are up by the first test. See whether tests can reach them without the network.
         if job == JobId::Test(1) {
             self.look_for_shared_socket();
@@ -156,6 +157,10 @@ impl ProcessExecutor<'_> {
                     life.input.close();
                 }
                 return;
+            }
+            Response::Interrupted { busy_threads } => return self.node_handles[node].note_busy_threads(busy_threads),
+            Response::Ran { job: JobId::Probe(id), status, output } => {
+                return self.probe_ended(node, id, status.as_deref(), &output);
             }
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
             // `is_terminated`: the daemon ended after SIGTERM, not by itself.

@@ -22,15 +22,17 @@ use serde_json::json;
 use temblor_checkers::applied::INSTALLED;
 
 use super::ProcessExecutor;
+use super::demand::Probes;
 use super::events::ControllerEvent;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
+use crate::store::event_logs::flushes::{Batch, Flushes};
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending, EventLogs, Intact};
-use crate::systems::daemons::{Extent, Match};
-use crate::testbed::machines::control::{Request, Response};
+use crate::systems::daemons::{Extent, Match, Process};
+use crate::testbed::machines::control::{END_OF_RUN, Request, Response};
 
 /// A machine gives its daemons 10 s after SIGTERM, and then responds.
 const STOP_LIMIT: Duration = Duration::from_secs(12);
@@ -39,7 +41,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 #[derive(Default)]
 pub(super) struct Collected {
     /// The events to merge after the run. `None` if there are only claims to lead, which enter the history at once.
-    events: Option<EventLogs>,
+    pub events: Option<EventLogs>,
     /// How often each pattern has matched, by the daemon's position in the description.
     matches: BTreeMap<usize, Matches>,
     quotes: Quotes,
@@ -51,8 +53,10 @@ pub(super) struct Collected {
     started: BTreeSet<(usize, usize)>,
     /// The highest index of a replicated log that each node has logged.
     indexes: BTreeMap<usize, u64>,
-    /// The daemons and keys whose lines arrived in a way that shows that they are flushed at once.
-    flushed: BTreeSet<(usize, Key)>,
+    /// By daemon: how its lines have arrived.
+    flushes: BTreeMap<usize, Flushes>,
+    /// The messages that probe commands are publishing.
+    pub probes: Probes,
     /// The name of the single daemon that a fault is killing, by fault id.
     dying: BTreeMap<u32, String>,
     /// Whether the run is over, so that the conductor records nothing more.
@@ -60,11 +64,10 @@ pub(super) struct Collected {
 }
 
 /// A daemon that has patterns, and a log on the node in question.
-struct LoggingDaemon<'a> {
+pub(super) struct LoggingDaemon<'a> {
     /// The daemon's position in the description.
-    position: usize,
-    name: &'a str,
-    logs_deliveries: bool,
+    pub position: usize,
+    pub process: &'a Process,
 }
 
 impl Collected {
@@ -72,13 +75,23 @@ impl Collected {
         Self { events, ..Self::default() }
     }
 
-    /// Whether a daemon is known to flush each line. If it logs deliveries, only those count as evidence. Otherwise any
-    /// line does, except the one in which it gives its identity.
-    fn flushes_lines(&self, daemon: &LoggingDaemon<'_>) -> bool {
-        if daemon.logs_deliveries {
-            return self.flushed.contains(&(daemon.position, Key::Deliver));
+    /// What the lines of a daemon have shown about its buffering.
+    fn flushes_of(&self, daemon: &LoggingDaemon<'_>) -> Flushes {
+        self.flushes.get(&daemon.position).copied().unwrap_or_default()
+    }
+
+    /// Whether the log of a daemon has all lines that were not written at the very last moment.
+    fn is_up_to_date(&self, daemon: &LoggingDaemon<'_>) -> bool {
+        self.flushes_of(daemon).is_up_to_date(daemon.process.flushed)
+    }
+
+    /// The events so far, with the reasons why some lines were not used.
+    pub fn copy_events(&self) -> Option<EventLogs> {
+        let mut events = self.events.clone()?;
+        for (key, why) in &self.unused {
+            events.skip(*key, why.clone());
         }
-        self.flushed.iter().any(|(position, key)| *position == daemon.position && *key != Key::Identity)
+        Some(events)
     }
 
     /// Adds the events to the finished history. Returns its number of ops, if that has changed.
@@ -101,7 +114,7 @@ impl Collected {
 
 impl ProcessExecutor<'_> {
     /// The current time and position in the history, at which a line that is read now will be merged.
-    fn arrival(&self) -> Arrival {
+    pub(super) fn arrival(&self) -> Arrival {
         let ops = match u32::try_from(self.conductor.ops()) {
             Ok(ops) if !self.collected.is_stopping => ops,
             _ => Arrival::AFTER_STOP,
@@ -117,14 +130,14 @@ impl ProcessExecutor<'_> {
 
     /// Records a line that matches a pattern of this daemon.
     pub(super) fn record_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
-        let Match { mut fact, line, text, is_flushed } = found;
+        let Match { mut fact, line, text, batch } = found;
         self.matches_of(daemon).count(node, fact.pattern);
         // The statistics also look at the lines' texts. The caller passes those on, except for lines about messages.
         if fact.key.is_of_messages() {
             self.matches_of(daemon).take_line(Some(node), &text);
         }
-        if is_flushed {
-            self.collected.flushed.insert((daemon, fact.key));
+        if let Some(batch) = batch {
+            self.record_batch(node, daemon, fact.key, batch);
         }
 
         // Quote the line, with its path relative to the run folder.
@@ -154,7 +167,7 @@ impl ProcessExecutor<'_> {
             if self.collected.started.insert((node, stream)) {
                 return;
             }
-            self.cut_logs(node, daemon);
+            self.cut_logs(node, daemon, None);
             // The cut has removed this entry, but the restarted program has already logged its start.
             self.collected.started.insert((node, stream));
         }
@@ -167,6 +180,17 @@ impl ProcessExecutor<'_> {
         if let Some(events) = &mut self.collected.events {
             events.push(node, stream as u8, at, fact);
         }
+    }
+
+    /// Counts how lines of a daemon have arrived. If it logs deliveries, only those matter. Otherwise any line does,
+    /// except the one in which it gives its identity.
+    fn record_batch(&mut self, node: usize, daemon: usize, key: Key, batch: Batch) {
+        if key == Key::Identity || key != Key::Deliver && self.has_pattern(node, daemon, Key::Deliver) {
+            return;
+        }
+        // A program that buffers its lines may flush them when it is asked to stop.
+        let is_ending = self.collected.is_stopping || self.node_handles[node].is_terminating;
+        self.collected.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
     }
 
     /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
@@ -189,16 +213,14 @@ impl ProcessExecutor<'_> {
     }
 
     /// The daemons of a node that have patterns.
-    fn logging_daemons(&self, node: usize) -> Vec<LoggingDaemon<'_>> {
+    pub(super) fn logging_daemons(&self, node: usize) -> Vec<LoggingDaemon<'_>> {
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
         let logs = &self.node_handles[node].logs;
 
         let mut daemons = Vec::new();
-        for (position, daemon) in real.description.process.iter().enumerate() {
-            let patterns = daemon.texts();
-            if !patterns.is_empty() && logs.iter().any(|(writer, _)| *writer == Some(position)) {
-                let logs_deliveries = patterns.iter().any(|(key, _)| *key == Key::Deliver);
-                daemons.push(LoggingDaemon { position, name: &daemon.name, logs_deliveries });
+        for (position, process) in real.description.process.iter().enumerate() {
+            if !process.texts().is_empty() && logs.iter().any(|(writer, _)| *writer == Some(position)) {
+                daemons.push(LoggingDaemon { position, process });
             }
         }
         daemons
@@ -219,8 +241,9 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Records a cut: lines of this daemon may be missing here, and more will follow.
-    pub(super) fn cut_logs(&mut self, node: usize, daemon: usize) {
+    /// Records a cut: lines of this daemon may be missing here, and more will follow. `busy_threads` is `None` unless the
+    /// daemon has ended.
+    pub(super) fn cut_logs(&mut self, node: usize, daemon: usize, busy_threads: Option<u64>) {
         let daemons = Vec::from_iter(self.logging_daemons(node).iter().map(|daemon| daemon.position));
         if !daemons.contains(&daemon) {
             return;
@@ -235,13 +258,14 @@ impl ProcessExecutor<'_> {
         });
         let at = self.arrival();
         if let Some(events) = &mut self.collected.events {
+            events.set_busy_threads(node, busy_threads);
             events.cut(node, at, Intact { broadcasts, deliveries });
         }
     }
 
     fn has_pattern(&self, node: usize, daemon: usize, key: Key) -> bool {
         let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
-        real.description.process[daemon].texts().iter().any(|(other, _)| *other == key)
+        real.description.process[daemon].has_text(key)
     }
 
     /// Notes that a fault is about to kill the daemon with this name.
@@ -253,25 +277,89 @@ impl ProcessExecutor<'_> {
     /// would excuse every message that the daemon missed while it was down.
     pub(super) fn confirm_kill(&mut self, node: usize, fault: u32) {
         if let Some(name) = self.collected.dying.remove(&fault) {
-            self.restart_log(node, &name);
+            let busy_threads = self.node_handles[node].busy_threads.take();
+            self.restart_log(node, &name, busy_threads);
         }
     }
 
     /// Reads and cuts the logs of a daemon that has ended while its node runs on. An incomplete last line is skipped.
-    pub(super) fn restart_log(&mut self, node: usize, name: &str) {
+    pub(super) fn restart_log(&mut self, node: usize, name: &str, busy_threads: Option<u64>) {
         let daemons = self.logging_daemons(node);
-        let Some(daemon) = daemons.iter().find(|daemon| daemon.name == name).map(|daemon| daemon.position) else {
+        let Some(daemon) = daemons.iter().find(|daemon| daemon.process.name == name).map(|daemon| daemon.position)
+        else {
             return;
         };
 
         self.read_logs(node, Extent::Lines);
+        self.read_other_logs(node);
         for (writer, log) in &mut self.node_handles[node].logs {
             if *writer == Some(daemon) {
                 // Move to the end of the file, which may be on the node's simulated disk.
                 log.skip(self.disks.of(node));
             }
         }
-        self.cut_logs(node, daemon);
+        self.cut_logs(node, daemon, busy_threads);
+    }
+
+    /// Reads what the other nodes have logged before a cut of this one. A send that is read later came after the kill.
+    fn read_other_logs(&mut self, node: usize) {
+        if self.collected.is_stopping || !self.logs_deliveries(node) {
+            return;
+        }
+        for other in (0..self.node_handles.len()).filter(|other| *other != node) {
+            self.read_logs(other, Extent::Piece);
+        }
+    }
+
+    /// Whether the deliveries of a node come from its logs.
+    pub(super) fn logs_deliveries(&self, node: usize) -> bool {
+        self.logging_daemons(node).iter().any(|daemon| daemon.process.has_text(Key::Deliver))
+    }
+
+    /// How many threads may have held a message that they had not logged, when a node ended.
+    fn busy_threads_at_exit(&self, node: usize) -> Option<u64> {
+        let handle = &self.node_handles[node];
+        let daemons = self.logging_daemons(node);
+        let mut receivers = daemons.iter().filter(|daemon| daemon.process.has_text(Key::Deliver));
+        let has_ended_by_itself = |daemon: &LoggingDaemon<'_>| {
+            handle.ended_daemon.as_ref().is_some_and(|(name, _)| *name == daemon.process.name)
+        };
+
+        if handle.busy_threads.is_some() {
+            handle.busy_threads
+        } else if daemons.iter().any(|daemon| daemon.process.has_log_file()) && handle.ended_daemon.is_none() {
+            // A power failure that the disk has triggered may take lines that were written, but not read yet.
+            None
+        } else if receivers.all(has_ended_by_itself) {
+            Some(0)
+        } else {
+            // Nobody saw the kill, as when a write has triggered it. The thread that wrote was busy.
+            Some(1)
+        }
+    }
+
+    /// Tells `events` when the programs of each node write their lines.
+    pub(super) fn add_flushing(&self, events: &mut EventLogs) {
+        for node in 0..self.node_handles.len() {
+            let mut daemons = self.logging_daemons(node);
+            // A sidecar that logs something else says nothing about the lines of messages.
+            let logs_messages =
+                |daemon: &LoggingDaemon<'_>| daemon.process.texts().iter().any(|(key, _)| key.is_of_messages());
+            if daemons.iter().any(logs_messages) {
+                daemons.retain(logs_messages);
+            }
+
+            let each = daemons.iter().map(|daemon| self.collected.flushes_of(daemon).flushing(daemon.process.flushed));
+            if let Some(flushing) = each.max() {
+                events.set_flushing(node, flushing);
+            }
+        }
+    }
+
+    /// How the logs of a running node would end if it got SIGTERM now, and logged nothing more.
+    pub(super) fn ending_so_far(&self, node: usize) -> Ending {
+        let is_up_to_date = self.logging_daemons(node).iter().all(|daemon| self.collected.is_up_to_date(daemon));
+        if is_up_to_date { Ending::Flushed } else { Ending::Unflushed }
     }
 
     /// Reads the rest of the logs of a node whose programs have ended.
@@ -280,10 +368,10 @@ impl ProcessExecutor<'_> {
         let mut ending = None;
         let mut are_flushed = true;
         for daemon in self.logging_daemons(node) {
-            let is_flushed = self.collected.flushes_lines(&daemon);
+            let is_flushed = self.collected.is_up_to_date(&daemon);
             are_flushed &= is_flushed;
 
-            let has_exited_cleanly = self.node_handles[node].finished.contains(daemon.name);
+            let has_exited_cleanly = self.node_handles[node].finished.contains(&daemon.process.name);
             let daemon_ending = if has_exited_cleanly {
                 Ending::Complete
             } else if !self.collected.is_stopping {
@@ -308,6 +396,14 @@ impl ProcessExecutor<'_> {
         let ending = ending.unwrap_or(Ending::Killed);
         self.read_logs(node, if ending == Ending::Complete { Extent::Finished } else { Extent::All });
 
+        if ending == Ending::Killed && !self.logging_daemons(node).is_empty() {
+            self.read_other_logs(node);
+            let busy_threads = self.busy_threads_at_exit(node);
+            if let Some(events) = &mut self.collected.events {
+                events.set_busy_threads(node, busy_threads);
+            }
+        }
+
         // A log that we stopped is `Flushed` at best: even a clean exit may come between a send and its line.
         let is_interrupted = self.collected.is_stopping && are_flushed;
         self.mark_logs(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
@@ -327,14 +423,18 @@ impl ProcessExecutor<'_> {
         for node in running {
             self.finish_logs(node);
         }
+
+        if let Some(mut events) = self.collected.events.take() {
+            self.add_flushing(&mut events);
+            self.collected.events = Some(events);
+        }
     }
 
     /// Sends SIGTERM to the daemons of these nodes. Waits until they end, time runs out, or the user interrupts.
     async fn terminate_daemons(&mut self, nodes: &[usize]) {
         let mut awaited = BTreeSet::new();
         for &node in nodes {
-            // No fault is behind this request, so the id is a dummy.
-            if self.node_handles[node].request(&Request::Terminate { fault: 0 }) {
+            if self.node_handles[node].request(&Request::Terminate { fault: END_OF_RUN }) {
                 awaited.insert(node);
             }
         }
@@ -366,6 +466,7 @@ impl ProcessExecutor<'_> {
     /// Notes about what was read from the logs, and about the patterns that no line has matched.
     pub(super) fn notes_on_logs(&mut self) -> Vec<String> {
         let mut notes: Vec<String> = self.collected.unused.values().cloned().collect();
+        notes.extend(self.collected.probes.failure.clone());
         let has_events = self.collected.events.is_some();
         let setup = self.setup;
         for (at, daemon) in setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
@@ -374,6 +475,14 @@ impl ProcessExecutor<'_> {
                 if has_events && self.logging_daemons(node).iter().any(|logging| logging.position == at) {
                     notes.push(format!("{name}: nodes/{name}.{files}, {}", self.matches_of(at).of_node(node)));
                 }
+            }
+
+            let flushes = self.collected.flushes.get(&at).copied().unwrap_or_default();
+            if daemon.flushed == Some(true) && flushes.shows_buffering() {
+                notes.push(format!(
+                    "{} has `flushed = true`, but its lines came in batches, so it counts as buffered",
+                    daemon.name
+                ));
             }
 
             let matches = self.matches_of(at);

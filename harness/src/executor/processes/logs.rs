@@ -14,6 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::ProcessExecutor;
+use crate::host::containment::Family;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
@@ -85,7 +86,7 @@ impl ProcessExecutor<'_> {
                 // The file was replaced, so lines may be missing.
                 Sign::Rotated => {
                     if let Some(daemon) = daemon {
-                        self.cut_logs(node, daemon);
+                        self.cut_logs(node, daemon, None);
                     }
                 }
                 // Once the run is over, the conductor takes no more inputs.
@@ -108,8 +109,15 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Reads what a node has logged before a fault ends it.
+    /// Reads what a node has logged before a fault ends it. A receiver is stopped first, to see whether it is busy.
     pub(super) fn read_last_lines(&mut self, node: usize) {
+        let handle = &self.node_handles[node];
+        if let Some(life) = handle.life.as_ref().filter(|_| !handle.is_dying && self.logs_deliveries(node))
+            && let Some(family) = Family::of(life.pid)
+        {
+            let busy_threads = family.stop_descendants(life.pid).busy_threads;
+            self.node_handles[node].note_busy_threads(busy_threads);
+        }
         self.read_logs(node, Extent::Lines);
         self.node_handles[node].is_dying = true;
     }

@@ -17,6 +17,7 @@ mod child;
 mod clocks;
 mod contact;
 mod continuation;
+mod demand;
 mod descriptors;
 mod disks;
 mod dispatch;

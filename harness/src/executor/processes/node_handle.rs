@@ -30,6 +30,10 @@ pub struct NodeHandle {
     pub is_killed: bool,
     /// Whether a fault has killed the node or cut its power. Errors that it logs from then on are ignored.
     pub is_dying: bool,
+    /// Whether a fault has sent its daemons SIGTERM.
+    pub is_terminating: bool,
+    /// How many of its threads were busy when a fault's signal came.
+    pub busy_threads: Option<u64>,
     /// The name and exit status of the daemon whose exit ended the machine.
     pub ended_daemon: Option<(String, String)>,
     /// The daemons that have exited with code 0, and so have flushed their logs.
@@ -72,6 +76,11 @@ impl NodeHandle {
         {
             self.finished.insert(daemon.clone());
         }
+    }
+
+    /// Records that a signal has found so many threads busy. A shutdown may send several.
+    pub fn note_busy_threads(&mut self, count: u64) {
+        self.busy_threads = self.busy_threads.max(Some(count));
     }
 
     /// Queues a request for the node's machine; `false` if the node is down or takes no requests.

@@ -54,6 +54,8 @@ impl<'a> ProcessExecutor<'a> {
             // An order for a fault that hits a remote call.
             Command::Call(id, order) => self.order_call(id, order),
             Command::Reread(node) => self.reread(node),
+            Command::Probe(nodes) => self.send_probes(&nodes),
+            Command::Preview => self.report_owed(),
             Command::News(text) => news(&text),
         }
     }

@@ -44,8 +44,8 @@ impl ProcessExecutor<'_> {
         for &stream in &streams {
             self.read_log(node, stream, Extent::All);
         }
-        // Tell the checker that buffered lines may be missing here.
-        self.restart_log(node, &daemon);
+        // Tell the checker that buffered lines may be missing here. No signal of ours has interrupted a thread.
+        self.restart_log(node, &daemon, Some(0));
 
         // Quote the errors of this incarnation. `last_words` moves `start` to the end of the log, for the next one.
         let handle = &mut self.node_handles[node];

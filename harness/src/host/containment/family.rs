@@ -22,7 +22,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::pids::{self, ProcEntry, ProcessState};
-use super::process;
+use super::{Standstill, process};
 
 /// The smallest limit of a family, in microseconds.
 const MARK_MIN: u64 = 1 << 61;
@@ -65,6 +65,13 @@ impl Family {
             members.reverse();
         }
         send(&members, signal);
+    }
+
+    /// Stops everybody but `first`, to see what they are doing.
+    pub(crate) fn stop_descendants(self, first: Pid) -> Standstill {
+        let mut members = self.members();
+        members.retain(|member| member.pid != first);
+        Standstill::of(&members)
     }
 
     /// Sends SIGKILL to everybody. Returns whether somebody is still alive.

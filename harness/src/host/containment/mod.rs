@@ -51,12 +51,14 @@ mod process;
 mod reaper;
 mod remedy;
 mod signals;
+mod standstill;
 
 use std::fs;
 
 pub use family::{Family, Halt};
 pub use mode::ContainmentMode;
 pub(crate) use namespace::has_own_mounts;
+pub(crate) use pids::ProcEntry;
 pub use pids::outer_pid;
 pub use probe::{Probe, probe};
 pub(crate) use process::{ANY, Wait, begin_session, fork, heed_broken_pipes, open_pid, pass_on, reap};
@@ -65,6 +67,7 @@ pub use process::{begin_in_network, end_with_parent, status_text, waiting};
 pub(crate) use process::{set_soft_limit, soft_limit};
 pub use remedy::remedy;
 pub(crate) use remedy::restriction;
+pub(crate) use standstill::Standstill;
 
 use emulator::is_emulated;
 use error::Unavailable;

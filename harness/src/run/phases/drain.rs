@@ -68,6 +68,10 @@ impl Conductor<'_> {
         // `asked_ns` will be the time of the first check after it.
         self.excuse_publishers();
         self.reset_readiness_checks();
+        // Without adapters, only the demand sees who leads.
+        if self.makes_demand() && self.has_only_tests() {
+            self.obligations.waive_leader();
+        }
         self.phases.readiness.asked_ns = None;
 
         // The nodes that the plan leaves faulty owe nothing either. The heal's history entry names them.
@@ -169,7 +173,12 @@ impl Conductor<'_> {
         // A daemon that keeps restarting, or a `ready` command that has not passed yet, holds the drain open. With all
         // nodes down, there is nothing to wait for.
         if (is_over && !self.watches_restarts() && !self.awaits_readiness()) || is_cluster_down {
-            self.await_lag_report(Phase::LagAfterDrain { met: drain.met_since.is_some(), again: drain.again });
+            let met = drain.met_since.is_some();
+            if self.makes_demand() && !is_cluster_down {
+                self.begin_demand(met, drain.again);
+            } else {
+                self.await_lag_report(Phase::LagAfterDrain { met, again: drain.again });
+            }
             return;
         }
 
@@ -190,7 +199,7 @@ impl Conductor<'_> {
             return 0;
         }
         // No reply shows when the system has settled, as when its deliveries are only in its log files.
-        if self.settles_unseen() {
+        if self.settles_unseen() || self.makes_demand() {
             return bound_ns;
         }
         // The user's tests are the only load, and no final test depends on the whole time having passed.

@@ -109,13 +109,14 @@ impl Conductor<'_> {
     }
 
     /// The sampling interval, if the run needs samples: a quarter of the time within which the system promises to
-    /// serve, or else a fixed one for the user's tests.
+    /// serve, or else a fixed one for the user's tests, or the time to settle if stretches without faults are judged.
     fn sample_ns(&self) -> Option<u64> {
         if let Some(within_us) = self.guarantees.serves_within_us {
             // 1,000 ns per us, divided by 4.
             return Some(within_us.saturating_mul(250));
         }
         // In a scripted run, the user's script replaces the plan. That script is listed among the tests.
-        (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS)
+        let for_tests = (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS);
+        for_tests.or(self.demands_deliveries().then_some(self.task.bound_ms.max(1) * 1_000_000))
     }
 }

@@ -3,7 +3,8 @@
 //! 1. *Start*: the nodes get ready.
 //! 2. *Main phase*: the plan's operations and faults happen, in sections called *scenes*.
 //! 3. *Heal*: all faults are lifted, and nodes are restarted.
-//! 4. *Drain*: the system gets time to settle, until it *owes* no more replies or deliveries.
+//! 4. *Drain*: the system gets time to settle, until it *owes* no more replies or deliveries. If those come from
+//!    logs, the *demand* follows: a wait for all that they still lack.
 //! 5. Final reads, final writes (the *rewrite*), the user's final tests, and a comparison of the replicas.
 //!
 //! A missed time limit proves nothing if the host was too busy. So a timed phase asks the executor, which runs the
@@ -18,6 +19,7 @@ pub(crate) mod awaited;
 mod catch_up;
 pub(super) mod closing;
 mod conditions;
+mod demand;
 mod drain;
 mod episode_keys;
 mod faulty_nodes;
@@ -40,6 +42,7 @@ use serde_json::json;
 use temblor_workloads::plan::Fault;
 
 use self::closing::Conclusion;
+use self::demand::Demand;
 use self::drain::Drain;
 use self::scenes::Wait;
 use super::conductor::{Conductor, Task};
@@ -91,6 +94,8 @@ pub(super) enum Phase {
     },
     /// The drain.
     Draining(Drain),
+    /// The demand, at the end of a drain.
+    Demanding(Demand),
     /// The drain is over. Awaits the lag report.
     LagAfterDrain {
         /// Whether nothing is owed.
@@ -175,6 +180,7 @@ impl Conductor<'_> {
             Phase::Main(until_ns) => return *until_ns,
             Phase::Waiting(wait) => return wait.poll_ns,
             Phase::Draining(drain) => return drain.poll_ns,
+            Phase::Demanding(demand) => return demand.poll_ns,
             Phase::Rewriting(poll_ns, _)
             | Phase::Comparing(poll_ns, _)
             | Phase::Preparing { poll_ns, .. }
@@ -241,6 +247,7 @@ impl Conductor<'_> {
             }
             Phase::Healing { .. } => self.begin_drain(),
             Phase::Draining(drain) => self.poll_drain(drain),
+            Phase::Demanding(demand) => self.request_preview(demand),
             // These calls send the next reads or schedule retries, and return whether there were any.
             Phase::Reading(_, met) if self.read_next_finals() || self.repeat_refused_reads() => {
                 let until_ns = self.phases.finals.repeat_ns.unwrap_or(self.now_ns + self.longest_timeout_ns());

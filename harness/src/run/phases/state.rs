@@ -64,6 +64,8 @@ pub(in crate::run) struct Phases {
     pub(super) restart_lateness: Option<Lateness>,
     /// The deadline for daemons (a node's server processes) that were restarted without their node, in ns.
     pub(super) daemons_ready_ns: u64,
+    /// Since when the main phase has been without faults, in ns.
+    pub(super) fault_free_since_ns: Option<u64>,
     /// What went wrong with a restarted daemon whose node never got ready.
     pub(super) unready_daemon: Option<String>,
     /// Whether the cluster has failed to start. A user's script runs anyway.
@@ -95,6 +97,7 @@ impl Phases {
             replicas: Replicas::default(),
             restart_lateness: None,
             daemons_ready_ns: 0,
+            fault_free_since_ns: None,
             unready_daemon: None,
             has_failed_start: false,
         }

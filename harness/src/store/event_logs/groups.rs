@@ -10,10 +10,14 @@ impl EventLogs {
             return;
         }
 
-        let lacks_group = self.all_events().any(|(_, event)| event.key().is_some() && event.group.is_none());
-        if lacks_group || has_requests {
-            let advice =
-                if lacks_group { "add <group> to the `deliver` pattern" } else { "log the number from each request" };
+        let without_group = self.all_events().find(|(_, event)| event.key().is_some() && event.group.is_none());
+        let without_group = without_group.map(|(_, event)| &event.what);
+        if without_group.is_some() || has_requests {
+            let advice = match without_group {
+                Some(What::Send { .. }) => "add <group> to the patterns for outcomes",
+                Some(_) => "add <group> to the `deliver` pattern",
+                None => "log the number from each request",
+            };
             return self.skip(Key::Broadcast, format!("two groups have a message with the same name ({advice})"));
         }
 
@@ -25,7 +29,7 @@ impl EventLogs {
 
             let word = self.words.intern(&qualified);
             match &mut event.what {
-                What::Broadcast { key } | What::Deliver { key, .. } => *key = word.into(),
+                What::Broadcast { key } | What::Send { key, .. } | What::Deliver { key, .. } => *key = word.into(),
                 What::Applied(applied) => applied.id = Some(word),
                 _ => unreachable!("no other event names a message"),
             }
@@ -64,7 +68,7 @@ impl Event {
     /// The number of its message, or the word of its id.
     fn key(&self) -> Option<u64> {
         match &self.what {
-            What::Broadcast { key } | What::Deliver { key, .. } => Some(*key),
+            What::Broadcast { key } | What::Send { key, .. } | What::Deliver { key, .. } => Some(*key),
             What::Applied(applied) => applied.id.map(u64::from),
             _ => None,
         }

@@ -90,9 +90,10 @@ impl Matches {
         format!("{}; matches: {}", counted(lines, "line", "lines"), each.join(", "))
     }
 
-    /// A sentence for each pattern that has matched no line, with its key.
+    /// A sentence for each pattern that has matched no line, with its key. No send need fail, so those keys get none.
     pub fn unmatched(&self) -> impl Iterator<Item = (Key, String)> {
-        self.patterns.iter().filter(|pattern| pattern.by_node.is_empty()).map(|pattern| (pattern.key, pattern.hint()))
+        let expected = self.patterns.iter().filter(|pattern| !matches!(pattern.key, Key::Refused | Key::Abandoned));
+        expected.filter(|pattern| pattern.by_node.is_empty()).map(|pattern| (pattern.key, pattern.hint()))
     }
 }
 

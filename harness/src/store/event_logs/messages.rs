@@ -24,8 +24,9 @@ use temblor_checkers::messaging::{SESSION, Subscriptions};
 use temblor_checkers::options::FifoGaps;
 
 use super::senders::Sender;
+use super::sends::mark_retries;
 use super::texts::Key;
-use super::{Arrival, Ending, Event, EventLogs, HashMap, Op, Promised, Segment, What};
+use super::{Arrival, Ending, Event, EventLogs, HashMap, HashSet, Op, Promised, Segment, What};
 
 /// What tells one message from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -66,6 +67,8 @@ struct Resolver<'a> {
     called: HashMap<u32, Option<usize>>,
     positions: HashMap<Name, u32>,
     messages: Vec<Name>,
+    /// The messages whose `broadcast` line has been named. The line of an outcome may come first.
+    has_broadcast: HashSet<u32>,
     groups: HashMap<u32, u32>,
     /// The inferred broadcasts that each node and segment lacks: their positions, by number.
     unlogged: BTreeMap<(usize, usize), BTreeMap<u64, u32>>,
@@ -96,7 +99,8 @@ impl EventLogs {
         let mut all = self.take_segments(records_leaders);
         // Without broadcast lines, the order between a node's broadcasts and its deliveries is unknown.
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
-        let senders = Vec::from_iter(all.iter().map(|log| Sender::new(log, naming.has_numbers, naming.has_broadcasts)));
+        let senders =
+            Vec::from_iter(all.iter().zip(&self.nodes).map(|(log, node)| Sender::new(log, naming, node.is_flushed)));
         // Leave validity or agreement undecided if a receiver lacks a message of a sender whose numbers began anew.
         self.compare_reused_numbers(&all, &senders);
 
@@ -108,6 +112,7 @@ impl EventLogs {
             called: HashMap::default(),
             positions: HashMap::default(),
             messages: Vec::new(),
+            has_broadcast: HashSet::default(),
             unlogged: BTreeMap::new(),
             has_invention: false,
             anonymous: BTreeSet::new(),
@@ -117,6 +122,7 @@ impl EventLogs {
         // Each pass needs the results of the previous one for all nodes.
         for (node, segments) in all.iter_mut().enumerate() {
             resolver.name_broadcasts(node, segments);
+            resolver.logs.decide_sends(node, segments);
         }
         let mut drafts = Vec::new();
         for (node, segments) in all.iter_mut().enumerate() {
@@ -155,6 +161,7 @@ impl EventLogs {
                 }
             }
 
+            mark_retries(&mut segments, self.naming.has_numbers, node.logs_acknowledgements);
             // Numbers that begin anew reveal a restart that nothing else has shown.
             if self.naming.has_numbers {
                 segments = segments.into_iter().flat_map(Segment::split_at_restarts).collect();
@@ -204,12 +211,22 @@ impl Resolver<'_> {
             let epoch = self.senders[node].epoch_of(nth);
             let first_of_segment = self.messages.len() as u32;
             segment.events.retain_mut(|event| {
-                let What::Broadcast { key } = &mut event.what else { return true };
+                let key = match &mut event.what {
+                    What::Broadcast { key } => key,
+                    What::Send { key, .. } => {
+                        let (position, _) = self.position(self.name(node, epoch, *key));
+                        self.assign_group(position, event.group);
+                        *key = position.into();
+                        return true;
+                    }
+                    _ => return true,
+                };
                 let name = self.name(node, epoch, *key);
-                let (position, is_new) = self.position(name);
+                let (position, _) = self.position(name);
+                let is_new = self.has_broadcast.insert(position);
                 // A repetition within one segment, or of a number, is a retransmission. An id from elsewhere may be
                 // reused.
-                let is_from_other_segment = position < first_of_segment;
+                let is_from_other_segment = !is_new && position < first_of_segment;
                 if is_from_other_segment && !self.logs.naming.has_numbers {
                     self.note_reused_id(name);
                 }
@@ -281,6 +298,7 @@ impl Resolver<'_> {
             for Event { at, what, group, .. } in std::mem::take(&mut segment.events) {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
+                    What::Send { key, step } => Some(Op::Send(key as u32, step)),
                     What::Start => Some(Op::other(START, json!({}))),
                     // The node subscribes anew, or enters a new view.
                     What::Session => {

@@ -5,6 +5,7 @@
 
 mod elections;
 pub(crate) mod files;
+pub(crate) mod flushes;
 mod gaps;
 #[cfg(test)]
 mod ground_truth;
@@ -18,25 +19,28 @@ pub(crate) mod quotes;
 pub(crate) mod reader;
 mod reused_numbers;
 mod senders;
+mod sends;
 mod streams;
 pub(crate) mod texts;
 mod writer;
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
-use temblor_checkers::logs::{CUT, Summary};
+use temblor_checkers::logs::{CUT, Flushing, Summary};
 use temblor_checkers::messaging::Subscriptions;
 use temblor_checkers::options::FifoGaps;
 
+pub(crate) use sends::Step;
 use texts::{Fact, Key, Naming};
 
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
+type HashSet<T> = std::collections::HashSet<T, foldhash::fast::RandomState>;
 
 /// The most events of all logs together.
 const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
 
 /// The events in the logs of all nodes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct EventLogs {
     nodes: Vec<NodeLog>,
     naming: Naming,
@@ -53,22 +57,28 @@ pub(crate) struct EventLogs {
     stray_lines: std::collections::BTreeMap<Key, (String, u32)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct NodeLog {
     name: String,
     segments: Vec<Segment>,
     /// Whether lines may be missing before and after each of its lines.
     is_sparse: bool,
+    /// Whether it has a pattern for acknowledgements, so that a send without one is not owed.
+    logs_acknowledgements: bool,
+    /// Whether it is declared to log each send before it makes it.
+    is_flushed: bool,
 }
 
 /// What a node logged between one start of its program and the next.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Segment {
     events: Vec<Event>,
     began: Arrival,
     ended: Arrival,
     ending: Ending,
     intact: Intact,
+    /// How many threads were busy at the kill that ended it. `None` if lines may be lost in other ways.
+    busy_threads: Option<u64>,
 }
 
 /// The lines that a cut spares, because another daemon of the node writes them.
@@ -100,7 +110,7 @@ pub(crate) struct Arrival {
     pub ns: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Event {
     at: Arrival,
     stream: u8,
@@ -118,6 +128,11 @@ enum What {
     Deliver {
         sender: Option<u32>,
         key: u64,
+    },
+    /// A later step of a send.
+    Send {
+        key: u64,
+        step: Step,
     },
     Applied(Box<Applied>),
     Election(Box<Fact>),
@@ -143,7 +158,11 @@ struct Applied {
 #[derive(Debug)]
 enum Op {
     Broadcast(u32),
-    Gap { is_anywhere: bool },
+    /// An attempt to send a message that has no place in the node's order, or the outcome of any send.
+    Send(u32, Step),
+    Gap {
+        is_anywhere: bool,
+    },
     Deliver(u32),
     Applied(Option<u32>, Box<Applied>),
     Other(Box<(&'static str, Value)>),
@@ -156,7 +175,7 @@ struct Promised {
     at_most_once: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Interner {
     positions: HashMap<String, u32>,
     texts: Vec<String>,
@@ -180,7 +199,13 @@ impl EventLogs {
 
     fn add_node(&mut self, name: &str) {
         self.alias(self.nodes.len(), name);
-        self.nodes.push(NodeLog { name: name.to_owned(), segments: Vec::new(), is_sparse: false });
+        self.nodes.push(NodeLog {
+            name: name.to_owned(),
+            segments: Vec::new(),
+            is_sparse: false,
+            logs_acknowledgements: false,
+            is_flushed: false,
+        });
     }
 
     /// Whether it takes no more events.
@@ -198,6 +223,30 @@ impl EventLogs {
         self.summary.may_be_buffered = true;
     }
 
+    /// The nodes with these names have a pattern for acknowledgements.
+    pub fn expect_acknowledgements(&mut self, names: &[String]) {
+        for node in &mut self.nodes {
+            node.logs_acknowledgements = names.contains(&node.name);
+        }
+    }
+
+    /// Records when the programs of a node write their lines.
+    pub fn set_flushing(&mut self, node: usize, flushing: Flushing) {
+        let node = &mut self.nodes[node];
+        node.is_flushed = flushing == Flushing::Declared;
+        self.summary.flushing.insert(node.name.clone(), flushing);
+    }
+
+    /// Records how many threads were busy at the kill that is about to end a node's current segment.
+    pub fn set_busy_threads(&mut self, node: usize, busy_threads: Option<u64>) {
+        self.nodes[node].segments.last_mut().expect("a program starts before it is killed").busy_threads = busy_threads;
+    }
+
+    /// How many events there are.
+    pub fn count(&self) -> usize {
+        self.count
+    }
+
     /// Logs may call a node by this name. It no longer means another one.
     pub fn alias(&mut self, node: usize, name: &str) {
         self.aliases.insert(self.words.intern(name), node);
@@ -206,8 +255,14 @@ impl EventLogs {
     /// A node's program starts.
     pub fn begin(&mut self, node: usize, at: Arrival) {
         let ended = Arrival { ops: Arrival::AFTER_STOP, ..at };
-        let segment =
-            Segment { events: Vec::new(), began: at, ended, ending: Ending::Killed, intact: Intact::default() };
+        let segment = Segment {
+            events: Vec::new(),
+            began: at,
+            ended,
+            ending: Ending::Killed,
+            intact: Intact::default(),
+            busy_threads: None,
+        };
         self.nodes[node].segments.push(segment);
     }
 
@@ -216,7 +271,10 @@ impl EventLogs {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it ends");
         segment.ended = at;
         segment.ending = match ending {
-            _ if self.summary.truncated => Ending::Killed,
+            _ if self.summary.truncated => {
+                segment.busy_threads = None;
+                Ending::Killed
+            }
             Ending::Flushed | Ending::Unflushed if self.summary.settled => Ending::Complete,
             ending => ending,
         };
@@ -257,6 +315,9 @@ impl EventLogs {
             (Key::Start, _) => What::Start,
             (Key::Session, _) => What::Session,
             (Key::Broadcast, _) => What::Broadcast { key },
+            (Key::Acknowledged, _) => What::Send { key, step: Step::Acknowledged },
+            (Key::Refused, _) => What::Send { key, step: Step::Refused },
+            (Key::Abandoned, _) => What::Send { key, step: Step::Abandoned },
             (Key::Deliver, _) => What::Deliver { sender: word(&fact.node), key },
             _ => What::Election(Box::new(fact)),
         };
@@ -291,6 +352,9 @@ impl Segment {
         if !intact.is_empty() {
             value["intact"] = json!(intact);
         }
+        if let Some(threads) = self.busy_threads.filter(|_| self.ending == Ending::Killed) {
+            value["busy"] = json!(threads);
+        }
         if !resent.is_empty() {
             value["resent"] = json!(resent);
         }
@@ -304,7 +368,7 @@ impl Op {
         match self {
             Self::Deliver(message) => Some(*message),
             Self::Applied(message, _) => *message,
-            Self::Broadcast(_) | Self::Gap { .. } | Self::Other(_) => None,
+            Self::Broadcast(_) | Self::Send(..) | Self::Gap { .. } | Self::Other(_) => None,
         }
     }
 

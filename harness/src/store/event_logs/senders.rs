@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use temblor_checkers::options::FifoGaps;
 
+use super::texts::Naming;
 use super::{Arrival, Ending, Promised, Segment, What};
 
 /// How long a program that flushes each line may take from a send to its line, in ns.
@@ -44,12 +45,12 @@ struct Span {
 }
 
 impl Sender {
-    /// Summarizes a node's log. The flags say whether the user's patterns have numbers, and cover broadcasts at all.
-    pub fn new(segments: &[Segment], has_numbers: bool, has_broadcasts: bool) -> Self {
+    /// Summarizes a node's log. `is_flushed` says that the node logs each send before it makes it.
+    pub fn new(segments: &[Segment], Naming { has_numbers, has_broadcasts, .. }: Naming, is_flushed: bool) -> Self {
         let mut sender =
             Self { spans: Vec::new(), epochs: Vec::new(), is_rising: has_numbers, is_consecutive: has_numbers };
         for segment in segments {
-            sender.add_span(segment, has_broadcasts);
+            sender.add_span(segment, has_broadcasts, is_flushed);
         }
 
         if has_numbers && sender.may_restart_numbers() {
@@ -62,7 +63,7 @@ impl Sender {
         sender
     }
 
-    fn add_span(&mut self, segment: &Segment, has_broadcasts: bool) {
+    fn add_span(&mut self, segment: &Segment, has_broadcasts: bool, is_flushed: bool) {
         let mut numbers: Option<(u64, u64)> = None;
         let mut gaps = Vec::new();
         for event in &segment.events {
@@ -87,6 +88,9 @@ impl Sender {
             Ending::Killed
         } else if segment.intact.broadcasts {
             // The daemon that ended is not the one that logs broadcasts, so none of those lines are lost.
+            Ending::Complete
+        } else if is_flushed && segment.ending == Ending::Killed && segment.busy_threads.is_some() {
+            // A kill can't come between a send and a line that was written before it.
             Ending::Complete
         } else {
             segment.ending

@@ -14,6 +14,7 @@ impl Event {
         match &self.what {
             What::Broadcast { .. } => Key::Broadcast,
             What::Deliver { .. } | What::Session => Key::Deliver,
+            What::Send { .. } => Key::Acknowledged,
             What::Applied(applied) => applied.key,
             What::Start | What::Gap => Key::Start,
             What::Election(fact) if fact.key == Key::Vote => Key::Vote,
@@ -48,7 +49,7 @@ impl Segment {
                 self.events.retain(|event| event.order() != key || event.stream == longest);
             }
         }
-        let of_messages = self.events.iter().filter(|event| event.order().is_of_messages());
+        let of_messages = self.events.iter().filter(|event| matches!(event.order(), Key::Broadcast | Key::Deliver));
         summary.separate_streams |= BTreeSet::from_iter(of_messages.map(|event| event.stream)).len() > 1;
         strays
     }
@@ -61,6 +62,7 @@ impl Segment {
             segments.push(Self { events: self.events.split_off(last + 1), ..self });
             (self.ended, self.ending) = (self.events[last].at, Ending::Killed);
             self.intact = Intact::default();
+            self.busy_threads = None;
         }
         segments.push(self);
         segments.reverse();

@@ -27,6 +27,10 @@ pub(crate) enum Key {
     /// A node subscribes anew, or enters a new view.
     Session,
     Installed,
+    /// The outcomes of a send. A failure comes first, since "not acknowledged" contains "acknowledged".
+    Refused,
+    Abandoned,
+    Acknowledged,
     #[default]
     Deliver,
     Broadcast,
@@ -79,7 +83,7 @@ pub(crate) struct Naming {
 
 impl Key {
     /// The keys of a description.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 15] = [
         Self::Broadcast,
         Self::Deliver,
         Self::Leader,
@@ -92,6 +96,9 @@ impl Key {
         Self::Start,
         Self::Term,
         Self::Session,
+        Self::Acknowledged,
+        Self::Refused,
+        Self::Abandoned,
     ];
     /// The keys that only log files need.
     pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
@@ -106,6 +113,9 @@ impl Key {
             Self::Term => "term",
             Self::Session => "session",
             Self::Installed => "installed",
+            Self::Refused => "refused",
+            Self::Abandoned => "abandoned",
+            Self::Acknowledged => "acknowledged",
             Self::Deliver => "deliver",
             Self::Broadcast => "broadcast",
             Self::State => "state",
@@ -117,7 +127,12 @@ impl Key {
     }
 
     pub fn is_of_messages(self) -> bool {
-        matches!(self, Self::Broadcast | Self::Deliver)
+        matches!(self, Self::Broadcast | Self::Deliver) || self.is_outcome()
+    }
+
+    /// Whether its lines say what became of a send.
+    pub fn is_outcome(self) -> bool {
+        matches!(self, Self::Acknowledged | Self::Refused | Self::Abandoned)
     }
 
     pub(super) fn placeholders(self) -> &'static [&'static str] {
@@ -126,7 +141,9 @@ impl Key {
             Self::Node | Self::Start => &[SELF],
             Self::Session => &["<group>", SELF],
             Self::Identity => &["<node>", SELF],
-            Self::Broadcast => &["<id>", "<sender>", "<number>", "<group>", SELF],
+            Self::Broadcast | Self::Acknowledged | Self::Refused | Self::Abandoned => {
+                &["<id>", "<sender>", "<number>", "<group>", SELF]
+            }
             Self::Deliver => &["<id>", "<sender>", "<number>", "<pos>", "<entry>", "<hash>", "<group>", SELF],
             Self::Installed | Self::State => &["<pos>", "<hash>", "<group>", SELF],
             Self::Vote | Self::Follows => &["<term>", "<node>", "<group>", SELF],
@@ -153,7 +170,9 @@ impl Key {
             (Self::Run, Some(it), _) => &format!("can't contain {it}, only {ANY}"),
             (_, Some(it), _) => &format!("can't contain {it}, only {} and {ANY}", self.placeholders().join(", ")),
             (.., Some(it)) => &format!("contains {it} twice; write {ANY} for the second one"),
-            (Self::Broadcast, ..) if has("<id>") == has("<number>") => "needs either <id> or <number>",
+            _ if (self == Self::Broadcast || self.is_outcome()) && has("<id>") == has("<number>") => {
+                "needs either <id> or <number>"
+            }
             (Self::Deliver, ..) if has("<pos>") && (has("<number>") || has("<id>") && has("<entry>")) => {
                 "with <pos> names its entry by either <id> or <entry>"
             }
@@ -170,7 +189,7 @@ impl Key {
             (Self::Node, ..) if !has(SELF) => "needs <node>",
             _ => return Ok(()),
         };
-        let article = if self.name().starts_with('i') { "an" } else { "a" };
+        let article = if self.name().starts_with(['a', 'i']) { "an" } else { "a" };
         Err(format!("{article} `{}` pattern {why}", self.name()))
     }
 }
@@ -214,13 +233,14 @@ impl Naming {
             let why = match key {
                 Key::Broadcast if !naming.has_deliveries => "a `broadcast` pattern also needs a `deliver` pattern",
                 Key::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
+                _ if key.is_outcome() && !naming.has_broadcasts => "this pattern also needs a `broadcast` pattern",
                 Key::Deliver if naming.has_indexes && !text.contains("<pos>") => {
                     "this pattern needs <pos>, as the other `deliver` patterns have it"
                 }
                 Key::Installed | Key::State if naming.has_deliveries && !naming.has_indexes => {
                     "this pattern needs <pos> in the `deliver` patterns too"
                 }
-                Key::Broadcast | Key::Deliver if names_message(&text.as_str()) && differs => {
+                _ if key.is_of_messages() && names_message(&text.as_str()) && differs => {
                     &format!("this pattern must identify messages in the same way as {first:?}")
                 }
                 _ => continue,

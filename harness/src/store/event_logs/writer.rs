@@ -21,7 +21,7 @@ use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
 use super::messages::Resolved;
 use super::texts::Key;
-use super::{Applied, Arrival, EventLogs, HashMap, Op, Promised};
+use super::{Applied, Arrival, EventLogs, HashMap, Op, Promised, Step};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
 use crate::store::event_logs::quotes::{Quote, Quotes};
@@ -62,9 +62,26 @@ struct Recorded<'a> {
 }
 
 impl Recorded<'_> {
+    /// A node's process is its name, while a client's is a number.
+    fn is_of_client(&self) -> bool {
+        !self.process.get().starts_with('"')
+    }
+
     fn is_nemesis(&self, f: &str) -> bool {
         self.f == f && self.process.get() == r#""nemesis""#
     }
+}
+
+/// The history that a run has recorded.
+#[derive(Clone, Copy)]
+struct RunHistory<'a> {
+    path: &'a Path,
+    header: &'a Header,
+    /// The quotes of its ops.
+    recorded: &'a BTreeMap<u64, u32>,
+    quotes: &'a Quotes,
+    /// The present time, in ns, if the run is still going on.
+    preview_ns: Option<u64>,
 }
 
 /// What the recorded ops show about messages.
@@ -80,17 +97,39 @@ impl EventLogs {
     /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already
     /// has. Returns the quote of each op.
     pub fn merge_into(
-        mut self,
+        self,
         path: &Path,
         header: &Header,
         recorded: &BTreeMap<u64, u32>,
         quotes: &Quotes,
     ) -> io::Result<Vec<u32>> {
+        let mut draft = Draft::of(path)?;
+        let history = RunHistory { path, header, recorded, quotes, preview_ns: None };
+        let quotes = self.merge(&history, draft.file())?;
+        draft.keep().map(|()| quotes)
+    }
+
+    /// The history of a run that is still going on, as it would be if the run ended at this time. It lacks the requests
+    /// that are no broadcasts, since those take long to check.
+    pub fn into_preview(self, path: &Path, header: &Header, now_ns: u64) -> io::Result<Vec<u8>> {
+        let mut preview = Vec::new();
+        let history = RunHistory {
+            path,
+            header,
+            recorded: &BTreeMap::new(),
+            quotes: &Quotes::default(),
+            preview_ns: Some(now_ns),
+        };
+        self.merge(&history, &mut preview)?;
+        Ok(preview)
+    }
+
+    fn merge(mut self, history: &RunHistory<'_>, out: &mut dyn Write) -> io::Result<Vec<u32>> {
+        let RunHistory { path, header, recorded, quotes, preview_ns } = *history;
         let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
         // Decide which message each log line means. The promised guarantees (FIFO, at most once) narrow that down.
         // `true`: the history already has the nodes' claims to be leader from before the final SIGTERM.
         let resolved = self.resolve(Promised::of(header), has_requests, true);
-        let mut draft = Draft::of(path)?;
 
         // The summary is an op that tells the checker what the logs can't prove. If a node has spread one kind of event
         // (`key`) over several files, the summary quotes one such stray line as an example.
@@ -101,12 +140,15 @@ impl EventLogs {
             }
         }
 
-        let mut writer = Writer::new(draft.file(), &self, resolved, has_numbers);
+        let mut writer = Writer::new(out, &self, resolved, has_numbers);
         let mut summary = Some(json!(self.summary));
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
             let op: Recorded<'_> = serde_json::from_str(&line)?;
             writer.events_until(index, op.time)?;
+            if preview_ns.is_some() && op.is_of_client() && op.f != "broadcast" {
+                continue;
+            }
             // `drained` ends the run. Before it go a `STOP` op for the final SIGTERM, the events that programs logged
             // after that signal, and the summary.
             if op.is_nemesis("drained")
@@ -127,9 +169,13 @@ impl EventLogs {
             writer.events_until(Arrival::AFTER_STOP, u64::MAX)?;
             writer.op("nemesis", "info", SUMMARY, &summary)?;
         }
-        let quotes = writer.finish()?;
-        draft.keep().map(|()| quotes)
+        if let Some(now_ns) = preview_ns {
+            writer.time_ns = now_ns.max(writer.time_ns);
+            writer.op("nemesis", "ok", "drained", &json!({}))?;
+        }
+        writer.finish()
     }
+
     /// Reads the recorded history once, for its heal and for the messages that it has already.
     fn scan_history(&mut self, path: &Path, header: &Header) -> io::Result<RecordedMessages> {
         let mut messages = RecordedMessages::default();
@@ -151,9 +197,7 @@ impl EventLogs {
 
             // If nodes both report and log a kind of event, the two sources have no common order.
             let is_logged = if op.f == "broadcast" { self.naming.has_broadcasts } else { self.naming.has_deliveries };
-            // A node's process is its name, while a client's is a number.
-            let is_from_node = op.process.get().starts_with('"');
-            if is_logged && is_from_node {
+            if is_logged && !op.is_of_client() {
                 self.summary.unordered.insert(op.f);
             }
         }
@@ -171,8 +215,8 @@ impl<'a> Writer<'a> {
     ) -> Self {
         let mut due = vec![None; messages.len()];
         for (at, op) in ops.iter().flatten() {
-            if let Op::Broadcast(message) = op {
-                due[*message as usize] = Some(at.ops);
+            if let Op::Broadcast(message) | Op::Send(message, Step::Attempt | Step::Probe) = op {
+                due[*message as usize].get_or_insert(at.ops);
             }
         }
         let nodes = logs.nodes.iter().map(|node| json!(node.name).to_string());
@@ -247,6 +291,7 @@ impl<'a> Writer<'a> {
                 ("broadcast", &self.ids[message as usize])
             }
             Op::Deliver(message) => ("deliver", &self.ids[message as usize]),
+            Op::Send(message, step) => (step.f(), &self.value_of_send(message, step)),
             // Log lines are missing here. With `anywhere`, they may also be missing before each later line.
             Op::Gap { is_anywhere: true } => (GAP, &json!({ "anywhere": true }).to_string()),
             Op::Gap { is_anywhere: false } => (GAP, &json!({}).to_string()),
@@ -266,6 +311,21 @@ impl<'a> Writer<'a> {
     fn with_group(&mut self, message: u32) -> Option<String> {
         let group = json!(self.words[self.groups.remove(&message)? as usize]);
         Some(format!(r#"{{"message":{},"group":{group}}}"#, self.ids[message as usize]))
+    }
+
+    /// The value for a step of a send.
+    fn value_of_send(&mut self, message: u32, step: Step) -> String {
+        let mut fields = format!(r#""message":{}"#, self.ids[message as usize]);
+        if let Step::Attempt | Step::Probe = step {
+            self.due[message as usize] = None;
+            if let Some(group) = self.groups.remove(&message) {
+                fields += &format!(r#","group":{}"#, json!(self.words[group as usize]));
+            }
+        }
+        if step == Step::Probe {
+            fields += r#","probe":true"#;
+        }
+        format!("{{{fields}}}")
     }
 
     /// Completes the line of an entry, a snapshot or a state at an index of a replicated log.

@@ -60,7 +60,7 @@ impl Description {
         self.placed_commands_of_clients().into_iter().filter(|placed| placed.is_on_host).map(|placed| placed.command)
     }
 
-    /// The client commands: actions, adapters, set-up steps, readiness checks, and those of membership, replicas and upgrades.
+    /// The client commands: actions, adapters, set-up steps, readiness checks, and probes, and those of membership, replicas and upgrades.
     fn placed_commands_of_clients(&self) -> Vec<PlacedCommand<'_>> {
         let mut commands = Vec::new();
         for action in &self.action {
@@ -82,6 +82,9 @@ impl Description {
         }
         for table in &self.replica_tables {
             commands.push(placed(table.command.get_ref(), table.container.is_none()));
+        }
+        for process in self.process.iter().filter(|process| !process.probe.is_empty()) {
+            commands.push(placed(&process.probe, process.image.is_none()));
         }
         for command in self.upgrade.commands() {
             commands.push(placed(command, self.upgrade.within.is_none()));

@@ -107,6 +107,7 @@ impl Real {
         let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_text_on(node, key)).cloned());
         guarantees.logs = Key::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
         guarantees.logs.retain(|_, nodes| !nodes.is_empty());
+        guarantees.watches_logs = self.description.reads_logs_to_the_end();
         guarantees.messaging = self.description.messaging(&plan.nodes);
         guarantees.other_workloads = self.description.of_other_workloads(&plan.workload);
         guarantees.faulty_return = plan.surroundings.faulty_return && !plan.faulty.is_empty();

@@ -13,6 +13,7 @@ use super::forbidden::{Forbidden, Hit};
 use super::placeholders::Words;
 use super::process::Process;
 use super::tail::Tail;
+use crate::store::event_logs::flushes::{Batch, Piece};
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::logged_errors::LoggedError;
@@ -23,8 +24,6 @@ use crate::testbed::disk::served::ServedDisk;
 const LINE_MAX: usize = 2_000;
 /// The size of a read, in bytes.
 const PIECE: u64 = 1 << 20;
-/// No runtime has an output buffer this small, in bytes. So a shorter piece of a log was flushed on purpose.
-const BUFFER_MIN: usize = 1_000;
 
 /// A watcher of one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
@@ -39,6 +38,8 @@ pub struct Claims {
     last: Option<&'static str>,
     /// Whether the log is stderr alone, which runtimes don't buffer.
     is_unbuffered: bool,
+    /// Whether the previous poll found new lines.
+    was_growing: bool,
     /// The number of lines before the read position.
     lines: u64,
     traces: TraceReader,
@@ -72,8 +73,8 @@ pub(crate) struct Match {
     pub line: u64,
     /// The text of the line, cut to a maximum length.
     pub text: String,
-    /// Whether the way in which the line arrived shows that the program flushes such lines at once.
-    pub is_flushed: bool,
+    /// How the line arrived, if it is the first with its key in a piece of the log.
+    pub batch: Option<Batch>,
 }
 
 /// How much of a log to read.
@@ -100,6 +101,7 @@ impl Claims {
             forbidden: None,
             last: None,
             is_unbuffered: false,
+            was_growing: false,
             lines: 0,
             traces: TraceReader::default(),
         }
@@ -179,14 +181,25 @@ impl Claims {
             self.lines = 0;
         }
         let length = self.tail.length(disk);
+        let is_growing = self.tail.at < length;
         while self.tail.at < length
             && let Some(text) = self.next_piece(extent, disk)
         {
+            let first = signs.len();
             self.search(&text, extent, now, &mut signs);
+            let piece = Piece {
+                bytes: text.len(),
+                is_last: extent >= Extent::All,
+                is_of_stderr: self.is_unbuffered,
+                continues_stream: self.was_growing && self.tail.at >= length,
+            };
+            mark_batches(&mut signs[first..], piece);
             if extent == Extent::Piece {
                 break;
             }
         }
+        // A log that ends within a line is never read to its end, so it is not seen to grow.
+        self.was_growing = is_growing && self.tail.at >= length;
 
         let traces = if extent == Extent::Piece { self.traces.take_finished(now) } else { self.traces.take_all() };
         signs.extend(self.signs_of_traces(&traces));
@@ -240,17 +253,14 @@ impl Claims {
         let may_have_hit = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
         let is_last_line_cut = extent != Extent::Finished && !text.ends_with('\n');
         let complete_lines = raw_lines.len() - usize::from(is_last_line_cut);
-        // A program may flush after every few deliveries, so a line about a message shows a flush only if it came alone.
-        let shows_flush = |key: Key| text.len() < BUFFER_MIN && (lines.len() == 1 || !key.is_of_messages());
         for (at, line) in lines.iter().enumerate() {
             let mut is_message = false;
             let facts = line.split('\r').flat_map(|part| self.reader.read(part));
             // A match that reaches the end of a cut line may be missing a part of its value.
             for fact in facts.filter(|fact| at < complete_lines || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
-                let is_flushed = extent < Extent::All && (self.is_unbuffered || shows_flush(fact.key));
                 let number = self.lines + at as u64 + 1;
-                signs.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), is_flushed })));
+                signs.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), batch: None })));
             }
             for (name, reader) in &mut self.events {
                 if !reader.read(line).is_empty() {
@@ -276,6 +286,19 @@ impl Claims {
             }
         }
         self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
+    }
+}
+
+/// Notes how the lines of each key arrived, in the first match with that key among the signs of one piece.
+fn mark_batches(signs: &mut [Sign], piece: Piece) {
+    let mut firsts: BTreeMap<Key, (&mut Match, usize)> = BTreeMap::new();
+    for sign in signs {
+        if let Sign::Fact(found) = sign {
+            firsts.entry(found.fact.key).or_insert((found, 0)).1 += 1;
+        }
+    }
+    for (key, (found, lines)) in firsts {
+        found.batch = Some(piece.batch(key, lines));
     }
 }
 

@@ -27,7 +27,7 @@ use super::python::without_shim;
 use super::ready::Ready;
 use super::roles::Role;
 use super::site::{Life, Site, Written};
-use super::{Claims, MemberView, Real};
+use super::{Claims, MemberView, Real, line_buffering};
 use crate::host::wildcard::Wildcard;
 use crate::testbed::machines::control::{STDOUT_LOG, STDOUT_VARIABLE};
 use crate::testbed::machines::{EXITED, MachineSpec, Program, address, seen_inside};
@@ -200,6 +200,7 @@ impl Real {
             life: Life::Daemon,
         };
         let mut program = site.program(&written, environment)?;
+        line_buffering::enable(site, process, &mut program)?;
         // The machine reads the daemon's restart policy from this variable.
         program.environment.extend(process.restart_variable());
         Ok(program)

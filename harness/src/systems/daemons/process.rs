@@ -59,7 +59,7 @@ pub struct Process {
     /// Texts in its log that mean that this node leads.
     #[serde(default)]
     pub leader: Vec<String>,
-    /// Texts that show a broadcast. Each key from here to `term` lists the texts for the event of its name.
+    /// Texts that show a broadcast. Each key from here to `abandoned` lists the texts for the event of its name.
     #[serde(default)]
     pub(super) broadcast: Vec<String>,
     #[serde(default)]
@@ -80,6 +80,17 @@ pub struct Process {
     pub(super) term: Vec<String>,
     #[serde(default)]
     pub(super) session: Vec<String>,
+    #[serde(default)]
+    pub(super) acknowledged: Vec<String>,
+    #[serde(default)]
+    pub(super) refused: Vec<String>,
+    #[serde(default)]
+    pub(super) abandoned: Vec<String>,
+    /// Whether the daemon writes each line at once: a send before it sends, and a delivery before it acknowledges.
+    pub(crate) flushed: Option<bool>,
+    /// The command that publishes the message `{id}` to `{group}`, once the system has settled.
+    #[serde(default)]
+    pub(crate) probe: Vec<String>,
     /// Texts in which the daemon states the name that logs use for this node.
     #[serde(default)]
     pub(super) identity: Vec<String>,
@@ -125,8 +136,41 @@ impl Process {
             &self.start,
             &self.term,
             &self.session,
+            &self.acknowledged,
+            &self.refused,
+            &self.abandoned,
         ];
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
+    }
+
+    pub(crate) fn has_text(&self, key: Key) -> bool {
+        self.texts().iter().any(|(text_key, _)| *text_key == key)
+    }
+
+    /// Whether the daemon logs to a file on its node's disk.
+    pub(crate) fn has_log_file(&self) -> bool {
+        self.log_file.is_some()
+    }
+
+    /// Why `flushed` or `probe` can't work with the daemon's patterns: the key, and the reason.
+    fn misused_key(&self, naming: Naming) -> Option<(&'static str, &'static str)> {
+        if self.flushed.is_some() && self.texts().is_empty() {
+            return Some(("flushed", "`flushed` is about the lines of events, but this process has no pattern"));
+        }
+        let why = if self.probe.is_empty() {
+            return None;
+        } else if !self.has_text(Key::Broadcast) && !self.has_text(Key::Deliver) {
+            "`probe` belongs to a process with a `broadcast` or `deliver` pattern"
+        } else if naming.has_numbers || !naming.has_broadcasts {
+            "`probe` needs <id> in the `broadcast` and `deliver` patterns"
+        } else if !self.probe.iter().any(|word| word.contains("{id}")) {
+            "`probe` must publish the message {id}"
+        } else if naming.has_groups != self.probe.iter().any(|word| word.contains("{group}")) {
+            "`probe` needs {group} if, and only if, the patterns have <group>"
+        } else {
+            return None;
+        };
+        Some(("probe", why))
     }
 
     /// The values of the daemon's environment variables, for any version.
@@ -187,12 +231,15 @@ impl Description {
     /// Validates the texts and log files of all daemons. Mistakes are located in `source`, the description's text.
     pub(super) fn check_texts(&self, source: &str) -> Result<(), Mistake> {
         let texts = self.texts();
-        if let Err((position, why)) = Naming::of(&texts) {
+        let naming = Naming::of(&texts).map_err(|(position, why)| {
             // Point at the text itself if the source has it verbatim, and otherwise at its key.
             let (key, text) = texts[position];
             let is_verbatim = source.contains(text) && !text.trim().is_empty();
             let pattern = if is_verbatim { escape(text) } else { format!(r"{}\s*=", key.name()) };
-            return Err(near(source, &pattern, why));
+            near(source, &pattern, why)
+        })?;
+        if let Some((key, why)) = self.process.iter().find_map(|daemon| daemon.misused_key(naming)) {
+            return Err(near(source, &format!(r"{key}\s*="), why.to_owned()));
         }
         self.process.iter().try_for_each(Process::check_log_file)
     }
@@ -224,6 +271,8 @@ impl Real {
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
         logs.subscriptions = description.subscriptions;
+        let acknowledging = names.iter().filter(|name| self.has_text_on(name, Key::Acknowledged));
+        logs.expect_acknowledgements(&Vec::from_iter(acknowledging.cloned()));
         // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
         // number means a node that broadcasts, or else one that has any texts.
         for key in Key::ALL.into_iter().rev() {
@@ -244,6 +293,6 @@ impl Real {
     /// Whether some daemon on this node has a text with this key.
     pub(crate) fn has_text_on(&self, node: &str, key: Key) -> bool {
         let mut daemons = self.description.processes_of(self.role(node));
-        daemons.any(|(_, daemon)| daemon.texts().iter().any(|(text_key, _)| *text_key == key))
+        daemons.any(|(_, daemon)| daemon.has_text(key))
     }
 }

@@ -32,6 +32,8 @@ pub(crate) const FAIL_ON_VARIABLE: &str = "TEMBLOR_FAIL_ON";
 /// The variable that gives the stdout of a daemon a log of its own, and the ending of that file.
 pub(crate) const STDOUT_VARIABLE: &str = "TEMBLOR_SEPARATE_STDOUT";
 pub(crate) const STDOUT_LOG: &str = "stdout.log";
+/// The fault of the SIGTERM that ends a run, which has none.
+pub(crate) const END_OF_RUN: u32 = u32::MAX;
 /// The status of a command that was ended for its output.
 pub(crate) const FLOODED: &str = "more than 64 MB of output";
 
@@ -50,6 +52,8 @@ pub(crate) enum JobId {
     Copy(u32),
     /// A command that sends background requests. Its evidence is [`Successes`] as JSON.
     Background(u32),
+    /// A command that publishes a fresh message.
+    Probe(u32),
 }
 
 /// What a command that sends background requests has printed.
@@ -105,6 +109,8 @@ pub(crate) enum Response {
     Ended { daemon: String, status: String, is_terminated: bool },
     /// A daemon has exited, and its restart policy covers that. It waits to be released.
     Exited { daemon: String, status: String },
+    /// So many threads were busy when daemons that log their events got a fault's SIGKILL or SIGTERM.
+    Interrupted { busy_threads: u64 },
     /// The adapter may end now without ending the machine.
     Closing,
     /// It runs again.

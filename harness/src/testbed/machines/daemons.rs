@@ -59,6 +59,19 @@ impl<'a> Daemons<'a> {
         Ok(())
     }
 
+    /// The process of a running daemon, and its descendants.
+    pub fn family_of(&self, name: &str) -> Vec<Pid> {
+        let running = self.running.iter().filter(|(_, daemon)| daemon.name == name);
+        let mut family = Vec::from_iter(running.map(|(pid, _)| *pid));
+        let parents = parents();
+        let mut searched = 0;
+        while let Some(&parent) = family.get(searched) {
+            family.extend(parents.iter().filter(|(_, its_parent)| **its_parent == parent).map(|(pid, _)| *pid));
+            searched += 1;
+        }
+        family
+    }
+
     /// Continues what a fault has stopped.
     pub fn resume(&mut self, fault: u32) -> Result<String, String> {
         send(&self.stopped.remove(&fault).ok_or("it is not stopped")?, Signal::SIGCONT);

@@ -16,12 +16,12 @@ use nix::unistd::Pid;
 use temblor_checkers::status::crash_signal;
 
 use super::actions::Action;
-use super::control::{Channel, DaemonOrder, JobId, Request, Response, line};
+use super::control::{Channel, DaemonOrder, END_OF_RUN, JobId, Request, Response, STDOUT_VARIABLE, line};
 use super::daemons::{Daemons, parents, send};
 use super::init::start;
 use super::machine_spec::{MachineSpec, Program};
 use super::restarts::Restarts;
-use crate::host::containment::{ANY, Wait, reap, status_text};
+use crate::host::containment::{ANY, ProcEntry, Standstill, Wait, reap, status_text};
 
 /// How long daemons may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(10);
@@ -187,7 +187,7 @@ impl<'a> Supervisor<'a> {
         self.restarts.cancel();
         let name = |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
         let names = self.of_daemons().into_iter().filter_map(name).collect();
-        send(self.daemons.running.iter().map(|(pid, _)| pid), Signal::SIGTERM);
+        self.send_sigterm(fault, &Vec::from_iter(self.daemons.running.iter().map(|(pid, _)| *pid)));
         self.shutdown = Some(Shutdown {
             fault: Some(fault),
             begun: Instant::now(),
@@ -201,6 +201,17 @@ impl<'a> Supervisor<'a> {
         }
     }
 
+    /// Sends SIGTERM. If it is for a fault, and daemons log their events, first sees what it interrupts.
+    fn send_sigterm(&mut self, fault: u32, processes: &[Pid]) {
+        if fault == END_OF_RUN || !self.machine_spec.daemons.iter().any(logs_events) {
+            return send(processes, Signal::SIGTERM);
+        }
+        let standstill = Standstill::of(&entries(self.of_daemons()));
+        send(processes, Signal::SIGTERM);
+        self.respond(&Response::Interrupted { busy_threads: standstill.busy_threads });
+        standstill.end();
+    }
+
     /// Returns the effect of an order, unless that has to be awaited.
     fn carry_out(&mut self, fault: u32, name: &str, order: DaemonOrder) -> io::Result<Option<Result<String, String>>> {
         let program = self.machine_spec.daemons.iter().find(|daemon| daemon.name == name);
@@ -208,7 +219,13 @@ impl<'a> Supervisor<'a> {
             (DaemonOrder::Continue, _) => Some(self.daemons.resume(fault)),
             _ if self.shutdown.is_some() => Some(Err("its node is shutting down".to_owned())),
             (_, None) => Some(Err("its node has no such daemon".to_owned())),
-            (DaemonOrder::Kill, _) => self.daemons.signal(fault, name, Signal::SIGKILL).err().map(Err),
+            (DaemonOrder::Kill, Some(program)) => {
+                if logs_events(program) {
+                    let busy_threads = Standstill::of(&entries(self.daemons.family_of(name))).busy_threads;
+                    self.respond(&Response::Interrupted { busy_threads });
+                }
+                self.daemons.signal(fault, name, Signal::SIGKILL).err().map(Err)
+            }
             (DaemonOrder::Stop, _) => self.daemons.signal(fault, name, Signal::SIGSTOP).err().map(Err),
             (DaemonOrder::Start, Some(program)) => {
                 let started = unblocked(|| start(self.machine_spec, program))?;
@@ -242,7 +259,7 @@ impl<'a> Supervisor<'a> {
         let left = self.of_daemons();
         // A wrapper script may end without passing the signal on.
         if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_orphaned, true) {
-            send(&left, Signal::SIGTERM);
+            self.send_sigterm(shutdown.fault.unwrap_or_default(), &Vec::from_iter(left.iter().copied()));
         }
         // The status of a process that has just ended has to come first.
         let has_zombie = waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
@@ -278,6 +295,16 @@ impl<'a> Supervisor<'a> {
             let _ = responses.write_all(&line(response));
         }
     }
+}
+
+/// Whether temblor reads events from the log of a daemon, whose order matters.
+fn logs_events(daemon: &Program) -> bool {
+    daemon.environment.contains_key(STDOUT_VARIABLE)
+}
+
+/// These processes in the machine's own /proc.
+fn entries(processes: impl IntoIterator<Item = Pid>) -> Vec<ProcEntry> {
+    processes.into_iter().map(|pid| ProcEntry { pid, folder: pid.as_raw() }).collect()
 }
 
 /// A descriptor that is readable when there is a child to wait for.

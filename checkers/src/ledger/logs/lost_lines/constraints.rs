@@ -1,5 +1,7 @@
 //! Where the promised orders and the times allow a message in the log of one receiver, and whether that is plausible.
 
+use std::ops::Range;
+
 use super::delivery_order::{DeliveryOrder, SenderOrder, add_proven_order, logged_order, sender_order};
 use super::happens_before::HappensBefore;
 use super::receiver::{Bounds, Cut, FirstLine, Receiver, Repeats};
@@ -73,8 +75,12 @@ impl<'a> Constraints<'a> {
 
     /// The first cut whose lost lines can hold a missing message.
     pub fn first_possible_cut(&self, id: Id) -> Option<Cut> {
-        let bounds = self.with_repeats.as_ref().unwrap_or(&self.as_logged);
-        Some(self.receiver.cuts[self.receiver.possible_cuts(id, bounds).next()?])
+        Some(self.receiver.cuts[self.possible_cuts(id).next()?])
+    }
+
+    /// All such cuts, by their places among the receiver's.
+    pub fn possible_cuts(&self, id: Id) -> Range<usize> {
+        self.receiver.possible_cuts(id, self.with_repeats.as_ref().unwrap_or(&self.as_logged))
     }
 
     /// The last cut that explains a missing message without any further assumption.

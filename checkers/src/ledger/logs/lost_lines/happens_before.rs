@@ -7,9 +7,10 @@ use super::delivery_order::SenderOrder;
 use super::precedence::{Builder, Precedence, Vertex};
 use super::receiver::Receiver;
 use super::{Context, Placements};
+use crate::ledger::logs::estimates::send_times::Certainty;
 use crate::ledger::logs::events::{EventKind, LogEvent};
-use crate::ledger::logs::send_times::Certainty;
 use crate::ledger::messages::Id;
+use crate::logs::Flushing;
 use crate::op::Node;
 
 /// The order of sends and cuts. The vertex of a message stands for its send.
@@ -42,6 +43,18 @@ impl HappensBefore {
             Some(times) => times.count_passed(&moments, self.certainty),
             None => vec![0; cx.ledger.messages.len()],
         };
+
+        // A flushed sender logs a message before it sends it, and all logs are read just before a cut is recorded.
+        let logs = &cx.ledger.logs;
+        for (_, events) in logs.events.iter().filter(|(node, _)| cx.ledger.flushing(*node) == Some(Flushing::Declared))
+        {
+            // Of several attempts to send a message, the first one counts.
+            for event in events.iter().rev() {
+                if let EventKind::Broadcast(id) | EventKind::Send(id) = event.kind {
+                    counts[id.at()] = moments.partition_point(|cut| cut.index < event.at.index) as u32;
+                }
+            }
+        }
 
         let late_messages = (0..).zip(counts.iter().copied()).filter(|(_, count)| *count > 0);
         let mut sources = Vec::from_iter(late_messages.chain(self.cuts[&receiver.node].iter().copied().zip(1..)));

@@ -15,8 +15,8 @@ while true; do
     count=$((count + 1))
     id=$name-$start-$count
     echo "sent $id on $topic"
-    # Giving up would leave a gap that is not the broker's fault.
     until publish "$topic" "$id"; do sleep 0.1; done
+    echo "confirmed $id"
     sleep 0.05
   done
 done

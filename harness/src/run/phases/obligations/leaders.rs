@@ -16,6 +16,11 @@ impl Obligations {
         }
     }
 
+    /// Stops waiting for a leader.
+    pub(crate) fn waive_leader(&mut self) {
+        self.owes_leader = false;
+    }
+
     /// Lets a node that takes no requests count as a leader.
     pub(crate) fn add_candidate(&mut self, node: usize) {
         self.candidates.insert(node);

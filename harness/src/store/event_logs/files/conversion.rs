@@ -159,6 +159,7 @@ impl Conversion<'_> {
             let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
         }
+        events.expect_acknowledgements(guarantees.logs.get(Key::Acknowledged.name()).map_or(&[], Vec::as_slice));
         let header = self.header(&names, events.naming);
 
         // Match deliveries with broadcasts. The two flags say whether a recorded history already has the requests and

@@ -11,10 +11,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Logs;
-use super::events::{EventKind, LogEvent};
 use super::shared_lag::{leads_ns, shared_lag_ns};
 use crate::ledger::faults::Moment;
+use crate::ledger::logs::Logs;
+use crate::ledger::logs::events::{EventKind, LogEvent};
 use crate::ledger::messages::Id;
 use crate::op::Node;
 
@@ -93,7 +93,7 @@ impl SendTimes {
         let mut existed_by = vec![u64::MAX; messages];
         let mut requests = vec![None; messages];
         for event in events.iter().flat_map(|(_, events)| events) {
-            if let EventKind::Deliver(id) | EventKind::Broadcast(id) | EventKind::Request(id) = event.kind {
+            if let Some(id) = event.kind.message() {
                 existed_by[id.at()] = existed_by[id.at()].min(event.at.time);
             }
             match event.kind {

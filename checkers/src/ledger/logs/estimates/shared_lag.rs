@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use super::events::EventKind;
 use super::send_times::{BLOCK_NS, has_own_time};
-use super::{BROADCAST, Logs};
+use crate::ledger::logs::events::EventKind;
+use crate::ledger::logs::{BROADCAST, Logs};
 use crate::op::Node;
 
 /// So many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.

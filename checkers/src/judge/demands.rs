@@ -1,0 +1,278 @@
+//! Holds a system to its promise to work once it has had `settle` without faults.
+//!
+//! A *period* is a stretch without faults, or the time from the heal to the end. A message is *fresh* if it was sent
+//! after the first `settle` of a period, and *overdue* if it is still missing after another. The checkers find the
+//! messages that never arrived. This module adds what they can't see:
+//! - [`overdue`]: messages that a stretch owed, even if a later restart has delivered them;
+//! - [`deafness`]: live subscribers that got no fresh message;
+//! - [`senders`]: senders that sent none, so that the run has not shown that messages arrive.
+//!
+//! While its demand lasts, a run judges previews of its history, and [`owed`] tells it whether to go on waiting.
+
+mod deafness;
+mod overdue;
+mod senders;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::evidence::Evidence;
+use super::groups::Recording;
+use super::outcome::{Judged, outside_the_model};
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::logs::events::EventKind;
+use crate::ledger::logs::watch::Watch;
+use crate::ledger::messages::Id;
+use crate::logs::Owed;
+use crate::messaging::{Messaging, Subscriptions};
+use crate::op::Node;
+use crate::options::FifoGaps;
+use crate::proof::{Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+use crate::text::seconds;
+use crate::verdict::{Judgement, Standing};
+
+const OF_DELIVERIES: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
+const OF_LEADERS: [&str; 2] = ["eventual-leadership", "one-leader-in-the-end"];
+const FIFO_ORDER: &str = "fifo-order";
+
+/// A time without faults, in ns.
+struct Period {
+    times: Range<u64>,
+    /// From when on messages are fresh.
+    fresh_ns: u64,
+    /// The line that ends it, unless it is the one after the heal.
+    last_line: Option<Moment>,
+}
+
+/// The messages of a history, with their times.
+struct Traffic<'a> {
+    end: &'a Ending<'a>,
+    watch: &'a Watch,
+    messaging: &'a Messaging,
+    /// The messages that count as broadcast.
+    sent: Vec<Sent<'a>>,
+    /// By receiver and message: its first delivery.
+    deliveries: BTreeMap<Node, Vec<Option<Moment>>>,
+    /// By receiver: the time of its very first delivery, in ns.
+    first_deliveries_ns: BTreeMap<Node, u64>,
+}
+
+#[derive(Clone, Copy)]
+struct Sent<'a> {
+    id: Id,
+    sender: Node,
+    group: Option<&'a str>,
+    /// From when on the system has it, in ns.
+    time_ns: u64,
+    /// When a crash of its sender released the system from it, in ns.
+    released_ns: u64,
+}
+
+/// What the periods show about one property.
+struct Shortfall {
+    tally: Tally<Proof>,
+    absences: Absences,
+    unknown: Option<String>,
+    unproven: Option<String>,
+}
+
+/// What the periods show, by promised property. Empty if the run did not watch its deliveries.
+pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> BTreeMap<&'static str, Finding> {
+    let end = evidence.end;
+    let mut findings = BTreeMap::new();
+    let properties = Vec::from_iter(delivery_promises(end));
+    let is_within_model = evidence.header.is_none_or(|header| outside_the_model(header, end).is_none());
+    if properties.is_empty() || !is_within_model || evidence.limits.has_overflowed {
+        return findings;
+    }
+    let Some(traffic) = Traffic::new(end, recording) else { return findings };
+
+    for property in properties {
+        let mut shortfall = Shortfall::new(senders::silent(&traffic));
+        for period in traffic.periods() {
+            if property == FIFO_ORDER {
+                deafness::add(&traffic, &period, &mut shortfall);
+            } else if !period.is_final() {
+                overdue::add(&traffic, &period, property, &mut shortfall);
+            }
+        }
+        findings.insert(property, shortfall.into_finding(end));
+    }
+    findings
+}
+
+/// What the demand still waits for, if the history is a preview.
+pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
+    let ledger = end.ledger;
+    let watch = ledger.logs.watch.as_ref()?;
+    let demand = watch.demand.filter(|demand| demand.ended.is_none())?;
+    let is_unmet = |property: &str| {
+        let Some(Judged { verdict, proofs, .. }) = judged.iter().find(|judged| judged.verdict.property == property)
+        else {
+            return false;
+        };
+        // No wait can mend a swap, or a hole in a session.
+        let is_final = property == FIFO_ORDER && proofs.iter().any(|proof| !["missing", "deaf"].contains(&proof.shape));
+        verdict.standing == Standing::Promised && verdict.judgement != Judgement::Valid && !is_final
+    };
+
+    // Logs that have shown nothing so far may only be written at the end, so waiting would not help.
+    let awaits_deliveries = end.deliveries > 0 && delivery_promises(end).next().is_some();
+    let lacks_delivery = awaits_deliveries && delivery_promises(end).any(is_unmet);
+    let lacks_leader =
+        ledger.logs.declares("leader") && ledger.reported.leaders && OF_LEADERS.into_iter().any(is_unmet);
+
+    let mut until_ns = 0;
+    if awaits_deliveries && let Some(traffic) = Traffic::new(end, None) {
+        until_ns = senders::awaited_until_ns(&traffic, demand);
+    }
+    if lacks_leader {
+        until_ns = until_ns.max(demand.began.time.saturating_add(watch.settle_ns));
+    }
+    if lacks_delivery {
+        let youngest_ns = ledger.awaited_until_ns(watch, demand, &ledger.owed_from());
+        until_ns = until_ns.max(youngest_ns.saturating_add(watch.settle_ns));
+    }
+    Some(Owed { until_ns, lacks_delivery, lacks_leader })
+}
+
+/// The promises that owe deliveries which come from logs.
+fn delivery_promises(end: &Ending<'_>) -> impl Iterator<Item = &'static str> {
+    let guarantees = end.ledger.guarantees.as_ref();
+    let has_sessions =
+        guarantees.is_some_and(|guarantees| guarantees.messaging.subscriptions == Subscriptions::FromNow);
+    let of_sessions = (has_sessions && end.fifo_gaps == FifoGaps::Forbidden).then_some(FIFO_ORDER);
+    let all = OF_DELIVERIES.into_iter().chain(of_sessions);
+    all.filter(|property| end.ledger.logs.has_deliveries && end.promises.contains_key(*property))
+}
+
+impl<'a> Traffic<'a> {
+    fn new(end: &'a Ending<'a>, recording: Option<&'a Recording>) -> Option<Self> {
+        let ledger = end.ledger;
+        let watch = ledger.logs.watch.as_ref()?;
+        let messaging = &ledger.guarantees.as_ref()?.messaging;
+
+        let mut deliveries = BTreeMap::new();
+        let mut first_deliveries_ns = BTreeMap::new();
+        let mut crashes: BTreeMap<Node, Vec<u64>> = BTreeMap::new();
+        for (node, events) in ledger.logs.events.iter() {
+            for event in events {
+                match event.kind {
+                    EventKind::Deliver(id) => {
+                        let firsts = deliveries.entry(node).or_insert_with(|| vec![None; ledger.messages.len()]);
+                        firsts[id.at()].get_or_insert(event.at);
+                        first_deliveries_ns.entry(node).or_insert(event.at.time);
+                    }
+                    EventKind::SenderCut | EventKind::Start => crashes.entry(node).or_default().push(event.at.time),
+                    _ => {}
+                }
+            }
+        }
+
+        let group_of = recording.map(Recording::groups_of_messages);
+        let mut sent = Vec::new();
+        for (id, sender, time_ns) in ledger.timed_sends(&ledger.owed_from()) {
+            let later_crash = crashes.get(&sender).and_then(|times| times.iter().copied().find(|ns| *ns >= time_ns));
+            // A message may reach a receiver after its sender has crashed, and then no later crash is the cause.
+            let released_ns = if ledger.is_open(id) { later_crash.unwrap_or(0) } else { u64::MAX };
+            let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
+            sent.push(Sent { id, sender, group, time_ns, released_ns });
+        }
+        Some(Self { end, watch, messaging, sent, deliveries, first_deliveries_ns })
+    }
+
+    /// The periods that can be judged. Stretches can't if members change, or if deliveries are compared by index.
+    fn periods(&self) -> Vec<Period> {
+        let ledger = self.end.ledger;
+        let mut periods = Vec::new();
+        if !ledger.members.is_dynamic && ledger.comparison.is_none() {
+            for &(from_ns, to) in &self.watch.stretches {
+                let fresh_ns = from_ns.saturating_add(self.watch.settle_ns);
+                periods.push(Period { times: from_ns..to.time, fresh_ns, last_line: Some(to) });
+            }
+        }
+        if let Some(demand) = self.watch.demand {
+            let times = self.watch.heal_ns..demand.ended.unwrap_or(self.end.last).time;
+            periods.push(Period { times, fresh_ns: demand.began.time, last_line: None });
+        }
+        periods
+    }
+
+    fn delivery(&self, node: Node, id: Id) -> Option<Moment> {
+        self.deliveries.get(&node)?[id.at()]
+    }
+
+    fn is_subscribed(&self, node: Node, message: &Sent<'_>) -> bool {
+        let name = self.end.name(node);
+        match message.group {
+            Some(group) => self.messaging.is_subscribed(name, group),
+            None => !self.messaging.subscribes.contains_key(name),
+        }
+    }
+
+    /// Whether a message that is owed since this time had the whole of `settle` to arrive in a stretch, once the system
+    /// had promised to work.
+    fn is_overdue(&self, since_ns: u64, stretch: &Period) -> bool {
+        since_ns.max(stretch.fresh_ns).saturating_add(self.watch.settle_ns) <= stretch.times.end
+    }
+
+    /// Whether a node has delivered anything by the end of a stretch. A first start may take longer than a recovery.
+    fn has_started(&self, node: Node, stretch: &Period) -> bool {
+        self.first_deliveries_ns.get(&node).is_some_and(|first_ns| *first_ns <= stretch.times.end)
+    }
+
+    /// Whether a busy host may have held the system up in a stretch.
+    fn was_late(&self, stretch: &Period) -> bool {
+        let late = &self.end.ledger.service.late;
+        !stretch.is_final()
+            && late.iter().any(|&(from_ns, to_ns)| from_ns < stretch.times.end && stretch.times.start < to_ns)
+    }
+}
+
+impl Period {
+    fn is_final(&self) -> bool {
+        self.last_line.is_none()
+    }
+
+    /// `in 8.0 s without faults`.
+    fn describe(&self) -> String {
+        format!("in {} without faults", seconds(self.times.end.saturating_sub(self.times.start)))
+    }
+
+    /// The end of the period, as the last step of a proof.
+    fn last_point(&self, traffic: &Traffic<'_>, fact: String) -> Point {
+        match self.last_line {
+            Some(at) => Point::known(at, "nemesis", "ends a stretch without faults".to_owned(), fact),
+            None => traffic.end.last_point(fact),
+        }
+    }
+}
+
+impl Shortfall {
+    fn new(unproven: Option<String>) -> Self {
+        Self { tally: Tally::new(), absences: Absences::default(), unknown: None, unproven }
+    }
+
+    /// Counts a delivery that a period lacks. `proof` is only called if nothing excuses that.
+    fn add(&mut self, absence: Absence, traffic: &Traffic<'_>, period: &Period, proof: impl FnOnce() -> Proof) {
+        match absence {
+            Absence::InFlight => {}
+            Absence::Proven if traffic.was_late(period) => {
+                self.unknown.get_or_insert_with(|| format!("{}, but the host was busy", proof().sentence));
+            }
+            Absence::Proven => self.tally.add(None, Rank::First, period.times.end, proof),
+            other => self.absences.add(other),
+        }
+    }
+
+    fn into_finding(self, end: &Ending<'_>) -> Finding {
+        Finding::of_safety(self.tally, 0)
+            .or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
+            .or_unknown(self.unknown)
+            .or_unproven(self.unproven)
+            .with_absences(&self.absences, &end.ledger.logs)
+    }
+}

@@ -1,0 +1,156 @@
+//! Finds the live subscribers that got no fresh message in a period.
+//!
+//! A session owes nothing before its first delivery, so a deaf one has no hole. But once the system has settled, each
+//! subscriber owes a fresh message on each of its *channels*: the messages of one sender in one group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Period, Sent, Shortfall, Traffic};
+use crate::ledger::logs::absence::Absence;
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::text::quoted;
+
+type Channel<'a> = (Node, Option<&'a str>);
+
+/// What one subscriber has delivered.
+#[derive(Default)]
+struct Heard<'a> {
+    /// In the whole run.
+    channels: BTreeSet<Channel<'a>>,
+    senders: BTreeSet<Node>,
+    groups: BTreeSet<Option<&'a str>>,
+    /// By sender: the time of the youngest message of the period that it delivered, in ns.
+    youngest_ns: BTreeMap<Node, u64>,
+}
+
+/// Adds the deaf subscribers of a period.
+pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortfall) {
+    let ledger = traffic.end.ledger;
+    let mut offers: BTreeMap<Channel<'_>, Vec<&Sent<'_>>> = BTreeMap::new();
+    let mut old_groups = BTreeSet::new();
+    for message in &traffic.sent {
+        let is_cut_off = period.is_final() && ledger.faulty(message.sender);
+        if message.time_ns < period.times.start {
+            old_groups.insert(message.group);
+        } else if message.time_ns < period.times.end && message.released_ns >= period.times.end && !is_cut_off {
+            offers.entry((message.sender, message.group)).or_default().push(message);
+        }
+    }
+
+    for node in traffic.end.correct_receivers() {
+        let heard = Heard::of(traffic, node, period);
+        for (&channel, offered) in offers.iter().filter(|(_, offered)| traffic.is_subscribed(node, offered[0])) {
+            let (sender, group) = channel;
+            let has_fresh = |message: &&Sent<'_>| {
+                message.time_ns >= period.fresh_ns && traffic.delivery(node, message.id).is_some()
+            };
+            if offered.iter().any(has_fresh) {
+                continue;
+            }
+
+            // Without `subscribes`, only its deliveries show what a node is meant to get.
+            let is_declared = traffic.messaging.subscribes.contains_key(traffic.end.name(node));
+            let knows_group = is_declared || heard.groups.contains(&group) || !old_groups.contains(&group);
+            let knows_sender = heard.senders.contains(&sender) || ledger.logs.sends.is_probe(offered[0].id);
+            if knows_group && (knows_sender || is_declared) || heard.senders.is_empty() {
+                add_channel(traffic, period, (node, &heard), offered, shortfall);
+            } else {
+                let name = traffic.end.name(node);
+                let source = describe(traffic, channel);
+                let hint = if group.is_some() { " (list what it should get in `subscribes`)" } else { "" };
+                shortfall.unproven.get_or_insert_with(|| format!("{name} never got a message {source}{hint}"));
+            }
+        }
+    }
+}
+
+/// Adds a channel on which a subscriber got none of the fresh messages among those `offered`.
+fn add_channel(
+    traffic: &Traffic<'_>,
+    period: &Period,
+    (node, heard): (Node, &Heard<'_>),
+    offered: &[&Sent<'_>],
+    shortfall: &mut Shortfall,
+) {
+    let ledger = traffic.end.ledger;
+    let channel = (offered[0].sender, offered[0].group);
+    let is_overdue = |message: &Sent<'_>| {
+        if period.is_final() {
+            ledger.logs.is_due(message.id)
+        } else {
+            traffic.has_started(node, period) && traffic.is_overdue(message.time_ns, period)
+        }
+    };
+    let fresh = Vec::from_iter(offered.iter().copied().filter(|message| message.time_ns >= period.fresh_ns));
+    let overdue = Vec::from_iter(fresh.iter().copied().filter(|message| is_overdue(message)));
+    let youngest_ns = heard.youngest_ns.get(&channel.0).copied();
+
+    // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
+    let is_preview = traffic.watch.demand.is_some_and(|demand| demand.ended.is_none());
+    let may_have_reconnected = ledger.logs.declares_at("session", node)
+        && overdue.len() == 1
+        && youngest_ns >= Some(period.fresh_ns)
+        && !is_preview;
+
+    if let Some(first) = overdue.first().filter(|_| !may_have_reconnected) {
+        let each = overdue.iter().map(|message| ledger.absence(node, message.id));
+        let mut absence = each.max().expect("there is a first one");
+        // A buffered line may seem fresh, although its message was sent while the subscriber was away.
+        if ledger.is_buffered(channel.0) {
+            absence = absence.min(Absence::Buffered);
+        }
+        return shortfall.add(absence, traffic, period, || proof(traffic, period, node, first));
+    }
+
+    // There was no time for a violation, or no fresh message. Yet the subscriber has not shown that it listens.
+    let is_silent = offered.iter().all(|message| traffic.delivery(node, message.id).is_none())
+        && offered.iter().any(|message| message.time_ns < period.fresh_ns)
+        && (heard.channels.contains(&channel) || youngest_ns.is_none());
+    if may_have_reconnected || is_silent && (period.is_final() || !fresh.is_empty()) {
+        let name = traffic.end.name(node);
+        let source = describe(traffic, channel);
+        shortfall.unproven.get_or_insert_with(|| format!("{name} got no message {source} {}", period.describe()));
+    }
+}
+
+impl<'a> Heard<'a> {
+    fn of(traffic: &Traffic<'a>, node: Node, period: &Period) -> Self {
+        let mut heard = Self::default();
+        for message in traffic.sent.iter().filter(|message| traffic.delivery(node, message.id).is_some()) {
+            heard.channels.insert((message.sender, message.group));
+            heard.senders.insert(message.sender);
+            heard.groups.insert(message.group);
+            if period.times.contains(&message.time_ns) {
+                let youngest_ns = heard.youngest_ns.entry(message.sender).or_default();
+                *youngest_ns = message.time_ns.max(*youngest_ns);
+            }
+        }
+        heard
+    }
+}
+
+/// `of pub1 in group "news"`.
+fn describe(traffic: &Traffic<'_>, (sender, group): Channel<'_>) -> String {
+    let group = group.map_or(String::new(), |group| format!(" in group {}", quoted(group)));
+    format!("of {}{group}", traffic.end.name(sender))
+}
+
+fn proof(traffic: &Traffic<'_>, period: &Period, node: Node, first: &Sent<'_>) -> Proof {
+    let end = traffic.end;
+    let name = end.name(node);
+    let message = end.message(first.id);
+    let number = end.ledger.messages.get(first.id).number;
+    let source = describe(traffic, (first.sender, first.group));
+    Proof {
+        sentence: format!("{name} got neither {message} nor any later message {source} {}", period.describe()),
+        points: vec![
+            Point::find(OpRef::Broadcast(number), "the system has had its time to settle, so this message is owed"),
+            period.last_point(traffic, format!("{name} is still deaf")).about(end.listed_nodes([node])),
+        ],
+        nodes: vec![node, first.sender],
+        messages: vec![number],
+        shape: "deaf",
+        consequence_of: None,
+    }
+}

@@ -1,0 +1,97 @@
+//! The senders that have sent no fresh message since the demand began.
+
+use std::collections::BTreeMap;
+
+use super::Traffic;
+use crate::ledger::logs::BROADCAST;
+use crate::ledger::logs::watch::Demand;
+use crate::op::Node;
+use crate::property::listed;
+
+/// Why the run has not shown that messages arrive after the faults, if a sender fell silent.
+pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
+    let end = traffic.end;
+    let logs = &end.ledger.logs;
+    let demand = traffic.watch.demand.filter(|_| !logs.summary.settled)?;
+    let is_probed = traffic.sent.iter().any(|message| logs.sends.is_probe(message.id));
+
+    // A probe stands in for the senders that are slow or done, but not for one that a fault has left blocked.
+    let mut senders = times_by_sender(traffic);
+    let awaited = demand.began.time..=demand.ended.unwrap_or(end.last).time;
+    let has_fresh = is_probed || senders.values().flatten().any(|time_ns| awaited.contains(time_ns));
+    senders.retain(|sender, times| {
+        let is_silent = !times.iter().any(|time_ns| awaited.contains(time_ns));
+        let sends_by_itself = logs.declares_at(BROADCAST, *sender) && end.requests.asked == 0;
+        is_silent && (!has_fresh || sends_by_itself && (!is_probed || seems_blocked(traffic, times)))
+    });
+    if senders.is_empty() {
+        return None;
+    }
+
+    let names = listed(senders.keys().map(|sender| end.name(*sender).to_owned()).collect());
+    let what = if senders.keys().all(|sender| end.ledger.is_buffered(*sender)) {
+        "flushed no send"
+    } else if logs.declares("acknowledged") {
+        "got no send acknowledged"
+    } else {
+        "sent nothing"
+    };
+    let hint = match (is_probed, logs.sends.has_probes()) {
+        (true, _) => "",
+        (false, true) => ", and the `probe` command failed",
+        (false, false) => " (if that is by design, add a `probe` command)",
+    };
+    Some(format!("{names} {what} once the system had settled{hint}"))
+}
+
+/// Until when the demand waits for fresh messages, in ns. This only decides how long a run takes.
+pub(super) fn awaited_until_ns(traffic: &Traffic<'_>, demand: Demand) -> u64 {
+    let watch = traffic.watch;
+    let mut until_ns = 0;
+    if traffic.end.ledger.logs.summary.settled {
+        return until_ns;
+    }
+
+    let is_probed = traffic.end.ledger.logs.sends.has_probes();
+    for mut times in times_by_sender(traffic).into_values() {
+        // A sender that has been silent since the heal is not waited for.
+        times.retain(|time_ns| *time_ns >= watch.heal_ns);
+        let Some(&last_ns) = times.last() else { continue };
+
+        until_ns = until_ns.max(watch.window_end_ns(demand));
+        if last_ns < demand.began.time && !is_probed {
+            times.insert(0, watch.heal_ns);
+            let expected_ns = last_ns.saturating_add(longest_pause_ns(&times).saturating_mul(2));
+            until_ns = until_ns.max(expected_ns.min(demand.began.time.saturating_add(watch.settle_ns)));
+        }
+    }
+    until_ns
+}
+
+/// By correct sender that has tried to send: the times of its own messages that count as broadcast, in order.
+fn times_by_sender(traffic: &Traffic<'_>) -> BTreeMap<Node, Vec<u64>> {
+    let ledger = traffic.end.ledger;
+    let sends = &ledger.logs.sends;
+    let failed = ledger.messages.iter().filter(|(id, _)| sends.has_failed(*id) && !sends.is_probe(*id));
+    let mut senders = BTreeMap::from_iter(failed.map(|(_, message)| (message.sender, Vec::new())));
+    for message in traffic.sent.iter().filter(|message| !sends.is_probe(message.id)) {
+        senders.entry(message.sender).or_default().push(message.time_ns);
+    }
+
+    senders.retain(|sender, _| !ledger.faulty(*sender));
+    senders.values_mut().for_each(|times| times.sort_unstable());
+    senders
+}
+
+/// Whether a sender's messages end at a fault, for longer than it ever paused.
+fn seems_blocked(traffic: &Traffic<'_>, times: &[u64]) -> bool {
+    let Some(&last_ns) = times.last() else { return true };
+    let expected_ns = last_ns.saturating_add(longest_pause_ns(times).saturating_mul(2));
+    let mut faults = traffic.end.ledger.faults.all();
+    expected_ns < traffic.end.last.time
+        && faults.any(|fault| fault.began.time <= expected_ns && fault.ended.is_none_or(|ended| last_ns <= ended.time))
+}
+
+fn longest_pause_ns(times: &[u64]) -> u64 {
+    times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
+}

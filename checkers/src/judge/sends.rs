@@ -1,0 +1,39 @@
+//! Handles the ops in which a log shows an attempt to send a message, or its outcome.
+
+use super::Judge;
+use crate::ledger::logs::events::EventKind;
+use crate::ledger::messages::MessageFlag;
+use crate::logs::{ACKNOWLEDGED, REFUSED, SEND};
+use crate::op::{Node, Other};
+
+impl Judge {
+    /// Takes such an op. An outcome may come before its send, if the two lines are in different streams.
+    pub(super) fn send(&mut self, node: Node, other: &Other) {
+        let Some(message) = other.message() else { return };
+        let at = self.last;
+        let ledger = &mut self.ledger;
+        let id = ledger.messages.find_or_insert(message, node);
+
+        match other.f.as_str() {
+            SEND => {
+                let is_first = ledger.logs.sends.attempt(id, at, other.value["probe"] == true);
+                self.counts.broadcasts += u64::from(is_first);
+                ledger.logs.record(node, at, EventKind::Send(id));
+
+                // The message will get no place in an order, so its deliveries need not wait for one.
+                ledger.messages.get_mut(id).mark(MessageFlag::Judged);
+                self.release(message);
+            }
+            ACKNOWLEDGED => {
+                ledger.messages.get_mut(id).mark(MessageFlag::Acknowledged);
+                ledger.logs.sends.acknowledge(id, at);
+            }
+            f => {
+                if f == REFUSED {
+                    ledger.messages.get_mut(id).mark(MessageFlag::Refused);
+                }
+                ledger.logs.sends.fail(id, at);
+            }
+        }
+    }
+}

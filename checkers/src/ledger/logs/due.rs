@@ -1,0 +1,99 @@
+//! Which messages are *due*: they were sent early enough to have arrived by the end.
+//!
+//! A message is due once it has had `settle` without faults. Those from before the heal always have.
+
+use std::collections::BTreeMap;
+
+use super::events::EventKind;
+use super::watch::{Demand, Watch};
+use crate::ledger::Ledger;
+use crate::ledger::bits::Bits;
+use crate::ledger::faults::Moment;
+use crate::ledger::messages::{Id, MessageFlag};
+use crate::ledger::streams::Reporting;
+use crate::op::Node;
+
+/// For at most this long, in ns, a demand waits for every message that is sent, so that each group gets a fresh one.
+const WINDOW_MAX_NS: u64 = 1_000_000_000;
+
+impl Watch {
+    /// The end of the first part of a demand, in which it waits for every message that is sent, in ns.
+    pub fn window_end_ns(&self, demand: Demand) -> u64 {
+        demand.began.time.saturating_add(WINDOW_MAX_NS.min(self.settle_ns / 4))
+    }
+}
+
+impl Ledger {
+    /// The due messages of a history that ends at `last`; `None` if the user says that all are.
+    pub fn due_messages(&self, last: Moment) -> Option<Bits> {
+        let heal = self.applied.heal.filter(|_| !self.logs.summary.settled)?;
+        let owed_from = self.owed_from();
+        let due_by_ns = self.logs.watch.as_ref().map(|watch| {
+            let demand = watch.demand;
+            let ended = demand.and_then(|demand| demand.ended).unwrap_or(last);
+            let by_age_ns = ended.time.saturating_sub(watch.settle_ns);
+            // A preview shows what would be missing if the demand had had its whole time.
+            let open = demand.filter(|demand| demand.ended.is_none());
+            by_age_ns.max(open.map_or(0, |demand| self.awaited_until_ns(watch, demand, &owed_from)))
+        });
+
+        let mut due = Bits::default();
+        for (at, since) in owed_from.iter().enumerate() {
+            if since.is_some_and(|since| since.index < heal || Some(since.time) <= due_by_ns) {
+                due.insert(at);
+            }
+        }
+
+        // A sender's line may come late. Its message is older than the next one, though, which a receiver may have shown.
+        for (_, stream) in self.streams().filter(|(_, stream)| stream.reporting == Reporting::Reports) {
+            let is_shown = |rank: &u32| {
+                let id = stream.at(*rank);
+                due.contains(id.at()) && !self.messages.get(id).is(MessageFlag::Invoked)
+            };
+            for id in (0..(0..stream.len()).rfind(is_shown).unwrap_or(0)).map(|rank| stream.at(rank)) {
+                // The system may have taken an earlier message later, which its acknowledgement shows.
+                if self.logs.sends.acknowledgement(id).is_none() {
+                    due.insert(id.at());
+                }
+            }
+        }
+        Some(due)
+    }
+
+    /// By message: the first line that shows that the system has it. That is a delivery or else, if the log shows
+    /// outcomes, the acknowledgement or the last attempt.
+    pub fn owed_from(&self) -> Vec<Option<Moment>> {
+        let sends = &self.logs.sends;
+        let mut firsts: Vec<Option<Moment>> = vec![None; self.messages.len()];
+        for event in self.logs.events.iter().flat_map(|(_, events)| events) {
+            let Some(id) = event.kind.message() else { continue };
+            let at = match event.kind {
+                EventKind::Deliver(_) => event.at,
+                _ => sends.acknowledgement(id).or(sends.last_attempt(id)).unwrap_or(event.at),
+            };
+            if firsts[id.at()].is_none_or(|first| at.index < first.index) {
+                firsts[id.at()] = Some(at);
+            }
+        }
+        firsts
+    }
+
+    /// The messages that count as broadcast, each with its sender and its time from `owed_from`, in ns.
+    pub fn timed_sends(&self, owed_from: &[Option<Moment>]) -> Vec<(Id, Node, u64)> {
+        let sent = self.messages.iter().filter(|(id, _)| self.counts_as_broadcast(*id));
+        sent.filter_map(|(id, message)| Some((id, message.sender, owed_from[id.at()]?.time))).collect()
+    }
+
+    /// The time of the youngest message that a demand waits for, in ns. It waits for those of its window, and for the
+    /// first fresh one of each sender.
+    pub fn awaited_until_ns(&self, watch: &Watch, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
+        let mut first_fresh: BTreeMap<Node, u64> = BTreeMap::new();
+        for (_, sender, time_ns) in self.timed_sends(owed_from) {
+            if time_ns >= demand.began.time {
+                let first = first_fresh.entry(sender).or_insert(time_ns);
+                *first = time_ns.min(*first);
+            }
+        }
+        first_fresh.into_values().fold(watch.window_end_ns(demand), u64::max)
+    }
+}

@@ -1,0 +1,83 @@
+//! What became of the sends in logs that show outcomes. The rules are those for a client's `ok`, `fail` and `info`.
+//!
+//! A send that was acknowledged is owed for ever. One that was refused or abandoned is not owed, and has no place in
+//! its sender's order. Nor has one that was retried after later ones, since either attempt may have taken effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ledger::faults::Moment;
+use crate::ledger::messages::Id;
+
+#[derive(Default)]
+pub struct Sends {
+    /// By message without a place: the last attempt to send it.
+    attempts: BTreeMap<Id, Moment>,
+    acknowledgements: BTreeMap<Id, Moment>,
+    /// By message: its refusal, or where it was abandoned.
+    failures: BTreeMap<Id, Moment>,
+    /// The messages that the description's probe command has sent.
+    probes: BTreeSet<Id>,
+}
+
+impl Sends {
+    /// Records an attempt to send a message without a place. Returns whether it is the first.
+    pub fn attempt(&mut self, id: Id, at: Moment, is_probe: bool) -> bool {
+        if is_probe {
+            self.probes.insert(id);
+        }
+        self.attempts.insert(id, at).is_none()
+    }
+
+    pub fn acknowledge(&mut self, id: Id, at: Moment) {
+        self.acknowledgements.insert(id, at);
+    }
+
+    pub fn fail(&mut self, id: Id, at: Moment) {
+        self.failures.insert(id, at);
+    }
+
+    pub fn last_attempt(&self, id: Id) -> Option<Moment> {
+        self.attempts.get(&id).copied()
+    }
+
+    pub fn acknowledgement(&self, id: Id) -> Option<Moment> {
+        self.acknowledgements.get(&id).copied()
+    }
+
+    pub fn failure(&self, id: Id) -> Option<Moment> {
+        self.failures.get(&id).copied()
+    }
+
+    pub fn has_failed(&self, id: Id) -> bool {
+        self.failures.contains_key(&id)
+    }
+
+    pub fn is_probe(&self, id: Id) -> bool {
+        self.probes.contains(&id)
+    }
+
+    pub fn has_probes(&self) -> bool {
+        !self.probes.is_empty()
+    }
+
+    /// Whether a message without a place counts as broadcast.
+    pub fn stands(&self, id: Id) -> bool {
+        self.attempts.contains_key(&id) && !self.has_failed(id)
+    }
+
+    pub fn has_unordered(&self) -> bool {
+        !self.attempts.is_empty()
+    }
+
+    /// A note on the sends that are not owed.
+    pub fn failures(&self) -> Option<String> {
+        let count = self.failures.len();
+        (count > 0).then(|| format!("sends that were refused or not acknowledged: {count}"))
+    }
+
+    /// A note on the sends whose order is not checked.
+    pub fn unordered(&self) -> Option<String> {
+        let count = self.attempts.len() - self.probes.len();
+        (count > 0).then(|| format!("sends without an order, as they failed or were retried: {count}"))
+    }
+}

@@ -1,0 +1,77 @@
+//! What a run has observed about its programs' logs, and when it gave the system time without faults.
+//!
+//! A system promises to work once it has had `settle` without faults. The run holds it to that in each long *stretch*
+//! without faults, and in the *demand*, which begins `settle` after the heal.
+
+use std::collections::BTreeMap;
+
+use crate::ledger::Ledger;
+use crate::ledger::faults::Moment;
+use crate::logs::{DEMAND, FAULT_FREE, Flushing};
+use crate::op::{Node, Op, Other};
+
+#[derive(Clone, Default)]
+pub struct Watch {
+    pub settle_ns: u64,
+    pub flushing: BTreeMap<Node, Flushing>,
+    /// The stretches before the heal: when each began, in ns, and the line that ends it.
+    pub stretches: Vec<(u64, Moment)>,
+    /// The time of the latest heal, in ns.
+    pub heal_ns: u64,
+    /// The latest demand since then.
+    pub demand: Option<Demand>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Demand {
+    pub began: Moment,
+    /// `None` in the preview with which a run asks what is still owed.
+    pub ended: Option<Moment>,
+}
+
+impl Watch {
+    pub fn new(settle_us: u64) -> Self {
+        Self { settle_ns: settle_us.saturating_mul(1_000), ..Self::default() }
+    }
+
+    /// Records an op of the nemesis if it is about a demand or a stretch. Returns whether it is.
+    pub fn record(&mut self, op: &Op, Other { f, value }: &Other) -> bool {
+        match (f.as_str(), &mut self.demand) {
+            (DEMAND, _) if value["ended"] != true => {
+                self.demand = Some(Demand { began: Moment::of(op), ended: None });
+            }
+            (DEMAND, Some(demand)) => demand.ended = Some(Moment::of(op)),
+            (FAULT_FREE, _) => {
+                let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
+                self.stretches.push((op.time.saturating_sub(during_ns), Moment::of(op)));
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    pub fn heal(&mut self, at: Moment) {
+        self.heal_ns = at.time;
+        self.demand = None;
+    }
+
+    pub fn has_buffered(&self) -> bool {
+        self.flushing.values().any(|flushing| *flushing == Flushing::Buffered)
+    }
+
+    pub fn has_undeclared(&self) -> bool {
+        self.flushing.values().any(|flushing| *flushing == Flushing::Undeclared)
+    }
+}
+
+impl Ledger {
+    /// When a node writes its lines; `None` if the run did not watch its log.
+    pub fn flushing(&self, node: Node) -> Option<Flushing> {
+        self.logs.watch.as_ref()?.flushing.get(&self.members.first(node)).copied()
+    }
+
+    /// Whether the run knows that a node buffers its lines.
+    pub fn is_buffered(&self, node: Node) -> bool {
+        self.flushing(node) == Some(Flushing::Buffered)
+    }
+}

@@ -1,0 +1,145 @@
+//! Holds a system whose events come from logs to its promise to work after `settle`.
+//!
+//! The *demand* follows the drain. It lasts until the logs show all that the promises owe, including a fresh message,
+//! or until what is missing has had another `settle`. The conductor does not see those events, so it asks the executor.
+//!
+//! During the plan, the conductor only records the *stretches* without faults that are longer than `settle`.
+
+use serde_json::json;
+use temblor_checkers::logs::{DEMAND, FAULT_FREE, Owed};
+use temblor_checkers::messaging::Subscriptions;
+use temblor_checkers::options::FifoGaps;
+use temblor_workloads::plan::Ask;
+
+use super::Phase;
+use crate::run::commands::Command;
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::Stage;
+use crate::run::recorder::Type;
+use crate::store::event_logs::judges;
+
+/// The shortest pause between two previews, in ns.
+const PAUSE_MIN_NS: u64 = 50_000_000;
+/// The pause is at least so many times as long as a preview takes, so that previews leave the cores to the system.
+const PAUSE_FACTOR: u64 = 10;
+
+/// The state of a demand.
+#[derive(Debug)]
+pub(in crate::run) struct Demand {
+    began_ns: u64,
+    /// When the latest preview was requested, in ns.
+    asked_ns: u64,
+    /// When the next one is due, in ns.
+    pub(super) poll_ns: u64,
+    /// What the drain has shown: whether its obligations were met, and whether it repeated an earlier one.
+    met: bool,
+    again: bool,
+}
+
+impl Conductor<'_> {
+    /// Whether the drain ends with a demand.
+    pub(super) fn makes_demand(&self) -> bool {
+        (self.demands_deliveries() || self.demands_leaders()) && !self.phases.is_interrupted && !self.phases.ends_early
+    }
+
+    /// Whether the promises owe deliveries that come from logs.
+    pub(super) fn demands_deliveries(&self) -> bool {
+        let header = self.task.header;
+        let has_sessions = self.guarantees.messaging.subscriptions == Subscriptions::FromNow;
+        let forbids_gaps = header.fifo_gaps.unwrap_or_default() == FifoGaps::Forbidden;
+        self.watches("deliver")
+            && (["validity", "agreement", "uniform-agreement"].iter().any(|property| judges(header, property))
+                || has_sessions && forbids_gaps && judges(header, "fifo-order"))
+    }
+
+    /// Whether the promises owe a leader, and the drain's obligations can't show who leads.
+    fn demands_leaders(&self) -> bool {
+        self.watches("leader")
+            && (self.layout.has_event_logs || self.has_only_tests())
+            && ["eventual-leadership", "one-leader-in-the-end"]
+                .iter()
+                .any(|property| judges(self.task.header, property))
+    }
+
+    fn watches(&self, key: &str) -> bool {
+        self.guarantees.watches_logs && self.guarantees.logs.contains_key(key)
+    }
+
+    /// Begins the demand after a drain, and has fresh messages sent where temblor can do so.
+    pub(super) fn begin_demand(&mut self, met: bool, again: bool) {
+        self.recorder.nemesis(Type::Info, DEMAND, &json!({}));
+        if self.demands_deliveries() {
+            let nodes = Vec::from_iter((0..self.nodes.len()).filter(|node| self.cluster().is_reachable_member(*node)));
+            // A further message could repair a loss that the final reads have to show.
+            if self.workload.asks == Ask::Broadcast && !self.judges_contents() {
+                self.phases.probe_rounds += 1;
+                for &node in &nodes {
+                    if self.may_probe(node) {
+                        self.probe(node);
+                    }
+                }
+            }
+            self.orders.push(Command::Probe(nodes));
+        }
+
+        let now_ns = self.now_ns;
+        self.phases.current =
+            Phase::Demanding(Demand { began_ns: now_ns, asked_ns: now_ns, poll_ns: now_ns, met, again });
+    }
+
+    /// Asks the executor what is still owed. `handle_owed` gets its answer.
+    pub(super) fn request_preview(&mut self, demand: Demand) {
+        self.orders.push(Command::Preview);
+        self.phases.current = Phase::Demanding(Demand { asked_ns: self.now_ns, poll_ns: u64::MAX, ..demand });
+    }
+
+    /// Ends the demand if there is nothing to wait for. Without an answer, it takes the time to settle.
+    pub(in crate::run) fn handle_owed(&mut self, now_ns: u64, owed: Option<Owed>) {
+        self.set_time(now_ns);
+        let settle_ns = self.task.bound_ms * 1_000_000;
+        let is_answered = self.requests.clients().awaited().next().is_none();
+        let Phase::Demanding(demand) = &mut self.phases.current else { return };
+
+        let mut until_ns = owed.map_or(0, |owed| owed.until_ns);
+        if owed.is_none() || !is_answered {
+            until_ns = until_ns.max(demand.began_ns + settle_ns);
+        }
+        // Nothing shows when a daemon that was restarted without its node is ready, so it gets a node's start-up time.
+        if owed.is_some_and(|owed| owed.lacks_leader) {
+            until_ns = until_ns.max(self.phases.daemons_ready_ns + settle_ns);
+        }
+
+        // The preview shows the time at which it was requested, and lines may have come since.
+        if demand.asked_ns < until_ns {
+            let pause_ns = PAUSE_MIN_NS.max(PAUSE_FACTOR * (self.now_ns - demand.asked_ns));
+            demand.poll_ns = until_ns.min(self.now_ns + pause_ns);
+            return;
+        }
+
+        let is_met = owed.is_some_and(|owed| !owed.lacks_delivery && !owed.lacks_leader);
+        let next = Phase::LagAfterDrain { met: demand.met && is_met, again: demand.again };
+        self.recorder.nemesis(Type::Info, DEMAND, &json!({ "ended": true, "met": is_met }));
+        self.await_lag_report(next);
+    }
+
+    /// Records a stretch without faults once it has ended, if it was longer than the time to settle.
+    pub(in crate::run) fn follow_stretch(&mut self) {
+        if !self.guarantees.watches_logs {
+            return;
+        }
+        let is_fault_free = self.is_in_main_phase()
+            && self.nemesis.is_idle()
+            && !self.phases.is_in_first_start()
+            && self.nodes.iter().all(|node| node.stage == Stage::Ready && node.impaired_by.is_none());
+        if is_fault_free {
+            self.phases.fault_free_since_ns.get_or_insert(self.now_ns);
+            return;
+        }
+
+        let Some(since_ns) = self.phases.fault_free_since_ns.take() else { return };
+        let during_us = (self.now_ns - since_ns) / 1_000;
+        if during_us > self.task.bound_ms * 1_000 && self.demands_deliveries() && !self.is_over() {
+            self.recorder.nemesis(Type::Info, FAULT_FREE, &json!({ "during_us": during_us }));
+        }
+    }
+}
