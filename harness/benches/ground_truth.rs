@@ -3,11 +3,13 @@
 //! The stand-ins `tests/order/bus.py` and `ground_truth.py` run under generated kills, pauses and partitions. Each has one flaw or
 //! none, and records whether the flaw struck. A round runs each flaw once in each view. Logs are also checked as plain files.
 //! With the argument `diagnosis` or `shrink`, it measures whether temblor names the cause instead; see [`diagnosis`].
+//! With `logs`, it measures brokers and elections that are judged from their clients' logs; see [`from_logs`].
 //! `TEMBLOR_BASELINE` names another temblor program to measure instead.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod diagnosis;
 mod figures;
+mod from_logs;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -53,12 +55,30 @@ struct Verdicts {
     inconclusive: u32,
 }
 
+impl Verdicts {
+    /// Counts a run with this exit code and output. Returns whether it is a plain OK.
+    fn count(&mut self, code: i32, output: &str) -> bool {
+        let is_excused = Vec::from_iter(output.split_whitespace()).join(" ").contains("not proven:");
+        match code {
+            0 if is_excused => self.excused += 1,
+            0 => self.ok += 1,
+            1 => self.violation += 1,
+            _ => self.inconclusive += 1,
+        }
+        code == 0 && !is_excused
+    }
+}
+
 /// The verdicts by view, and by whether a flaw struck.
 type Table = BTreeMap<(&'static str, bool), Verdicts>;
 
 fn main() {
     if env::args().any(|argument| argument == "diagnosis" || argument == "shrink") {
         return diagnosis::main();
+    }
+
+    if env::args().any(|argument| argument == "logs") {
+        return from_logs::main();
     }
 
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);
@@ -104,15 +124,7 @@ impl Case {
 
         let is_damaged = folder.path().join("harm").exists();
         for (view, (code, output)) in codes {
-            let mut table = table.lock().unwrap();
-            let verdicts = table.entry((view, is_damaged)).or_default();
-            match code {
-                0 if output.contains("is not proven") => verdicts.excused += 1,
-                0 => verdicts.ok += 1,
-                1 => verdicts.violation += 1,
-                _ => verdicts.inconclusive += 1,
-            }
-
+            table.lock().unwrap().entry((view, is_damaged)).or_default().count(code, &output);
             if code != i32::from(is_damaged) {
                 println!("{view}, flaw {}: exit code {code} in {}", self.flaw, folder.path().display());
                 folder.disable_cleanup(true);

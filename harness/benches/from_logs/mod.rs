@@ -1,0 +1,224 @@
+//! Compares verdicts from clients' logs with what really happened:
+//! `cargo bench --workspace --bench ground_truth -- logs [RUNS] [FIRST_SEED]`.
+//!
+//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py`, in its three modes,
+//! and `election.py`. They keep a journal beside their logs, from which they tell whether a promise was broken.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{env, fs, thread};
+
+use anyhow::Result;
+use serde_json::Value;
+use temblor_workloads::chance::mix;
+
+use super::{JOBS, SECONDS, Verdicts, figures, temblor};
+
+const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/from_logs");
+/// The time that a demand should add to a correct run at most.
+const SLOW_S: f64 = 2.0;
+/// The systems, each with its flaws.
+const SYSTEMS: [(&str, &[&str]); 4] = [
+    ("live", &["drops", "swaps", "deaf", "pretends", "blocks"]),
+    ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks"]),
+    ("queue", &["drops", "forgets", "acks-first", "deaf", "pretends", "blocks"]),
+    ("election", &["forgets", "stuck", "clings", "retires"]),
+];
+const LOGGINGS: [Logging; 6] = [
+    Logging { name: "flushed, declared", writes: "at-once", key: "flushed = true" },
+    Logging { name: "flushed, no key", writes: "at-once", key: "" },
+    Logging { name: "plain print, declared", writes: "print", key: "flushed = true" },
+    Logging { name: "on a timer, declared", writes: "timer", key: "flushed = false" },
+    Logging { name: "in blocks, no key", writes: "blocks", key: "" },
+    Logging { name: "in blocks, wrongly declared", writes: "blocks", key: "flushed = true" },
+];
+
+/// How the clients write their lines, and what the description says about that.
+#[derive(Clone, Copy)]
+struct Logging {
+    name: &'static str,
+    writes: &'static str,
+    key: &'static str,
+}
+
+struct Case {
+    seed: u64,
+    system: &'static str,
+    flaw: &'static str,
+    logging: Logging,
+}
+
+#[derive(Default)]
+struct Results {
+    /// The verdicts by way of logging, and by whether a promise was broken.
+    verdicts: BTreeMap<(&'static str, bool), Verdicts>,
+    /// How long each demand of a correct run took, in seconds.
+    demands_s: Vec<f64>,
+}
+
+pub fn main() {
+    let mut numbers = env::args().filter_map(|argument| argument.parse::<u64>().ok());
+    let runs = numbers.next().unwrap_or(300);
+    let first_seed = numbers.next().unwrap_or(1);
+    figures::heading(&format!("cargo bench --workspace --bench ground_truth -- logs {runs} {first_seed}"));
+
+    let next_seed = AtomicU64::new(first_seed);
+    let results = Mutex::new(Results::default());
+    thread::scope(|scope| {
+        for _ in 0..JOBS {
+            scope.spawn(|| {
+                let seeds = std::iter::repeat_with(|| next_seed.fetch_add(1, Ordering::Relaxed));
+                for seed in seeds.take_while(|seed| *seed < first_seed + runs) {
+                    Case::draw(seed).measure(&results).expect("a run could not be made");
+                }
+            });
+        }
+    });
+
+    let Results { verdicts, mut demands_s } = results.into_inner().unwrap();
+    println!(
+        "\n| Logs | Truth | OK | OK, but not proven | Violation | No verdict |\n| --- | --- | --- | --- | --- | --- |"
+    );
+    for ((logging, is_broken), Verdicts { ok, excused, violation, inconclusive }) in verdicts {
+        let truth = if is_broken { "broken" } else { "correct" };
+        println!("| {logging} | {truth} | {ok} | {excused} | {violation} | {inconclusive} |");
+    }
+    let slow = demands_s.iter().filter(|seconds| **seconds > SLOW_S).count();
+    let count = demands_s.len();
+    let median_s = figures::median(&mut demands_s);
+    println!("\nThe demand added {median_s:.1} s to a correct run at the median, and over 2 s to {slow} of {count}.");
+}
+
+impl Case {
+    fn draw(seed: u64) -> Self {
+        let pick = |label: u64, count: usize| mix(seed, &[label]) as usize % count;
+        let (system, flaws) = SYSTEMS[pick(0, SYSTEMS.len())];
+        let flaw = if pick(1, 3) == 0 { "none" } else { flaws[pick(2, flaws.len())] };
+        Self { seed, system, flaw, logging: LOGGINGS[pick(3, LOGGINGS.len())] }
+    }
+
+    /// Runs the case and counts its verdict. Keeps its files if there is none, or if it is wrong.
+    fn measure(&self, results: &Mutex<Results>) -> Result<()> {
+        let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        let description = if self.system == "election" { self.describe_election() } else { self.describe_broker() };
+        fs::write(folder.path().join("system.toml"), description)?;
+        let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
+        let (code, output) = temblor(&run, folder.path())?;
+
+        let mut truth = Command::new(self.program());
+        truth.args([
+            "truth".to_owned(),
+            format!("folder={}", folder.path().display()),
+            format!("mode={}", self.system),
+        ]);
+        let is_broken = !truth.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success();
+
+        let mut results = results.lock().unwrap();
+        let is_plain_ok = results.verdicts.entry((self.logging.name, is_broken)).or_default().count(code, &output);
+        if !is_broken {
+            let seconds = demands_s(folder.path())?;
+            if seconds > SLOW_S {
+                println!("seed {}, {}, {}: the demand took {seconds:.1} s", self.seed, self.system, self.logging.name);
+            }
+            results.demands_s.push(seconds);
+        }
+        if code > 1 || if is_broken { is_plain_ok } else { code == 1 } {
+            let Self { system, flaw, logging, .. } = self;
+            let truth = if is_broken { "broken" } else { "correct" };
+            println!(
+                "{system}, flaw {flaw}, {}: {truth}, but exit code {code} in {}",
+                logging.name,
+                folder.path().display()
+            );
+            folder.disable_cleanup(true);
+        }
+        Ok(())
+    }
+
+    fn program(&self) -> String {
+        format!("{HERE}/{}.py", if self.system == "election" { "election" } else { "broker" })
+    }
+
+    /// The beginning of a role's process.
+    fn process(&self, role: &str, part: &str) -> String {
+        let Self { seed, system, flaw, logging } = *self;
+        let at = 20 + mix(seed, &[4]) % 100;
+        let at_exit = ["flushes", "dies"][mix(seed, &[5]) as usize % 2];
+        format!(
+            "[[role.{role}.process]]\nname = '{part}'\nenvironment.PYTHONDONTWRITEBYTECODE = '1'\n\
+             command = ['{}', '{part}', 'folder={{here}}', 'name={{name}}', 'server={{server.first.address}}', 'mode={system}', \
+             'flaw={flaw}', 'at={at}', 'writes={}', 'at-exit={at_exit}', 'sends={}']",
+            self.program(),
+            logging.writes,
+            self.sends()
+        )
+    }
+
+    /// How a publisher logs. One that is declared to be flushed does so before it sends.
+    fn sends(&self) -> &'static str {
+        let styles: &[&str] = if self.logging.key == "flushed = true" {
+            &["before", "outcomes"]
+        } else {
+            &["before", "outcomes", "after"]
+        };
+        styles[mix(self.seed, &[6]) as usize % styles.len()]
+    }
+
+    fn describe(&self, promises: &str, clients: &str) -> String {
+        format!(
+            "format = 1\nabout = 'a stand-in'\nmodel = {{ settle = '3s', patience = '600ms' }}\n{promises}\n\
+             [role.server]\nready = {{ port = 7000 }}\n{}\n{clients}",
+            self.process("server", "server")
+        )
+    }
+
+    fn describe_broker(&self) -> String {
+        let promises = match self.system {
+            "live" => "subscriptions = 'from-now'\npromises.logs = ['fifo-order', 'no-creation']",
+            "durable" => "promises.logs = ['validity', 'agreement', 'fifo-order', 'no-creation']",
+            _ => "promises.logs = ['validity', 'no-creation']",
+        };
+        let session = if self.system == "live" { "session = ['subscribed']" } else { "" };
+        let outcomes = match self.sends() {
+            "outcomes" => "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']",
+            _ => "",
+        };
+
+        let key = self.logging.key;
+        let clients = format!(
+            "[role.sub]\nnodes = 2\nafter = 'server'\n{}\ndeliver = ['got <id> from <group>']\n{session}\n{key}\n\
+             [role.pub]\nnodes = 2\nafter = 'sub'\n{}\nbroadcast = ['sending <id> to <group>']\n{outcomes}\n{key}\n",
+            self.process("sub", "subscriber"),
+            self.process("pub", "publisher")
+        );
+        self.describe(promises, &clients)
+    }
+
+    fn describe_election(&self) -> String {
+        let clients = format!(
+            "[role.app]\nnodes = 3\nafter = 'server'\n{}\nleader = ['leading in term <term>']\nsteps-down = ['stepping down']\n{}\n",
+            self.process("app", "candidate"),
+            self.logging.key
+        );
+        self.describe(
+            "promises.logs = ['one-leader-per-term', 'eventual-leadership', 'one-leader-in-the-end']",
+            &clients,
+        )
+    }
+}
+
+/// How long the demands of the run in this folder took together, in seconds.
+fn demands_s(folder: &Path) -> Result<f64> {
+    let history = fs::read_to_string(folder.join("results/latest/history.jsonl"))?;
+    let mut times_ns = Vec::new();
+    for line in history.lines() {
+        let op: Value = serde_json::from_str(line)?;
+        if op["f"] == "demand" {
+            times_ns.extend(op["time"].as_f64());
+        }
+    }
+    Ok(times_ns.chunks_exact(2).map(|pair| (pair[1] - pair[0]) / 1e9).sum())
+}
