@@ -10,8 +10,8 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use super::terminal::note;
 use super::text::wrap;
 
-const WARNING: &str = "warning: the kernel refused to watch a file, so some runs can't aim a fault at a write, or check that \
-    --bin was used; the notes in their run.json say which. Use fewer --jobs, or raise fs.inotify.max_user_instances and \
+const WARNING: &str = "warning: the kernel refused to watch a file, so some runs can't aim a fault at a write, tell a batch \
+    from a buffered log, or check that --bin was used; the notes in their run.json say which. Use fewer --jobs, or raise fs.inotify.max_user_instances and \
     fs.inotify.max_user_watches.";
 
 /// Begins to watch a file or a folder. If the kernel has no room for that, the user is told so once.

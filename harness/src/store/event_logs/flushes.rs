@@ -1,7 +1,7 @@
 //! What the arrival of a program's lines shows about its buffering.
 //!
-//! Logs are polled, so lines that were written one by one may still arrive together. A program counts as buffered only
-//! if hardly any of its lines arrive in any other way.
+//! Logs are polled, so lines that were written one by one may still arrive together. The number of writes tells them
+//! apart, where it is known. A program counts as buffered only if nearly all of its lines arrive in bursts.
 
 use temblor_checkers::logs::Flushing;
 
@@ -18,6 +18,8 @@ const BURSTS_MAX: u64 = 4;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Piece {
     pub bytes: usize,
+    /// The number of writes since the previous piece, or 0 if they are not counted.
+    pub writes: usize,
     /// Whether the program has ended.
     pub is_last: bool,
     /// Whether the log is stderr alone, which runtimes don't buffer.
@@ -51,12 +53,14 @@ pub(crate) struct Flushes {
 impl Piece {
     /// How so many lines with this key arrived.
     pub fn batch(self, key: Key, lines: usize) -> Batch {
-        let Self { bytes, is_last, is_of_stderr, continues_stream } = self;
+        let Self { bytes, writes, is_last, is_of_stderr, continues_stream } = self;
         // The lines of an election come in groups by nature.
         let is_single = bytes < BUFFER_MIN && (lines == 1 || !key.is_of_messages());
+        // Writes and lines are not counted at the same moment, so their numbers may differ.
+        let has_write_per_line = writes > 1 && 2 * writes > lines;
         if is_last {
             Batch::AtExit
-        } else if is_single || continues_stream {
+        } else if is_single || has_write_per_line || continues_stream {
             Batch::Alone
         } else if bytes < BLOCK_MIN {
             Batch::Burst { is_of_stderr }
@@ -142,8 +146,15 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_with_a_write_for_each_line_is_no_burst() {
+        let piece = |writes| Piece { bytes: 500, writes, is_last: false, is_of_stderr: false, continues_stream: false };
+        let batches = [0, 1, 10, 11, 20].map(|writes| piece(writes).batch(Key::Deliver, 20));
+        assert_eq!(batches, [BURST, BURST, BURST, Batch::Alone, Batch::Alone]);
+    }
+
+    #[test]
     fn lines_that_come_faster_than_the_polls_are_no_burst() {
-        let piece = Piece { bytes: 5_000, is_last: false, is_of_stderr: false, continues_stream: true };
+        let piece = Piece { bytes: 5_000, writes: 0, is_last: false, is_of_stderr: false, continues_stream: true };
         assert_eq!(piece.batch(Key::Deliver, 200), Batch::Alone);
         assert_eq!(Piece { continues_stream: false, ..piece }.batch(Key::Deliver, 200), BLOCK);
     }

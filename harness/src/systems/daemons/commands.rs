@@ -60,7 +60,7 @@ impl Description {
         self.placed_commands_of_clients().into_iter().filter(|placed| placed.is_on_host).map(|placed| placed.command)
     }
 
-    /// The client commands: actions, adapters, set-up steps, readiness checks, and probes, and those of membership, replicas and upgrades.
+    /// The client commands: actions, adapters, set-up steps, readiness checks, probes, and those of membership, replicas and upgrades.
     fn placed_commands_of_clients(&self) -> Vec<PlacedCommand<'_>> {
         let mut commands = Vec::new();
         for action in &self.action {

@@ -4,6 +4,7 @@
 //! term. The executor polls each [`Claims`] and acts on the [`Sign`]s in the new lines.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -13,6 +14,7 @@ use super::forbidden::{Forbidden, Hit};
 use super::placeholders::Words;
 use super::process::Process;
 use super::tail::Tail;
+use super::write_counter::WriteCounter;
 use crate::store::event_logs::flushes::{Batch, Piece};
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key};
@@ -40,6 +42,8 @@ pub struct Claims {
     is_unbuffered: bool,
     /// Whether the previous poll found new lines.
     was_growing: bool,
+    /// Set once lines have come in a burst. Other logs need none, and inotify instances are scarce.
+    write_counter: Option<io::Result<WriteCounter>>,
     /// The number of lines before the read position.
     lines: u64,
     traces: TraceReader,
@@ -102,6 +106,7 @@ impl Claims {
             last: None,
             is_unbuffered: false,
             was_growing: false,
+            write_counter: None,
             lines: 0,
             traces: TraceReader::default(),
         }
@@ -182,6 +187,9 @@ impl Claims {
         }
         let length = self.tail.length(disk);
         let is_growing = self.tail.at < length;
+        if let Some(Ok(counter)) = &mut self.write_counter {
+            counter.poll();
+        }
         while self.tail.at < length
             && let Some(text) = self.next_piece(extent, disk)
         {
@@ -189,11 +197,14 @@ impl Claims {
             self.search(&text, extent, now, &mut signs);
             let piece = Piece {
                 bytes: text.len(),
+                writes: self.write_counter.iter_mut().flatten().map(WriteCounter::take).sum(),
                 is_last: extent >= Extent::All,
                 is_of_stderr: self.is_unbuffered,
                 continues_stream: self.was_growing && self.tail.at >= length,
             };
-            mark_batches(&mut signs[first..], piece);
+            if mark_batches(&mut signs[first..], piece) {
+                self.write_counter.get_or_insert_with(|| WriteCounter::new(&self.tail.path));
+            }
             if extent == Extent::Piece {
                 break;
             }
@@ -289,17 +300,23 @@ impl Claims {
     }
 }
 
-/// Notes how the lines of each key arrived, in the first match with that key among the signs of one piece.
-fn mark_batches(signs: &mut [Sign], piece: Piece) {
+/// Notes how the lines of each key arrived, in the first match with that key among the signs of one piece. Returns
+/// whether some came in a burst.
+fn mark_batches(signs: &mut [Sign], piece: Piece) -> bool {
     let mut firsts: BTreeMap<Key, (&mut Match, usize)> = BTreeMap::new();
     for sign in signs {
         if let Sign::Fact(found) = sign {
             firsts.entry(found.fact.key).or_insert((found, 0)).1 += 1;
         }
     }
+
+    let mut has_burst = false;
     for (key, (found, lines)) in firsts {
-        found.batch = Some(piece.batch(key, lines));
+        let batch = piece.batch(key, lines);
+        has_burst |= matches!(batch, Batch::Burst { .. } | Batch::Block { .. });
+        found.batch = Some(batch);
     }
+    has_burst
 }
 
 /// The position after the last newline, or 0 if there is none.

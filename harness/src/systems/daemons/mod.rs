@@ -48,6 +48,7 @@ mod variants;
 mod versions;
 mod volumes;
 mod workload;
+mod write_counter;
 
 pub(crate) use antithesis::{ASSERTIONS_HOLD, IN_IMAGE as ANTITHESIS_TESTS, sdk_folder};
 pub(crate) use catalogue::files_of;
