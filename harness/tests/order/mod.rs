@@ -2,6 +2,7 @@
 
 mod crashes;
 mod cuts;
+mod demands;
 mod files;
 mod forms;
 mod logs;
@@ -11,6 +12,7 @@ mod oracle;
 mod printer;
 mod promises;
 mod replicated;
+mod sends;
 mod templates;
 
 use serde_json::{Value, json};
@@ -32,7 +34,7 @@ const ROWS: [(&str, i32, [&str; 4]); 6] = [
 const TEXTS: &str = "broadcast = ['broadcast <id>'], deliver = ['deliver <id>'], leader = ['leader <term>']";
 
 pub fn trials() -> Vec<Trial> {
-    let mut trials: Vec<Trial> = replicated::trials().collect();
+    let mut trials: Vec<Trial> = replicated::trials().chain(demands::trials()).collect();
     for way in ["node", "adapter", "log", "script", "files"] {
         let needs =
             if ["node", "files"].contains(&way) { &[Need::PYTHON][..] } else { &[Need::PYTHON, Need::Machines] };

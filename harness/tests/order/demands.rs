@@ -1,0 +1,227 @@
+//! What a run finds out or demands about programs that only log: outcomes of sends, flushing, and work after `settle`.
+
+use serde_json::{Value, json};
+
+use super::{HERE, assert_says, describe};
+use crate::command::Temblor;
+use crate::runner::{Need, Trial};
+
+const DURABLE: &str = "promises.logs = ['validity', 'no-creation']";
+const LIVE: &str = "subscriptions = 'from-now'\npromises.logs = ['fifo-order', 'no-creation']";
+const FLUSHED: &str = "flushed = true";
+const OUTCOMES: &str = "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']";
+const PROBE: &str = "probe = ['sh', '-c', 'echo {id} >>{here}/spool']";
+const PLAIN_OK: &str = "OK: every promised property held";
+
+/// A run of `spool.py`. Each client has a story, and more keys.
+#[derive(Clone, Copy)]
+struct Row {
+    name: &'static str,
+    promises: &'static str,
+    publisher: (&'static str, &'static str),
+    subscriber: (&'static str, &'static str),
+    /// The nodes to kill, each with the time in ms.
+    kills: &'static [(&'static str, u64)],
+    code: i32,
+    text: &'static str,
+}
+
+const RIGHT: Row = Row {
+    name: "a correct queue",
+    promises: DURABLE,
+    publisher: ("right", OUTCOMES),
+    subscriber: ("right", FLUSHED),
+    kills: &[("sub1", 1_000)],
+    code: 0,
+    text: PLAIN_OK,
+};
+const LOST: Row = Row { code: 1, text: "VIOLATION of validity", ..RIGHT };
+const ROWS: &[Row] = &[
+    RIGHT,
+    // What a kill has cut off.
+    Row { name: "a flushed log lacks a message", subscriber: ("sleeps", FLUSHED), ..LOST },
+    Row { name: "a log without the key lacks one", subscriber: ("sleeps", ""), code: 3, text: FLUSHED, ..RIGHT },
+    Row { name: "a buffered log lacks one", subscriber: ("sleeps", "flushed = false"), text: "not proven", ..RIGHT },
+    Row { name: "a busy client has one in hand", subscriber: ("computes", FLUSHED), text: "not proven", ..RIGHT },
+    Row { name: "batches are no buffering", subscriber: ("batches", FLUSHED), ..LOST },
+    Row { name: "a later kill excuses no earlier loss", publisher: ("drops", OUTCOMES), ..LOST },
+    // What became of a send.
+    Row { name: "an acknowledged loss", publisher: ("drops", OUTCOMES), kills: &[("pub1", 1_000)], ..LOST },
+    Row {
+        name: "a loss before a crash",
+        publisher: ("drops", ""),
+        kills: &[("pub1", 1_000)],
+        text: "not proven",
+        ..RIGHT
+    },
+    Row { name: "sends that time out", publisher: ("times-out", OUTCOMES), ..RIGHT },
+    Row { name: "sends that time out unseen", publisher: ("times-out", ""), ..LOST },
+    // The demand.
+    Row { name: "a loss after the heal", publisher: ("drops-late", ""), kills: &[], ..LOST },
+    Row { name: "a slow subscriber", promises: LIVE, subscriber: ("slow", FLUSHED), ..RIGHT },
+    Row { name: "a deaf subscriber", promises: LIVE, subscriber: ("deaf", FLUSHED), text: "sub1 got neither", ..LOST },
+    Row { name: "a silent publisher", publisher: ("finishes", ""), text: "pub1 sent nothing", ..RIGHT },
+    Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },
+    Row { name: "a probe finds a deaf node", publisher: ("finishes", PROBE), subscriber: ("deaf", FLUSHED), ..LOST },
+    Row {
+        name: "a probe fails",
+        publisher: ("finishes", "probe = ['false', '{id}']"),
+        text: "the `probe` command failed",
+        ..RIGHT
+    },
+    // Stretches without faults.
+    Row {
+        name: "a restart cures a node that was deaf for long",
+        subscriber: ("deaf-once", FLUSHED),
+        kills: &[("sub1", 1_000), ("sub1", 7_000)],
+        text: "without faults",
+        ..LOST
+    },
+    Row {
+        name: "a restart cures one before it is due",
+        subscriber: ("deaf-once", FLUSHED),
+        kills: &[("sub1", 1_000), ("sub1", 4_800)],
+        text: "sub1 delivered nothing",
+        ..RIGHT
+    },
+    Row {
+        name: "a life is too short to subscribe",
+        subscriber: ("deaf-once", FLUSHED),
+        kills: &[("sub1", 1_000), ("sub1", 2_000)],
+        ..RIGHT
+    },
+];
+
+pub(super) fn trials() -> impl Iterator<Item = Trial> {
+    let needs = &[Need::PYTHON, Need::Machines];
+    ROWS.iter().map(move |row| Trial::needing(needs, format!("spool: {}", row.name), move || row.run()))
+}
+
+impl Row {
+    fn run(&self) {
+        let temblor = Temblor::new();
+        let role = |part: &str, (story, keys): (&str, &str), pattern: &str| {
+            format!(
+                "[role.{part}]\nready = ['test', '-e', '/run/up']\n[[role.{part}.process]]\nname = '{part}'\n\
+                 command = ['{HERE}/spool.py', '{part}', '{{here}}/spool', '{story}']\n{pattern}\n{keys}\n"
+            )
+        };
+        let subscriber = role("sub", self.subscriber, "deliver = ['got <id>']");
+        let publisher = role("pub", self.publisher, "broadcast = ['sent <id>']");
+        describe(&temblor, &format!("{}\n{subscriber}{publisher}", self.promises));
+
+        let kills = (1..).zip(self.kills).map(|(id, (node, at_ms))| kill(id, node, *at_ms));
+        let length_ms = self.kills.last().map_or(1_000, |(_, at_ms)| *at_ms) + 300;
+        let words = format!("my.toml --time-limit {length_ms}ms --settle 2");
+        temblor.write_plan(&words, &json!({ "faults": Vec::from_iter(kills) }));
+        assert_says(&temblor.run_in_time("run my.toml --plan plan.json", self.code), self.text);
+    }
+}
+
+fn kill(id: u64, node: &str, at_ms: u64) -> Value {
+    json!({ "id": id, "when": { "at_us": at_ms * 1_000 }, "for_us": 100_000, "fault": { "kill": { "node": node } } })
+}
+
+/// Describes nodes that run this shell script, with their number as `$1`, and log an election.
+fn election(script: &str) -> Temblor {
+    let temblor = Temblor::new();
+    temblor.write("node.sh", format!("{script}; exec sleep 99"));
+    describe(
+        &temblor,
+        "promises.logs = ['eventual-leadership', 'one-leader-in-the-end']\n[[process]]\nname = 'app'\n\
+         command = ['sh', '{here}/node.sh', '{number}']\nleader = ['won <term>']\nsteps-down = ['resigned']",
+    );
+    temblor
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn an_election_under_way_gets_another_settle() {
+    // The demand lasts from about 3 s to 6 s.
+    for (successor, code) in [("sleep 4.5; echo won 2", 0), ("true", 1)] {
+        let temblor =
+            election(&format!("if [ $1 = 1 ]; then echo won 1; sleep 0.5; echo resigned; else {successor}; fi"));
+        let ended = temblor.run_in_time("run my.toml --nodes 2 --nemesis none --time-limit 0.1 --settle 3", code);
+        assert_says(&ended, ["eventual-leadership held", "VIOLATION of eventual-leadership"][code as usize]);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
+    let temblor = election(
+        "echo >>lives; [ $1 != 1 ] || trap 'echo won $(wc -l <lives); sleep 0.3; exit' TERM; sleep 99 & wait; exit",
+    );
+    let mut fault = kill(1, "n1", 500);
+    fault["fault"] = json!({ "shutdown": { "node": "n1" } });
+    let keys = json!({ "faults": [fault], "faulty": ["n3"], "surroundings": { "faulty_return": true } });
+    temblor.write_plan("my.toml --nodes 3 --time-limit 2", &keys);
+    temblor.run_in_time("run my.toml --plan plan.json", 0);
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_run_does_not_wait_for_a_restarted_daemon_while_a_node_leads() {
+    let temblor = election("[ $1 = 1 ] || echo won 1");
+    let mut fault = kill(1, "n1", 500);
+    fault["on"] = json!("node.app");
+    temblor.write_plan("my.toml --nodes 2 --time-limit 1", &json!({ "faults": [fault] }));
+    temblor.run_in_time("run my.toml --plan plan.json", 0);
+
+    let history = temblor.read("results/latest/history.jsonl");
+    let last: Value = serde_json::from_str(history.lines().last().unwrap()).unwrap();
+    // The start-up time of a node is 30 s.
+    assert!(last["time"].as_u64().unwrap() < 20_000_000_000, "{last}");
+}
+
+/// Describes one daemon that sends and delivers messages, with more keys.
+fn peer(temblor: &Temblor, command: &str, keys: &str) {
+    describe(
+        temblor,
+        &format!(
+            "nodes = 1\n{DURABLE}\n[[process]]\nname = 'app'\ncommand = [{command}]\n\
+             broadcast = ['sent <id>']\ndeliver = ['got <id>']\n{keys}"
+        ),
+    );
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines, Need::Program("cc"))]
+fn a_plain_printf_is_line_buffered_unless_the_description_objects() {
+    for (flags, keys, code) in [("", "", 0), ("-fsanitize=address", "", 0), ("", "environment.LD_PRELOAD = ''", 3)] {
+        let temblor = Temblor::new();
+        temblor.write(
+            "app.c",
+            "#include <stdio.h>\n#include <unistd.h>\n\
+             int main(void) { for (int n = 1;; n++) { printf(\"sent %d\\ngot %d\\n\", n, n); usleep(200000); } }",
+        );
+        temblor.shell(&format!("cc {flags} -o app app.c")).expect(0);
+        peer(&temblor, "'{here}/app'", keys);
+        temblor.run_in_time("run my.toml --nemesis none --time-limit 0.5", code);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn visible_buffering_overrules_the_key_with_a_note() {
+    let temblor = Temblor::new();
+    temblor.write(
+        "app.sh",
+        "for n in $(seq 99); do seq ${n}000 ${n}499 | sed 's/.*/sent &\\ngot &/' >block; cat block; sleep 0.4; done",
+    );
+    peer(&temblor, "'sh', '{here}/app.sh'", FLUSHED);
+    assert_says(&temblor.run_in_time("run my.toml --nemesis none --time-limit 0.5", 0), "flushed = true");
+}
+
+#[apply(trial!)]
+fn keys_that_cannot_work_are_refused() {
+    for (keys, text) in [
+        ("acknowledged = ['confirmed']", "<id>"),
+        ("probe = ['true']", "{id}"),
+        ("probe = ['echo', '{id}', '{group}']", "the patterns have <group>"),
+    ] {
+        let temblor = Temblor::new();
+        peer(&temblor, "'true'", keys);
+        assert_says(&temblor.run("plan my.toml").expect(2), text);
+    }
+}

@@ -1,0 +1,48 @@
+//! What `check` makes of log files that show the outcomes of sends.
+
+use super::assert_says;
+use super::files::write;
+
+const SENDS: &str = "--text 'broadcast=b <id>' --text 'deliver=d <id>' --text start=up --publishers p1 --settled \
+                     --require validity,no-creation,fifo-order --text 'refused=no <id>' --text 'abandoned=lost <id>'";
+const ACKNOWLEDGED: &str = "--text 'acknowledged=ok <id>'";
+
+/// The log of a publisher and a receiver after their first message; more flags; the exit code; and a part of the output.
+const CASES: &[(&str, &str, &str, i32, &str)] = &[
+    ("b x,ok x,", "d x,", ACKNOWLEDGED, 0, "OK"),
+    ("b x,ok x,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
+    // An acknowledgement outlives its sender.
+    ("b x,ok x,up,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
+    ("b x,ok x,up,", "", "", 0, "not proven"),
+    // A send without an outcome.
+    ("b x,", "", ACKNOWLEDGED, 0, "OK"),
+    ("b x,", "d x,", ACKNOWLEDGED, 0, "OK"),
+    ("b x,", "", "", 1, "VIOLATION of validity"),
+    // Failures.
+    ("b x,no x,", "", "", 0, "OK"),
+    ("b x,no x,", "d x,", "", 1, "got a refusal for it"),
+    ("b x,lost x,", "", "", 0, "OK"),
+    ("b x,lost x,b y,ok y,", "d y,", ACKNOWLEDGED, 0, "OK"),
+    ("b x,lost x,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
+    ("b x,ok x,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 1, "VIOLATION of fifo-order"),
+    // Retries.
+    ("b x,no x,b x,", "d x,", "", 0, "OK"),
+    ("b x,no x,b x,", "", "", 1, "VIOLATION of validity"),
+    ("b x,no x,b x,no x,", "d x,", "", 1, "got a refusal for it"),
+    ("b x,lost x,b x,no x,", "d x,", "", 0, "OK"),
+    ("b x,lost x,b x,ok x,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
+    ("b x,lost x,b y,ok y,b x,ok x,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
+    ("b x,lost x,b y,ok y,b x,ok x,", "d x,d y,", ACKNOWLEDGED, 0, "OK"),
+    // A pattern that never matches must not excuse every send.
+    ("b x,ok x,", "", "--text 'acknowledged=fine <id>'", 3, "matched none of the sends of p1"),
+];
+
+#[apply(trial!)]
+fn outcomes_mean_ok_fail_and_info() {
+    for (publisher, receiver, flags, code, text) in CASES {
+        let logs = format!("up,b a,ok a,{publisher}|up,d a,{receiver}");
+        let ended = write(&logs).shell(&format!("temblor check p*.txt {SENDS} {flags}"));
+        assert_eq!(ended.code, Some(*code), "{logs} {flags}: {}", ended.said());
+        assert_says(&ended, text);
+    }
+}

@@ -1,0 +1,59 @@
+#!/usr/bin/env python3
+"""A queue in a shared file: `spool.py pub|sub FILE STORY`. It logs with a plain `print`."""
+
+import itertools
+import sys
+import time
+from pathlib import Path
+
+part, spool, story = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
+spool.touch()
+with Path("lives").open("a") as lives:
+    lives.write(".")
+    life = lives.tell()
+
+
+def publish():
+    for count in range(1, 6) if story == "finishes" else itertools.count(1):
+        message = f"{life}-{count}"
+        print("sent", message)
+        is_lost = {
+            "drops": message == "1-3",
+            # The count is only reached after the heal.
+            "drops-late": count == 45,
+            "times-out": count % 6 == 0,
+        }.get(story)
+        if not is_lost:
+            with spool.open("a") as queue:
+                print(message, file=queue)
+        print("gave up" if story == "times-out" and count % 3 == 0 else "confirmed", message)
+        time.sleep(0.05)
+
+
+def subscribe():
+    acknowledged = Path("acknowledged")
+    acknowledged.touch()
+    if life > 1 and story == "deaf" or life == 2 and story == "deaf-once":
+        return
+    if life > 1 and story == "slow":
+        time.sleep(0.5)
+
+    while True:
+        for message in spool.read_text().split("\n")[acknowledged.stat().st_size : -1]:
+            # These two have the message in hand until they are killed.
+            is_in_hand = message == "1-3" and story in ("sleeps", "computes")
+            if not is_in_hand and (story, message) != ("batches", "1-3"):
+                print("got", message)
+            with acknowledged.open("a") as marks:
+                marks.write(".")
+            if is_in_hand and story == "sleeps":
+                return
+            while is_in_hand:
+                pass
+            time.sleep(0 if story == "batches" else 0.02)
+        time.sleep(0.3 if story == "batches" else 0.01)
+
+
+Path("/run/up").touch()
+publish() if part == "pub" else subscribe()
+time.sleep(999)
