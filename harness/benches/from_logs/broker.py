@@ -21,7 +21,18 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
-from common import FLAW, NAME, SETTINGS, Connection, Entry, Log, count_life, read_journal, record, serve
+from common import (
+    FLAW,
+    NAME,
+    SETTINGS,
+    Connection,
+    Entry,
+    Log,
+    count_life,
+    read_journal,
+    record,
+    serve,
+)
 
 MODE = SETTINGS["mode"]
 GROUPS = ["orders", "news"]
