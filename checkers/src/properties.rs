@@ -35,6 +35,7 @@ pub mod replies;
 pub mod single_value;
 pub mod stable_log;
 pub mod survives;
+mod tenures;
 pub mod terms;
 pub mod test_commands;
 pub mod total_order;

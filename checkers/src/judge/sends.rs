@@ -32,7 +32,7 @@ impl Judge {
                 if f == REFUSED {
                     ledger.messages.get_mut(id).mark(MessageFlag::Refused);
                 }
-                ledger.logs.sends.fail(id, at);
+                ledger.logs.sends.fail(id, at, other.value["unanswered"] == true);
             }
         }
     }

@@ -52,7 +52,7 @@ pub struct Logs {
     pub events: LogEvents,
     /// Whether `events` is complete. Only then are `lost` and `due` known.
     is_closed: bool,
-    /// What the run has observed and demanded. `None` for log files, and for the runs of temblor 0.8 or earlier.
+    /// What the run has observed and demanded. `None` for log files, and for the runs of temblor 0.7 or earlier.
     pub watch: Option<Watch>,
     /// What became of the sends.
     pub sends: Sends,

@@ -4,7 +4,7 @@
 //! 2011, 2.6.5. No system can promise a leader at every moment, so we judge this at the `drained` line: all faults are
 //! healed, and there is a leader or the bound of the model has passed. A node leads if its current life (incarnation)
 //! has claimed a term and has neither stepped down nor entered a later one. If the run ends with a demand, a leader at any
-//! time of that will do.
+//! time of that will do. A long stretch without faults needs one too.
 //!
 //! Most systems have no leader, so this is judged only if the system promises it, or if imported log files show who
 //! leads in the end.
@@ -21,6 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::final_leader::{HIDDEN, UNFLUSHED, shows_final_leaders};
+use super::tenures::{Settled, Tenures, settled_stretches};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -51,6 +52,7 @@ struct EventualLeadership {
     claim_lines: BTreeMap<Node, u64>,
     /// The roles whose nodes have claimed to lead.
     electing_roles: BTreeSet<usize>,
+    tenures: Tenures,
 }
 
 /// A node's report of a term.
@@ -68,6 +70,7 @@ pub fn eventual_leadership() -> Box<dyn Property> {
 
 impl Property for EventualLeadership {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        self.tenures.record(ledger, report);
         let NodeReport { node, at, .. } = *report;
         if let ReportContent::Leads(_) | ReportContent::Claims { .. } = report.what {
             self.electing_roles.insert(ledger.members.role(node));
@@ -134,7 +137,8 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
-        self.add_doubts(finding, &correct, end.ledger)
+        let finding = self.add_doubts(finding, &correct, end.ledger);
+        if finding.tally.count(|_| true) == 0 { self.judge_stretches(finding, end) } else { finding }
     }
 }
 
@@ -162,6 +166,42 @@ impl EventualLeadership {
         if !candidates.is_empty() && !has_leader {
             tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
         }
+    }
+
+    /// Judges the first stretch without faults in which a role had no leader once it had settled, if there is one.
+    fn judge_stretches(&self, mut finding: Finding, end: &Ending<'_>) -> Finding {
+        let ledger = end.ledger;
+        for stretch in settled_stretches(ledger) {
+            for role in &self.electing_roles {
+                let nodes = end.processes.iter().copied().filter(|node| ledger.members.role(*node) == *role);
+                let nodes = Vec::from_iter(nodes);
+                if !self.is_leaderless(&nodes, &stretch) {
+                    continue;
+                }
+
+                let proof = vacancy_proof(&nodes, &stretch, end);
+                if !stretch.is_long
+                    || self.tenures.has_restart_at(stretch.times.start)
+                    || nodes.iter().any(|node| ledger.is_buffered(*node))
+                {
+                    finding = finding.or_unproven(Some(proof.sentence));
+                } else if let Some(why) = stretch.doubt(&nodes, end) {
+                    finding = finding.or_unknown(Some(format!("{}, but {why}", proof.sentence)));
+                } else {
+                    let mut tally = Tally::new();
+                    tally.add(None, Rank::First, stretch.last_line.index, || proof);
+                    return end.finding_of_liveness(tally, nodes.len() as u64);
+                }
+            }
+        }
+        finding
+    }
+
+    /// Whether one of these nodes led before a stretch had settled, and none afterwards. A first election may take longer.
+    fn is_leaderless(&self, nodes: &[Node], stretch: &Settled) -> bool {
+        let tenures = self.tenures.all.iter().filter(|tenure| nodes.contains(&tenure.node));
+        let ends = tenures.filter(|tenure| tenure.began.time < stretch.times.end).map(|tenure| tenure.ended_ns);
+        ends.max().is_some_and(|ended_ns| ended_ns < stretch.times.start)
     }
 
     /// Makes a violation inconclusive if the logs may not show the last leader.
@@ -207,6 +247,20 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
         sentence,
         points: last_leader.into_iter().chain(last_election).chain([last]).collect(),
         nodes: correct.to_vec(),
+        messages: Vec::new(),
+        shape: "leaderless",
+        consequence_of: None,
+    }
+}
+
+/// Explains that none of these nodes led in a stretch.
+fn vacancy_proof(nodes: &[Node], stretch: &Settled, end: &Ending<'_>) -> Proof {
+    let names = listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
+    let what = "ends a stretch without faults".to_owned();
+    Proof {
+        sentence: format!("{names} elected no leader {}", stretch.description),
+        points: vec![Point::known(stretch.last_line, "nemesis", what, "no node leads yet")],
+        nodes: nodes.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
         consequence_of: None,

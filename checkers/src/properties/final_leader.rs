@@ -3,7 +3,7 @@
 //!
 //! This is the eventual agreement of a leader elector: Cachin, Guerraoui and Rodrigues 2011, 2.6.5. It needs no terms.
 //! A claim ends when its node steps down, follows another, enters a later term or exits. Many nodes report none of
-//! that, so this is judged only if it is promised.
+//! that, so this is judged only if it is promised. A long stretch without faults is judged like the end.
 //!
 //! A *claim* is a node's report that it leads, often a line of its log file. A run ends by sending SIGTERM to the
 //! programs. A line read after that is *late*: it may be an old line that was only flushed then, or a reaction to the
@@ -16,6 +16,7 @@
 
 use std::collections::BTreeMap;
 
+use super::tenures::{Settled, Tenure, Tenures, last_term_ended, settled_stretches};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::logs::Flushing;
@@ -40,6 +41,7 @@ struct OneLeaderInTheEnd {
     elections: u64,
     /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so no line counts as late.
     has_timely_claim: bool,
+    tenures: Tenures,
 }
 
 #[derive(Clone, Copy)]
@@ -68,19 +70,15 @@ pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
 
 impl Property for OneLeaderInTheEnd {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        // `Leads` and `Claims` are two forms of a claim; only the latter may name a group or lack the term. `end_claim`
-        // takes the last term that the report ends, so stepping down without a term ends all.
+        self.tenures.record(ledger, report);
+        if let Some(last_term) = last_term_ended(ledger, report) {
+            self.end_claim(ledger, report, last_term);
+        }
+
+        // `Leads` and `Claims` are two forms of a claim; only the latter may name a group or lack the term.
         match report.what {
             ReportContent::Leads(term) => self.record_claim(ledger, report, Some(term)),
             ReportContent::Claims { term } => self.record_claim(ledger, report, term),
-            ReportContent::StepsDown(term) => self.end_claim(ledger, report, term.unwrap_or(u64::MAX)),
-            // A node that follows itself keeps its claim. Leaders are identified by the first node that had their name.
-            ReportContent::Follows(term, leader) if leader != ledger.members.first(report.node) => {
-                self.end_claim(ledger, report, term)
-            }
-            ReportContent::Term(term @ 1..) | ReportContent::Voted(term @ 1.., _) => {
-                self.end_claim(ledger, report, term - 1)
-            }
             ReportContent::ProcessExited { steps_down: true, .. } => {
                 for claims in self.claims.values_mut() {
                     claims.remove(&report.node);
@@ -114,6 +112,15 @@ impl Property for OneLeaderInTheEnd {
                 let why = all.iter().find_map(|(node, claim)| doubt(*node, claim, end));
                 unknown =
                     why.map(|why| format!("{}, but {why}", split_brain_proof(group.as_deref(), &all, end).sentence));
+            }
+        }
+
+        for stretch in settled_stretches(ledger) {
+            let Some(pair) = overlap(&self.tenures, &stretch, ledger) else { continue };
+            let proof = overlap_proof(pair, &stretch, end);
+            match stretch.doubt(&pair.map(|tenure| tenure.node), end) {
+                Some(why) => unknown = unknown.or(Some(format!("{}, but {why}", proof.sentence))),
+                None => tally.add(None, Rank::First, stretch.last_line.index, || proof),
             }
         }
 
@@ -194,8 +201,7 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     let since_ns =
         end.ledger.service.last_heal().map_or(0, |at| at.time).max(if is_timely { claim.at.time } else { 0 });
 
-    // `declares_at` says whether the user gave a pattern that finds such events in the node's log.
-    if logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node) {
+    if hides_steps_down(node, end.ledger) {
         Some("the log has no `steps-down` pattern")
     } else if logs.get(node).is_some_and(|log| log.is_unflushed) {
         Some(UNFLUSHED)
@@ -206,6 +212,48 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     } else {
         let is_recent = end.last.time.saturating_sub(since_ns) / 1_000 < end.settle_us.unwrap_or(0) / 2;
         is_recent.then_some("they had less than half of `settle` to agree")
+    }
+}
+
+/// Whether a node has a pattern for its claims, but none for their end.
+fn hides_steps_down(node: Node, ledger: &Ledger) -> bool {
+    let logs = &ledger.logs;
+    logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node)
+}
+
+/// Two tenures in one group that both lasted for the last `settle` of a long stretch.
+fn overlap<'t>(tenures: &'t Tenures, stretch: &Settled, ledger: &Ledger) -> Option<[&'t Tenure; 2]> {
+    let settle_ns = ledger.logs.watch.as_ref().filter(|_| stretch.is_long)?.settle_ns;
+    let mut by_group = BTreeMap::new();
+    for tenure in &tenures.all {
+        let has_lasted =
+            tenure.began.time.saturating_add(settle_ns) <= stretch.times.end && stretch.times.end <= tenure.ended_ns;
+        if has_lasted
+            && !ledger.is_buffered(tenure.node)
+            && !hides_steps_down(tenure.node, ledger)
+            && let Some(earlier) = by_group.insert(&tenure.group, tenure)
+        {
+            return Some([earlier, tenure]);
+        }
+    }
+    None
+}
+
+/// Explains that two nodes led one group at the end of a stretch.
+fn overlap_proof(pair: [&Tenure; 2], stretch: &Settled, end: &Ending<'_>) -> Proof {
+    let [first, second] = pair.map(|tenure| end.name(tenure.node));
+    let group = pair[0].group.as_ref().map_or(String::new(), |group| format!(" of group {}", shortened(group)));
+    let claims =
+        pair.map(|tenure| Point::known(tenure.began, end.name(tenure.node), "leads".to_owned(), "it goes on leading"));
+    let what = "ends a stretch without faults".to_owned();
+    let last = Point::known(stretch.last_line, "nemesis", what, "only one may lead now");
+    Proof {
+        sentence: format!("{first} and {second} both stayed leaders{group} {}", stretch.description),
+        points: claims.into_iter().chain([last]).collect(),
+        nodes: pair.map(|tenure| tenure.node).to_vec(),
+        messages: Vec::new(),
+        shape: "split-brain",
+        consequence_of: None,
     }
 }
 

@@ -8,7 +8,7 @@
 //! Every delivery without one is a violation. It violates no other property, because those
 //! only consider messages that were broadcast.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::header::Crashes;
 use crate::ledger::Ledger;
@@ -147,12 +147,24 @@ impl Property for NoCreation {
         let mut tally = self.tally.map(|invention| created(&invention, end));
 
         // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no effect.
+        let mut retriers = BTreeSet::new();
         if end.settle_us.is_some() || end.ledger.logs.declares("refused") {
-            add_refused(&mut tally, end);
+            retriers = add_refused(&mut tally, end);
         }
         let excused =
             (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"));
-        let finding = Finding::of_safety(tally, exercised);
+        let mut finding = Finding::of_safety(tally, exercised);
+        for sender in retriers {
+            let why = format!("a refused message of {} arrived, but its log may lack a retry", end.name(sender));
+            finding = if end.ledger.is_buffered(sender) {
+                finding.or_unproven(Some(why))
+            } else if end.ledger.logs.watch.is_some() {
+                finding.or_unknown(Some(format!("{why} (if lines are written at once, set `flushed = true`)")))
+            } else {
+                finding.or_unknown(Some(why))
+            };
+        }
+
         // A line that only the end of the run may have cut off is like a message in flight.
         let logs = &end.ledger.logs;
         let may_lack_lines = end.processes.iter().any(|node| {
@@ -163,8 +175,10 @@ impl Property for NoCreation {
     }
 }
 
-/// Adds the messages that were delivered although their only request, or each logged attempt, was refused.
-fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
+/// Adds the messages that were delivered although their only request, or each logged attempt, was refused. Returns the
+/// senders whose lost lines may have a retry of such a message.
+fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
+    let mut retriers = BTreeSet::new();
     for (id, entry) in end.ledger.messages.iter() {
         if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
             continue;
@@ -173,6 +187,10 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
 
         let (name, sender) = (end.name(node), end.name(entry.sender));
         let (cause, refusal) = match end.ledger.logs.sends.failure(id) {
+            Some(at) if end.ledger.may_lack_lines_after(entry.sender, at.index) => {
+                retriers.insert(entry.sender);
+                continue;
+            }
             Some(at) => (
                 format!("{sender} got a refusal for it"),
                 Point::find(OpRef::Line(at.index), "no attempt to send it took effect"),
@@ -194,6 +212,7 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) {
             consequence_of: None,
         });
     }
+    retriers
 }
 
 fn created(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {

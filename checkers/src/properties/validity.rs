@@ -101,6 +101,14 @@ impl Property for Validity {
             }
         }
 
+        // The acknowledgement of a lost message may be among the lost lines of its sender.
+        for &(id, at) in &ledger.logs.sends.unanswered {
+            let is_delivered = ledger.nodes.iter().any(|(_, state)| state.ever(id));
+            if !is_delivered && ledger.may_lack_lines_after(ledger.messages.get(id).sender, at.index) {
+                absences.add(Absence::LostLine);
+            }
+        }
+
         let tally = tally.map(|(id, sender, breach)| breach_proof(id, sender, breach, end));
         end.finding_of_deliveries(tally, exercised, &absences).noting([ledger.logs.sends.failures()])
     }

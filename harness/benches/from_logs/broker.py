@@ -111,13 +111,17 @@ class Server:
 
 
 def channel_of(message: str) -> tuple[str, str]:
-    """The life of the publisher and the group of a message, whose ID is PUBLISHER.LIFE-COUNT."""
+    """The sender and the group of a message, whose ID is PUBLISHER.LIFE-COUNT."""
     life, count = message.split("-")
-    return life, GROUPS[int(count) % len(GROUPS)]
+    # Acknowledgements order the messages of all lives.
+    sender = life.split(".")[0] if SETTINGS.get("sends") == "outcomes" else life
+    return sender, GROUPS[int(count) % len(GROUPS)]
 
 
 def count_of(message: str) -> int:
-    return int(message.split("-")[1])
+    """A number that rises with each message of a publisher."""
+    life, count = message.split(".")[1].split("-")
+    return int(life) * 1_000_000 + int(count)
 
 
 class Publisher:

@@ -113,6 +113,7 @@ impl Case {
             "truth".to_owned(),
             format!("folder={}", folder.path().display()),
             format!("mode={}", self.system),
+            format!("sends={}", self.sends()),
         ]);
         let is_broken = !truth.env("PYTHONDONTWRITEBYTECODE", "1").status()?.success();
 

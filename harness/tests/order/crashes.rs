@@ -173,12 +173,13 @@ fn a_killed_daemon_can_not_have_logged_what_it_missed() {
 /// Runs one node with a daemon for each of these scripts. The first logs broadcasts, and the second deliveries.
 fn run_daemons([sender, receiver]: [&str; 2], killed: Option<&str>, code: i32) -> Ended {
     let temblor = Temblor::new();
+    let key = if killed == Some("sub") { "flushed = false" } else { "" };
     describe(
         &temblor,
         &format!(
             "nodes = 1\nready = ['test', '-e', 'ready']\npromises.logs = ['validity', 'fifo-order', 'no-creation']\n\
              [[process]]\nname = 'pub'\ncommand = ['sh', '-c', {sender:?}]\nbroadcast = ['b <id>']\n\
-             [[process]]\nname = 'sub'\ncommand = ['sh', '-c', {receiver:?}]\ndeliver = ['d <id>']"
+             [[process]]\nname = 'sub'\ncommand = ['sh', '-c', {receiver:?}]\ndeliver = ['d <id>']\n{key}"
         ),
     );
 

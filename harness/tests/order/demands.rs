@@ -85,6 +85,21 @@ const ROWS: &[Row] = &[
         ..RIGHT
     },
     Row {
+        name: "a live subscriber goes deaf late in a stretch",
+        promises: LIVE,
+        subscriber: ("tires", FLUSHED),
+        kills: &[("sub1", 7_000)],
+        text: "sub1 got neither",
+        ..LOST
+    },
+    Row {
+        name: "a restart frees a publisher",
+        publisher: ("blocked-once", FLUSHED),
+        kills: &[("pub1", 1_000), ("pub1", 7_000)],
+        text: "not proven",
+        ..RIGHT
+    },
+    Row {
         name: "a life is too short to subscribe",
         subscriber: ("deaf-once", FLUSHED),
         kills: &[("sub1", 1_000), ("sub1", 2_000)],
@@ -123,13 +138,15 @@ fn kill(id: u64, node: &str, at_ms: u64) -> Value {
 }
 
 /// Describes nodes that run this shell script, with their number as `$1`, and log an election.
-fn election(script: &str) -> Temblor {
+fn election(script: &str, keys: &str) -> Temblor {
     let temblor = Temblor::new();
     temblor.write("node.sh", format!("{script}; exec sleep 99"));
     describe(
         &temblor,
-        "promises.logs = ['eventual-leadership', 'one-leader-in-the-end']\n[[process]]\nname = 'app'\n\
-         command = ['sh', '{here}/node.sh', '{number}']\nleader = ['won <term>']\nsteps-down = ['resigned']",
+        &format!(
+            "promises.logs = ['eventual-leadership', 'one-leader-in-the-end']\n[[process]]\nname = 'app'\n\
+         command = ['sh', '{{here}}/node.sh', '{{number}}']\nleader = ['won <term>']\nsteps-down = ['resigned']\n{keys}"
+        ),
     );
     temblor
 }
@@ -140,9 +157,27 @@ fn an_election_under_way_gets_another_settle() {
     // The demand lasts from about 3 s to 6 s.
     for (successor, code) in [("sleep 4.5; echo won 2", 0), ("true", 1)] {
         let temblor =
-            election(&format!("if [ $1 = 1 ]; then echo won 1; sleep 0.5; echo resigned; else {successor}; fi"));
+            election(&format!("if [ $1 = 1 ]; then echo won 1; sleep 0.5; echo resigned; else {successor}; fi"), "");
         let ended = temblor.run_in_time("run my.toml --nodes 2 --nemesis none --time-limit 0.1 --settle 3", code);
         assert_says(&ended, ["eventual-leadership held", "VIOLATION of eventual-leadership"][code as usize]);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_restart_does_not_hide_a_long_time_without_one_leader() {
+    // The kill of n1 ends the first stretch, and its second life leads.
+    for (first_life, other, keys, code, text) in [
+        ("echo won 1; echo resigned", "true", FLUSHED, 1, "elected no leader"),
+        ("echo won 1; echo resigned", "true", "", 3, FLUSHED),
+        ("echo won 1", "echo won 2; sleep 4; echo resigned", FLUSHED, 1, "both stayed leaders"),
+        ("echo won 1", "echo won 2; sleep 0.5; echo resigned", FLUSHED, 0, PLAIN_OK),
+    ] {
+        let script =
+            format!("if [ $1 = 2 ]; then {other}; elif [ -e old ]; then echo won 3; else touch old; {first_life}; fi");
+        let temblor = election(&script, keys);
+        temblor.write_plan("my.toml --nodes 2 --time-limit 4", &json!({ "faults": [kill(1, "n1", 3_000)] }));
+        assert_says(&temblor.run_in_time("run my.toml --plan plan.json", code), text);
     }
 }
 
@@ -151,6 +186,7 @@ fn an_election_under_way_gets_another_settle() {
 fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
     let temblor = election(
         "echo >>lives; [ $1 != 1 ] || trap 'echo won $(wc -l <lives); sleep 0.3; exit' TERM; sleep 99 & wait; exit",
+        "",
     );
     let mut fault = kill(1, "n1", 500);
     fault["fault"] = json!({ "shutdown": { "node": "n1" } });
@@ -162,7 +198,7 @@ fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
 #[apply(trial!)]
 #[needs(Need::Machines)]
 fn a_run_does_not_wait_for_a_restarted_daemon_while_a_node_leads() {
-    let temblor = election("[ $1 = 1 ] || echo won 1");
+    let temblor = election("[ $1 = 1 ] || echo won 1", "");
     let mut fault = kill(1, "n1", 500);
     fault["on"] = json!("node.app");
     temblor.write_plan("my.toml --nodes 2 --time-limit 1", &json!({ "faults": [fault] }));

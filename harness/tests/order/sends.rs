@@ -33,6 +33,12 @@ const CASES: &[(&str, &str, &str, i32, &str)] = &[
     ("b x,lost x,b x,ok x,", "", ACKNOWLEDGED, 1, "VIOLATION of validity"),
     ("b x,lost x,b y,ok y,b x,ok x,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
     ("b x,lost x,b y,ok y,b x,ok x,", "d x,d y,", ACKNOWLEDGED, 0, "OK"),
+    // An acknowledged message comes before those of the next life.
+    ("b x,ok x,up,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 1, "VIOLATION of fifo-order"),
+    ("b x,up,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
+    // Lost lines may have a retry, or an acknowledgement.
+    ("b x,no x,up,", "d x,", "", 3, "may lack a retry"),
+    ("b x,up,", "", ACKNOWLEDGED, 0, "not proven"),
     // A pattern that never matches must not excuse every send.
     ("b x,ok x,", "", "--text 'acknowledged=fine <id>'", 3, "matched none of the sends of p1"),
 ];
@@ -44,5 +50,17 @@ fn outcomes_mean_ok_fail_and_info() {
         let ended = write(&logs).shell(&format!("temblor check p*.txt {SENDS} {flags}"));
         assert_eq!(ended.code, Some(*code), "{logs} {flags}: {}", ended.said());
         assert_says(&ended, text);
+    }
+}
+
+#[apply(trial!)]
+fn a_failed_send_is_no_gap_in_numbers_that_begin_anew() {
+    let texts = "--text 'broadcast=b <number>' --text 'acknowledged=ok <number>' --text 'abandoned=lost <number>' \
+                 --text 'deliver=d <number>' --publishers p1 --settled --require validity,fifo-order,no-creation";
+    for second in ["b 2,lost 2,", "b 2,"] {
+        let logs = format!("b 1,ok 1,{second}b 3,ok 3,b 1,ok 1,b 2,ok 2,b 3,ok 3,b 4,ok 4,|d 1,d 3,d 1,d 2,d 3,d 4,");
+        let ended = write(&logs).shell(&format!("temblor check p*.txt {texts}"));
+        // Files don't show which life a number is from, so there is no verdict.
+        assert_eq!(ended.code, Some(3), "{logs}: {}", ended.said());
     }
 }

@@ -14,6 +14,8 @@ with Path("lives").open("a") as lives:
 
 
 def publish():
+    if life == 2 and story == "blocked-once":
+        return
     for count in range(1, 6) if story == "finishes" else itertools.count(1):
         message = f"{life}-{count}"
         print("sent", message)
@@ -33,13 +35,18 @@ def publish():
 def subscribe():
     acknowledged = Path("acknowledged")
     acknowledged.touch()
+    began = time.time()
     if life > 1 and story == "deaf" or life == 2 and story == "deaf-once":
         return
+    if life > 1 and story == "tires":
+        acknowledged.write_text("." * spool.read_text().count("\n"))
     if life > 1 and story == "slow":
         time.sleep(0.5)
 
     while True:
         for message in spool.read_text().split("\n")[acknowledged.stat().st_size : -1]:
+            if life == 1 and story == "tires" and time.time() > began + 3:
+                return
             # These two have the message in hand until they are killed.
             is_in_hand = message == "1-3" and story in ("sleeps", "computes")
             if not is_in_hand and (story, message) != ("batches", "1-3"):

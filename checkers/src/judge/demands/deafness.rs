@@ -28,12 +28,9 @@ struct Heard<'a> {
 pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortfall) {
     let ledger = traffic.end.ledger;
     let mut offers: BTreeMap<Channel<'_>, Vec<&Sent<'_>>> = BTreeMap::new();
-    let mut old_groups = BTreeSet::new();
     for message in &traffic.sent {
         let is_cut_off = period.is_final() && ledger.faulty(message.sender);
-        if message.time_ns < period.times.start {
-            old_groups.insert(message.group);
-        } else if message.time_ns < period.times.end && message.released_ns >= period.times.end && !is_cut_off {
+        if period.times.contains(&message.time_ns) && message.released_ns >= period.times.end && !is_cut_off {
             offers.entry((message.sender, message.group)).or_default().push(message);
         }
     }
@@ -42,16 +39,18 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortf
         let heard = Heard::of(traffic, node, period);
         for (&channel, offered) in offers.iter().filter(|(_, offered)| traffic.is_subscribed(node, offered[0])) {
             let (sender, group) = channel;
-            let has_fresh = |message: &&Sent<'_>| {
+            let last_fresh = offered.iter().rposition(|message| {
                 message.time_ns >= period.fresh_ns && traffic.delivery(node, message.id).is_some()
-            };
-            if offered.iter().any(has_fresh) {
+            });
+            // In a stretch, a node may go deaf later. At the end, its open session would show that.
+            let offered = &offered[last_fresh.map_or(0, |at| at + 1)..];
+            if offered.is_empty() || last_fresh.is_some() && period.is_final() {
                 continue;
             }
 
             // Without `subscribes`, only its deliveries show what a node is meant to get.
             let is_declared = traffic.messaging.subscribes.contains_key(traffic.end.name(node));
-            let knows_group = is_declared || heard.groups.contains(&group) || !old_groups.contains(&group);
+            let knows_group = is_declared || heard.groups.contains(&group);
             let knows_sender = heard.senders.contains(&sender) || ledger.logs.sends.is_probe(offered[0].id);
             if knows_group && (knows_sender || is_declared) || heard.senders.is_empty() {
                 add_channel(traffic, period, (node, &heard), offered, shortfall);

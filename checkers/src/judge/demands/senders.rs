@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Traffic;
+use super::{Period, Traffic};
 use crate::ledger::logs::BROADCAST;
 use crate::ledger::logs::watch::Demand;
 use crate::op::Node;
@@ -17,6 +17,14 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
 
     // A probe stands in for the senders that are slow or done, but not for one that a fault has left blocked.
     let mut senders = times_by_sender(traffic);
+    if !is_probed {
+        // A node that only publishes is meant to send, unlike a peer.
+        for node in end.correct() {
+            if logs.declares_at(BROADCAST, node) && !end.ledger.is_receiver(node) {
+                senders.entry(node).or_default();
+            }
+        }
+    }
     let awaited = demand.began.time..=demand.ended.unwrap_or(end.last).time;
     let has_fresh = is_probed || senders.values().flatten().any(|time_ns| awaited.contains(time_ns));
     senders.retain(|sender, times| {
@@ -25,7 +33,7 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
         is_silent && (!has_fresh || sends_by_itself && (!is_probed || seems_blocked(traffic, times)))
     });
     if senders.is_empty() {
-        return None;
+        return if is_probed { None } else { traffic.periods().iter().find_map(|period| silent_in(traffic, period)) };
     }
 
     let names = listed(senders.keys().map(|sender| end.name(*sender).to_owned()).collect());
@@ -42,6 +50,19 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
         (false, false) => " (if that is by design, add a `probe` command)",
     };
     Some(format!("{names} {what} once the system had settled{hint}"))
+}
+
+/// Names a sender that sent nothing in a stretch of twice `settle`, although it did earlier. A restart may have freed it.
+fn silent_in(traffic: &Traffic<'_>, stretch: &Period) -> Option<String> {
+    let end = traffic.end;
+    if stretch.is_final() || end.requests.asked > 0 || !traffic.is_overdue(0, stretch) {
+        return None;
+    }
+    let (sender, _) = times_by_sender(traffic).into_iter().find(|(_, times)| {
+        let has_begun = times.first().is_some_and(|first_ns| *first_ns < stretch.times.start);
+        has_begun && !times.iter().any(|time_ns| stretch.times.contains(time_ns))
+    })?;
+    Some(format!("{} logged no successful send {}", end.name(sender), stretch.describe()))
 }
 
 /// Until when the demand waits for fresh messages, in ns. This only decides how long a run takes.

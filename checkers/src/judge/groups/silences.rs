@@ -1,5 +1,5 @@
 //! Estimates which subscribers may have been deaf since the heal, in a history whose run made no demand: one from an
-//! adapter, or from temblor 0.8 or earlier.
+//! adapter, or from temblor 0.7 or earlier.
 //!
 //! A session owes nothing before its first delivery, so a deaf one has no hole. Its silence proves no violation, but the
 //! run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.

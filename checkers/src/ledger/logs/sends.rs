@@ -15,6 +15,8 @@ pub struct Sends {
     acknowledgements: BTreeMap<Id, Moment>,
     /// By message: its refusal, or where it was abandoned.
     failures: BTreeMap<Id, Moment>,
+    /// The failures for which the log has no line.
+    pub unanswered: Vec<(Id, Moment)>,
     /// The messages that the description's probe command has sent.
     probes: BTreeSet<Id>,
 }
@@ -32,8 +34,11 @@ impl Sends {
         self.acknowledgements.insert(id, at);
     }
 
-    pub fn fail(&mut self, id: Id, at: Moment) {
+    pub fn fail(&mut self, id: Id, at: Moment, is_unanswered: bool) {
         self.failures.insert(id, at);
+        if is_unanswered {
+            self.unanswered.push((id, at));
+        }
     }
 
     pub fn last_attempt(&self, id: Id) -> Option<Moment> {

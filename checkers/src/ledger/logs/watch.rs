@@ -70,6 +70,12 @@ impl Ledger {
         self.logs.watch.as_ref()?.flushing.get(&self.members.first(node)).copied()
     }
 
+    /// Whether the log of a node may have lost lines at some place after this one.
+    pub fn may_lack_lines_after(&self, node: Node, line: u64) -> bool {
+        let is_cut = self.logs.get(node).is_some_and(|log| log.is_unflushed || log.last_cut > Some(line));
+        self.logs.gaps.is_after(node, line) || is_cut && self.flushing(node) != Some(Flushing::Declared)
+    }
+
     /// Whether the run knows that a node buffers its lines.
     pub fn is_buffered(&self, node: Node) -> bool {
         self.flushing(node) == Some(Flushing::Buffered)

@@ -138,7 +138,8 @@ impl Conductor<'_> {
 
         let Some(since_ns) = self.phases.fault_free_since_ns.take() else { return };
         let during_us = (self.now_ns - since_ns) / 1_000;
-        if during_us > self.task.bound_ms * 1_000 && self.demands_deliveries() && !self.is_over() {
+        let is_judged = self.demands_deliveries() || self.demands_leaders();
+        if during_us > self.task.bound_ms * 1_000 && is_judged && !self.is_over() {
             self.recorder.nemesis(Type::Info, FAULT_FREE, &json!({ "during_us": during_us }));
         }
     }

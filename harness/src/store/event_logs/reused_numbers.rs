@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::senders::Sender;
-use super::{Arrival, Ending, EventLogs, Segment, What};
+use super::{Arrival, Ending, EventLogs, Segment, Step, What};
 
 /// The numbers that a running node has logged from a sender, since that sender's last life began.
 struct Received {
@@ -25,8 +25,9 @@ impl EventLogs {
                 Vec::from_iter((0..logs.len()).filter_map(|node| self.received(node, &logs[node], sender, life)));
 
             let heal = self.heal.filter(|_| !self.summary.settled);
+            let unowed = self.unowed_numbers(sender, life);
             for event in life.events.iter().filter(|event| heal.is_none_or(|heal| event.at.ops <= heal)) {
-                let Some(number) = event.what.broadcast() else { continue };
+                let Some(number) = event.what.broadcast().filter(|number| !unowed.contains(number)) else { continue };
                 let is_received = receivers.iter().any(|receiver| receiver.numbers.contains(&number));
 
                 for receiver in receivers.iter().filter(|receiver| receiver.lacks(number, event.at)) {
@@ -39,6 +40,20 @@ impl EventLogs {
                 }
             }
         }
+    }
+
+    /// The numbers of a life whose sends may have failed.
+    fn unowed_numbers(&self, sender: usize, life: &Segment) -> BTreeSet<u64> {
+        let mut unowed = BTreeSet::new();
+        for event in &life.events {
+            match event.what {
+                What::Broadcast { key } if self.nodes[sender].logs_acknowledgements => unowed.insert(key),
+                What::Send { key, step: Step::Refused | Step::Abandoned } => unowed.insert(key),
+                What::Send { key, step: Step::Acknowledged } => unowed.remove(&key),
+                _ => continue,
+            };
+        }
+        unowed
     }
 
     /// `None` for a node that stays down, or has never delivered a message.

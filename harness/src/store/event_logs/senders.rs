@@ -8,13 +8,13 @@
 //! For example, the segments `1 2 3` and `4 5` are one epoch, while `1 2 3` and `1 2` are two. An `Arrival` has a time
 //! (`ns`), and the length of the history by then (`ops`).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use temblor_checkers::options::FifoGaps;
 
 use super::texts::Naming;
-use super::{Arrival, Ending, Promised, Segment, What};
+use super::{Arrival, Ending, Promised, Segment, Step, What};
 
 /// How long a program that flushes each line may take from a send to its line, in ns.
 const LOGGING_NS: u64 = 500_000_000;
@@ -29,6 +29,8 @@ pub(super) struct Sender {
     is_rising: bool,
     /// Whether each number in a segment is higher by exactly one.
     pub is_consecutive: bool,
+    /// Whether a send failed, was retried or was passed over without an outcome. Such a number may come at any place.
+    has_unordered: bool,
 }
 
 /// The broadcasts in one segment.
@@ -47,8 +49,13 @@ struct Span {
 impl Sender {
     /// Summarizes a node's log. `is_flushed` says that the node logs each send before it makes it.
     pub fn new(segments: &[Segment], Naming { has_numbers, has_broadcasts, .. }: Naming, is_flushed: bool) -> Self {
-        let mut sender =
-            Self { spans: Vec::new(), epochs: Vec::new(), is_rising: has_numbers, is_consecutive: has_numbers };
+        let mut sender = Self {
+            spans: Vec::new(),
+            epochs: Vec::new(),
+            is_rising: has_numbers,
+            is_consecutive: has_numbers,
+            has_unordered: has_numbers && has_unordered(segments),
+        };
         for segment in segments {
             sender.add_span(segment, has_broadcasts, is_flushed);
         }
@@ -178,10 +185,10 @@ impl Sender {
 
     /// Tries to assign epochs to the numbers that one segment of a receiver delivered from this sender, so that each
     /// epoch is in FIFO order. If that is impossible, returns the most favourable epoch for each delivery, and the
-    /// checker will find the violation. Returns `None` if it is possible, if the numbers don't rise, or if the system
+    /// checker will find the violation. Returns `None` if it is possible, if the numbers give no order, or if the system
     /// promises no FIFO order. `is_first` says that the receiver can't have delivered any number before.
     pub fn refutation(&self, delivered: &[(u64, Arrival)], promised: Promised, is_first: bool) -> Option<Vec<usize>> {
-        if !self.is_rising {
+        if !self.is_rising || self.has_unordered {
             return None;
         }
         // Whether each epoch must be delivered from its first number on, without skipping any.
@@ -207,7 +214,7 @@ impl Sender {
             let fitting = begun.clone().rev().filter(|&epoch| {
                 if is_strict { self.is_next(epoch, highest[epoch], number) } else { highest[epoch] < Some(number) }
             });
-            let mut explained = fitting.max_by_key(|epoch| highest[*epoch]);
+            let mut explained = fitting.max_by_key(|epoch| (self.may_have_sent(*epoch, number), highest[*epoch]));
 
             // Otherwise it may be a duplicate, if those are allowed and the number came more often than it was sent.
             if explained.is_none() && !promised.at_most_once && counts[&number] > self.times_sent(number).max(1) {
@@ -219,7 +226,8 @@ impl Sender {
                 None => {
                     // The order is broken. Prefer an epoch in which the number is not a duplicate as well.
                     is_refuted = true;
-                    begun.clone().rfind(|epoch| !taken.contains(&(*epoch, number))).unwrap_or(begun.end - 1)
+                    let free = begun.clone().filter(|epoch| !taken.contains(&(*epoch, number)));
+                    free.max_by_key(|epoch| self.may_have_sent(*epoch, number)).unwrap_or(begun.end - 1)
                 }
             };
             highest[epoch] = highest[epoch].max(Some(number));
@@ -228,6 +236,15 @@ impl Sender {
         }
         is_refuted.then_some(epochs)
     }
+
+    /// Whether an epoch has logged this number or a higher one, or may have lost that line.
+    fn may_have_sent(&self, epoch: usize, number: u64) -> bool {
+        self.spans[self.epochs[epoch].clone()].iter().any(|span| {
+            let is_whole = span.ending == Ending::Complete && span.gaps.is_empty();
+            !is_whole || span.numbers.is_some_and(|(_, last)| number <= last)
+        })
+    }
+
     /// Whether `number` directly follows `previous` in an epoch, or else can be the epoch's first.
     fn is_next(&self, epoch: usize, previous: Option<u64>, number: u64) -> bool {
         match previous {
@@ -241,6 +258,30 @@ impl Sender {
         let ranges = self.spans.iter().filter_map(|span| span.numbers);
         ranges.filter(|(first, last)| (*first..=*last).contains(&number)).count()
     }
+}
+
+/// Whether the outcomes in a log leave a send without a place before a later one.
+fn has_unordered(segments: &[Segment]) -> bool {
+    let mut has_acknowledgement = false;
+    let mut has_skip = false;
+    for segment in segments {
+        let mut open = BTreeSet::new();
+        let mut highest = None;
+        for event in &segment.events {
+            match event.what {
+                What::Broadcast { key } => _ = open.insert(key),
+                What::Send { key, step: Step::Acknowledged } => {
+                    open.remove(&key);
+                    highest = highest.max(Some(key));
+                }
+                What::Send { .. } => return true,
+                _ => {}
+            }
+        }
+        has_acknowledgement |= highest.is_some();
+        has_skip |= open.len() > 1 || open.first().is_some_and(|key| Some(*key) < highest);
+    }
+    has_acknowledgement && has_skip
 }
 
 impl Span {

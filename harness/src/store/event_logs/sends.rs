@@ -21,6 +21,8 @@ pub(crate) enum Step {
     Acknowledged,
     Refused,
     Abandoned,
+    /// No line shows an outcome. It counts as abandoned.
+    Unanswered,
 }
 
 /// The lines about one message, each by its position among those of its node.
@@ -58,7 +60,7 @@ impl Step {
             Self::Attempt | Self::Probe => SEND,
             Self::Acknowledged => ACKNOWLEDGED,
             Self::Refused => REFUSED,
-            Self::Abandoned => ABANDONED,
+            Self::Abandoned | Self::Unanswered => ABANDONED,
         }
     }
 }
@@ -209,8 +211,8 @@ fn lines_by_message(segments: &[Segment]) -> HashMap<u64, Lines> {
                 lines.is_overtaken |= !is_latest && !lines.failures.is_empty();
                 lines.acknowledgement.get_or_insert(line);
             }
-            Step::Refused | Step::Abandoned => {
-                lines.is_in_doubt |= step == Step::Abandoned;
+            Step::Refused | Step::Abandoned | Step::Unanswered => {
+                lines.is_in_doubt |= step != Step::Refused;
                 lines.failures.push(line);
             }
         }
@@ -229,7 +231,8 @@ impl Lines {
                 let is_certain = !self.is_in_doubt && self.failures.len() >= self.attempts.len();
                 Some((if is_certain { Step::Refused } else { Step::Abandoned }, line.position))
             }
-            (None, Some(line)) if logs_acknowledgements || self.is_probe => Some((Step::Abandoned, line.position)),
+            (None, Some(line)) if self.is_probe => Some((Step::Abandoned, line.position)),
+            (None, Some(line)) if logs_acknowledgements => Some((Step::Unanswered, line.position)),
             (None, _) => None,
         };
         Fate { has_place: outcome.is_none() && self.failures.is_empty(), outcome }

@@ -322,9 +322,11 @@ impl<'a> Writer<'a> {
                 fields += &format!(r#","group":{}"#, json!(self.words[group as usize]));
             }
         }
-        if step == Step::Probe {
-            fields += r#","probe":true"#;
-        }
+        fields += match step {
+            Step::Probe => r#","probe":true"#,
+            Step::Unanswered => r#","unanswered":true"#,
+            _ => "",
+        };
         format!("{{{fields}}}")
     }
 

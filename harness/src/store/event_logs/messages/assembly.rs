@@ -67,6 +67,10 @@ impl Resolver<'_> {
         let mut ops = VecDeque::with_capacity(drafts.iter().map(Vec::len).sum::<usize>() + 2);
         // If the log lines number the messages, and one series spans all restarts, that series orders all broadcasts.
         let has_one_order = self.logs.naming.has_numbers && self.senders[node].epochs[0].len() == segments.len();
+        // Acknowledgements order the messages of a publisher across its restarts, as they do those of a client.
+        let is_publisher = drafts.iter().flatten().all(|(_, op)| op.delivered().is_none());
+        let has_one_order = has_one_order
+            || is_publisher && self.logs.nodes[node].logs_acknowledgements && !self.logs.naming.has_numbers;
         let mut keeps_order = true;
         for (nth, (segment, mut draft)) in segments.iter().zip(drafts).enumerate() {
             if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
