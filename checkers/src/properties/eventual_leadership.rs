@@ -21,7 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::final_leader::{HIDDEN, UNFLUSHED, shows_final_leaders};
-use super::tenures::{Settled, Tenures, settled_stretches};
+use super::tenures::{Settled, Tenures, settled_stretches, unwritten_claims};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -137,6 +137,7 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
+        let finding = finding.or_unproven(unwritten_claims(&correct, end.last.index, end));
         let finding = self.add_doubts(finding, &correct, end.ledger);
         if finding.tally.count(|_| true) == 0 { self.judge_stretches(finding, end) } else { finding }
     }
@@ -163,7 +164,7 @@ impl EventualLeadership {
         let has_leader = candidates.iter().any(|node| {
             self.leads(end.ledger, *node) || self.led_until_stop.contains(node) || self.led_in_demand(end.ledger, *node)
         });
-        if !candidates.is_empty() && !has_leader {
+        if !candidates.is_empty() && !has_leader && unwritten_claims(candidates, end.last.index, end).is_none() {
             tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
         }
     }

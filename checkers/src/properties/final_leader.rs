@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tenures::{Settled, Tenure, Tenures, last_term_ended, settled_stretches};
+use super::tenures::{Settled, Tenure, Tenures, last_term_ended, settled_stretches, unwritten_claims};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::logs::Flushing;
@@ -99,7 +99,9 @@ impl Property for OneLeaderInTheEnd {
         for (group, claims) in self.claims {
             let all = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
                 let is_correct = ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node);
-                is_correct && claim.is_current(*node, ledger) && !claim.follows_demand(*node, ledger)
+                // The line that ends a claim may have stayed in a buffer. The property is then not proven.
+                let may_have_ended = ledger.is_buffered(*node) && ledger.may_lack_lines_after(*node, end.last.index);
+                is_correct && claim.is_current(*node, ledger) && !claim.follows_demand(*node, ledger) && !may_have_ended
             }));
             let proven = Vec::from_iter(all.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
             let leaders_at_sigterm = all.iter().filter(|(_, claim)| !claim.began_late).count();
@@ -127,7 +129,9 @@ impl Property for OneLeaderInTheEnd {
         // Missing lines may hide a further leader.
         let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
         let unknown = unknown.or(is_hidden.then(|| HIDDEN.to_owned()));
-        end.finding_of_liveness(tally, self.elections.saturating_sub(1)).or_unknown(unknown)
+        end.finding_of_liveness(tally, self.elections.saturating_sub(1))
+            .or_unknown(unknown)
+            .or_unproven(unwritten_claims(end.processes, end.last.index, end))
     }
 }
 

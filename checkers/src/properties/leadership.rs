@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::tenures::unwritten_claims;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -130,7 +131,11 @@ impl Property for OneLeaderPerTerm {
         let unknown = (self.leader_reports == 0 && self.lacks_terms).then_some(
             "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
         );
-        Finding::of_safety(tally, exercised).or_unknown(unknown.map(str::to_owned))
+        Finding::of_safety(tally, exercised).or_unknown(unknown.map(str::to_owned)).or_unproven(unwritten_claims(
+            end.processes,
+            0,
+            end,
+        ))
     }
 }
 

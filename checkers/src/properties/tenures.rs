@@ -114,6 +114,15 @@ pub(super) fn last_term_ended(ledger: &Ledger, report: &NodeReport) -> Option<u6
     }
 }
 
+/// Why the logs don't show who led after this line, if one of these nodes can lead and has lost buffered lines since.
+pub(super) fn unwritten_claims(nodes: &[Node], line: u64, end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let node = nodes.iter().copied().find(|&node| {
+        ledger.is_buffered(node) && ledger.logs.declares_at("leader", node) && ledger.may_lack_lines_after(node, line)
+    })?;
+    Some(format!("{} buffers its log, and its lost lines may show that it began or ceased to lead", end.name(node)))
+}
+
 /// The settled parts of the stretches. There are none if members change, since nobody knows when a new one is ready.
 pub(super) fn settled_stretches(ledger: &Ledger) -> Vec<Settled> {
     let Some(watch) = ledger.logs.watch.as_ref().filter(|_| !ledger.members.is_dynamic) else { return Vec::new() };

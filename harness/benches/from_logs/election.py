@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from common import FLAW, NAME, Connection, Log, count_life, read_journal, record, serve
+from common import FLAW, JOURNAL, NAME, Connection, Log, count_life, read_journal, record, serve
 
 LEASE_S = 1.0
 ROUND_S = 0.05
@@ -67,6 +67,8 @@ class Candidate:
 
     def ask(self, request: str) -> list[str]:
         self.log.line("asking the server")
+        # `truth` runs later, and needs the time at which the candidates stopped.
+        JOURNAL.with_name("alive").touch()
         time.sleep(ROUND_S)
         try:
             self.connection = self.connection or Connection()
@@ -103,7 +105,7 @@ def is_broken() -> bool:
     terms = [entry.details[0] for entry in journal if entry.event == "leads"]
     latest = {entry.node: entry for entry in journal}
     leaders = [entry for entry in latest.values() if entry.event == "leads"]
-    final = time.time() - FINAL_S
+    final = JOURNAL.with_name("alive").stat().st_mtime - FINAL_S
 
     has_no_leader = not leaders and all(entry.time < final for entry in journal if entry.event == "resigns")
     has_old_leader = len(leaders) > 1 and min(entry.time for entry in leaders) < final

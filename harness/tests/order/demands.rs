@@ -183,6 +183,19 @@ fn a_restart_does_not_hide_a_long_time_without_one_leader() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
+fn a_buffered_log_that_lacks_its_end_proves_nothing_about_leaders() {
+    let one = "[ $1 = 1 ] && echo won 1 && echo resigned || echo won 2";
+    let none = "echo won $1; echo resigned";
+    let two = "echo won $1";
+    for (script, flushed_code) in [(one, 0), (none, 1), (two, 1)] {
+        let run = "run my.toml --nodes 2 --nemesis none --time-limit 0.1";
+        election(script, FLUSHED).run_in_time(run, flushed_code);
+        assert_says(&election(script, "flushed = false").run_in_time(run, 0), "not proven: n1 buffers its log");
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
 fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
     let temblor = election(
         "echo >>lives; [ $1 != 1 ] || trap 'echo won $(wc -l <lives); sleep 0.3; exit' TERM; sleep 99 & wait; exit",
