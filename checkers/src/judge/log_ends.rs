@@ -14,9 +14,10 @@ use crate::ledger::logs::estimates::backlogs::Backlogs;
 use crate::ledger::logs::estimates::send_times::{MARGIN_NS, SendTimes};
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::lost_lines::LostLines;
-use crate::ledger::logs::{BROADCAST, DELIVER};
+use crate::ledger::logs::{BROADCAST, DELIVER, LEADER};
 use crate::logs::Flushing;
 use crate::op::{Message, Node};
+use crate::property::ReportContent;
 use crate::table::find;
 
 /// A place at which the log of a sender may have lost broadcasts.
@@ -34,6 +35,12 @@ impl Judge {
         let log = self.ledger.logs.get_mut(node);
         log.last_cut = Some(self.last.index);
         log.busy_threads.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
+
+        // Only a run that watches its logs says which daemon's log is cut.
+        let logs = &self.ledger.logs;
+        if logs.watch.is_some() && logs.declares_at(LEADER, node) && !intact.iter().any(|key| key == LEADER) {
+            self.report(node, ReportContent::LeaderCut);
+        }
 
         if !intact.iter().any(|key| key == BROADCAST) {
             self.ledger.logs.record(node, self.last, EventKind::SenderCut);

@@ -16,7 +16,8 @@ impl Judge {
 
         match other.f.as_str() {
             SEND => {
-                let is_first = ledger.logs.sends.attempt(id, at, other.value["probe"] == true);
+                let position = (other.value["probe"] != true).then(|| ledger.end_of_stream(node));
+                let is_first = ledger.logs.sends.attempt(id, at, position);
                 self.counts.broadcasts += u64::from(is_first);
                 ledger.logs.record(node, at, EventKind::Send(id));
 

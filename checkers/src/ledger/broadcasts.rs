@@ -194,6 +194,13 @@ impl Ledger {
         Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
     }
 
+    /// The position that a sender's next message would get.
+    pub fn end_of_stream(&self, sender: Node) -> StreamPosition {
+        let stream = self.stream(sender);
+        let first = stream.life_begins(stream.life()).unwrap_or(stream.len());
+        StreamPosition { sender, life: stream.life(), first, after: stream.len() }
+    }
+
     /// The rank of a message. That of a silent sender has none until it is acknowledged.
     pub fn rank(&self, id: Id) -> Option<u32> {
         let position = self.place(id)?;

@@ -39,6 +39,7 @@ use crate::op::{Names, Node};
 
 pub const BROADCAST: &str = "broadcast";
 pub const DELIVER: &str = "deliver";
+pub const LEADER: &str = "leader";
 
 /// The logs of all nodes.
 #[derive(Default)]

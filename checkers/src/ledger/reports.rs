@@ -86,6 +86,8 @@ pub enum ReportContent {
         /// Whether the node's claims to lead were that daemon's.
         steps_down: bool,
     },
+    /// The log of the daemon that claims to lead has ended here, whether or not its node runs on.
+    LeaderCut,
     /// The node reported the same delivery at the same position again.
     Repeated,
     /// The node's delivery log is inconsistent.

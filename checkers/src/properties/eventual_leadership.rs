@@ -112,7 +112,9 @@ impl Property for EventualLeadership {
             ReportContent::StepsDown(_) | ReportContent::Follows(..) if !follows_itself => {
                 self.claimants.remove(&(node, report.group.clone()));
             }
-            ReportContent::Exited(..) => self.claimants.retain(|(claimant, _)| *claimant != node),
+            ReportContent::Exited(..) | ReportContent::LeaderCut => {
+                self.claimants.retain(|(claimant, _)| *claimant != node);
+            }
             _ => {}
         }
     }
@@ -137,7 +139,7 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
-        let finding = finding.or_unproven(unwritten_claims(&correct, end.last.index, end));
+        let finding = finding.or_unproven(self.buffered_leader(&correct, end));
         let finding = self.add_doubts(finding, &correct, end.ledger);
         if finding.tally.count(|_| true) == 0 { self.judge_stretches(finding, end) } else { finding }
     }
@@ -154,9 +156,24 @@ impl EventualLeadership {
     fn led_in_demand(&self, ledger: &Ledger, node: Node) -> bool {
         let demand = ledger.logs.watch.as_ref().and_then(|watch| watch.demand);
         let (Some(demand), Some(&line)) = (demand, self.resignations.get(&node)) else { return false };
+        demand.began.index < line && (ledger.is_buffered(node) || ledger.logs.stopped.is_none_or(|stop| line < stop))
+    }
+
+    /// Why the correct nodes may have had a leader in the end, although their buffered logs don't show one in time.
+    fn buffered_leader(&self, correct: &[Node], end: &Ending<'_>) -> Option<String> {
+        let ledger = end.ledger;
+        // A demand waits for lines that may still come.
+        if ledger.logs.watch.as_ref()?.demand.is_some_and(|demand| demand.ended.is_none()) {
+            return None;
+        }
+        if let Some(why) = unwritten_claims(correct, end.last.index, end) {
+            return Some(why);
+        }
+
         // A line that was buffered may be much older than its place in the history.
-        let is_timely = !ledger.is_buffered(node) && ledger.logs.stopped.is_none_or(|stopped| line < stopped);
-        is_timely && demand.began.index < line
+        let node = correct.iter().find(|node| ledger.is_buffered(**node) && self.led_in_demand(ledger, **node))?;
+        let has_leader = correct.iter().any(|node| self.leads(ledger, *node));
+        (!has_leader).then(|| format!("{} buffers its log, so nothing shows when it ceased to lead", end.name(*node)))
     }
 
     /// Adds a violation if there are candidates and none of them led in the end.
@@ -164,7 +181,7 @@ impl EventualLeadership {
         let has_leader = candidates.iter().any(|node| {
             self.leads(end.ledger, *node) || self.led_until_stop.contains(node) || self.led_in_demand(end.ledger, *node)
         });
-        if !candidates.is_empty() && !has_leader && unwritten_claims(candidates, end.last.index, end).is_none() {
+        if !candidates.is_empty() && !has_leader && self.buffered_leader(candidates, end).is_none() {
             tally.add(None, Rank::First, end.last.index, || leaderless_proof(self, candidates, end));
         }
     }

@@ -31,6 +31,7 @@
 //! `delivered` is called in each node's own order, after the ledger has recorded the delivery. `restarted` is called
 //! when a node loses its memory, and `finish` once at the end.
 
+mod unplaced;
 mod witness;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::property::{Delivery, Ending, Finding, Property};
 use crate::tally::{Rank as ViolationKind, Tally};
+use unplaced::Overtakers;
 use witness::Inversion;
 
 /// Judges FIFO order.
@@ -56,6 +58,7 @@ struct FifoOrder {
     cursors: PerStream<Cursor>,
     /// For the weak form: each node's furthest delivery from each stream.
     watermarks: PerStream<Watermark>,
+    overtakers: Overtakers,
     /// The violations so far: all are counted, and the first few are kept.
     tally: Tally<Inversion>,
     /// How many deliveries put the property to the test, because a fault could have reordered them.
@@ -77,6 +80,7 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         gaps,
         cursors: PerStream::default(),
         watermarks: PerStream::default(),
+        overtakers: Overtakers::default(),
         tally: Tally::new(),
         exercised: 0,
         explained: 0,
@@ -126,7 +130,10 @@ impl Property for FifoOrder {
         if delivery.again {
             return;
         }
-        let Some(place) = delivery.place else { return };
+        let Some(place) = delivery.place else { return self.overtakers.record(ledger, delivery) };
+        if let Some(inversion) = self.overtakers.inversion(delivery) {
+            self.tally.add(Some(place.sender), ViolationKind::First, delivery.at.index, || inversion);
+        }
 
         // A delivery is `contested` if a fault gave its message a chance to overtake another.
         let has_predecessor = place.after > place.first;

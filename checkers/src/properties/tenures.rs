@@ -57,12 +57,10 @@ impl Tenures {
             ReportContent::Leads(term) => self.begin(report, Some(term)),
             ReportContent::Claims { term } => self.begin(report, term),
             ReportContent::Exited(..) => self.end_all(node, at),
-            ReportContent::ProcessExited { steps_down, .. } => {
-                if steps_down {
-                    self.end_all(node, at);
-                }
-                self.restarting.insert(node, self.restarts.len());
-                self.restarts.push(at.time..u64::MAX);
+            ReportContent::ProcessExited { steps_down: false, .. } => self.await_restart(node, at),
+            ReportContent::ProcessExited { .. } | ReportContent::LeaderCut => {
+                self.end_all(node, at);
+                self.await_restart(node, at);
             }
             _ => {
                 if let Some(last_term) = last_term_ended(ledger, report) {
@@ -75,6 +73,11 @@ impl Tenures {
     /// Whether a daemon may still have been starting at this time.
     pub fn has_restart_at(&self, time_ns: u64) -> bool {
         self.restarts.iter().any(|times| times.contains(&time_ns))
+    }
+
+    fn await_restart(&mut self, node: Node, at: Moment) {
+        self.restarting.insert(node, self.restarts.len());
+        self.restarts.push(at.time..u64::MAX);
     }
 
     fn begin(&mut self, report: &NodeReport, term: Option<u64>) {

@@ -196,6 +196,28 @@ fn a_buffered_log_that_lacks_its_end_proves_nothing_about_leaders() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
+fn a_buffered_log_may_end_between_two_leaders() {
+    let script = "[ $1 = 2 ] || { echo won 1; trap 'echo resigned; exit' TERM; sleep 99 & wait; }";
+    let ended =
+        election(script, "flushed = false").run_in_time("run my.toml --nodes 2 --nemesis none --time-limit 0.1", 0);
+    assert_says(&ended, "not proven");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_claim_ends_with_the_kill_of_its_daemon() {
+    for (other, code) in [("true", 1), ("sleep 1; echo won 2", 0)] {
+        let script = format!("if [ $1 = 2 ]; then {other}; elif mkdir old; then echo won 1; fi");
+        let temblor = election(&script, &format!("{FLUSHED}\n[ready]\ncommand = ['true']\nlimit = '2s'"));
+        let mut fault = kill(1, "n1", 500);
+        fault["on"] = json!("node.app");
+        temblor.write_plan("my.toml --nodes 2 --time-limit 1", &json!({ "faults": [fault] }));
+        temblor.run_in_time("run my.toml --plan plan.json", code);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
 fn a_flush_at_sigterm_does_not_make_a_log_flushed() {
     let temblor = election(
         "echo >>lives; [ $1 != 1 ] || trap 'echo won $(wc -l <lives); sleep 0.3; exit' TERM; sleep 99 & wait; exit",

@@ -25,6 +25,8 @@ const CASES: &[(&str, &str, &str, i32, &str)] = &[
     ("b x,lost x,b y,ok y,", "d y,", ACKNOWLEDGED, 0, "OK"),
     ("b x,lost x,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
     ("b x,ok x,b y,ok y,", "d y,d x,", ACKNOWLEDGED, 1, "VIOLATION of fifo-order"),
+    ("b x,ok x,b y,lost y,", "d y,d x,", ACKNOWLEDGED, 1, "VIOLATION of fifo-order"),
+    ("b x,b y,ok x,lost y,", "d y,d x,", ACKNOWLEDGED, 0, "OK"),
     // Retries.
     ("b x,no x,b x,", "d x,", "", 0, "OK"),
     ("b x,no x,b x,", "", "", 1, "VIOLATION of validity"),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::ledger::StreamPosition;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 
@@ -12,6 +13,8 @@ use crate::ledger::messages::Id;
 pub struct Sends {
     /// By message without a place: the last attempt to send it.
     attempts: BTreeMap<Id, Moment>,
+    /// The same: the first attempt, with the part of the sender's stream that precedes it. A probe has none.
+    first_attempts: BTreeMap<Id, (Moment, StreamPosition)>,
     acknowledgements: BTreeMap<Id, Moment>,
     /// By message: its refusal, or where it was abandoned.
     failures: BTreeMap<Id, Moment>,
@@ -22,10 +25,12 @@ pub struct Sends {
 }
 
 impl Sends {
-    /// Records an attempt to send a message without a place. Returns whether it is the first.
-    pub fn attempt(&mut self, id: Id, at: Moment, is_probe: bool) -> bool {
-        if is_probe {
-            self.probes.insert(id);
+    /// Records an attempt to send a message without a place. `position` is the end of the sender's stream, or `None` for
+    /// a probe. Returns whether it is the first attempt.
+    pub fn attempt(&mut self, id: Id, at: Moment, position: Option<StreamPosition>) -> bool {
+        match position {
+            Some(position) => _ = self.first_attempts.entry(id).or_insert((at, position)),
+            None => _ = self.probes.insert(id),
         }
         self.attempts.insert(id, at).is_none()
     }
@@ -39,6 +44,10 @@ impl Sends {
         if is_unanswered {
             self.unanswered.push((id, at));
         }
+    }
+
+    pub fn first_attempt(&self, id: Id) -> Option<(Moment, StreamPosition)> {
+        self.first_attempts.get(&id).copied()
     }
 
     pub fn last_attempt(&self, id: Id) -> Option<Moment> {

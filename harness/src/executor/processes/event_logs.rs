@@ -253,13 +253,13 @@ impl ProcessExecutor<'_> {
         self.collected.started.retain(|(other, stream)| *other != node || logs[*stream].0 != Some(daemon));
 
         // A kind of event stays intact if only other daemons of the node log it.
-        let [broadcasts, deliveries] = [Key::Broadcast, Key::Deliver].map(|key| {
+        let [broadcasts, deliveries, claims] = [Key::Broadcast, Key::Deliver, Key::Leader].map(|key| {
             !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
         });
         let at = self.arrival();
         if let Some(events) = &mut self.collected.events {
             events.set_busy_threads(node, busy_threads);
-            events.cut(node, at, Intact { broadcasts, deliveries });
+            events.cut(node, at, Intact { broadcasts, deliveries, claims });
         }
     }
 

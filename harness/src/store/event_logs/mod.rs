@@ -86,6 +86,7 @@ struct Segment {
 pub(crate) struct Intact {
     pub broadcasts: bool,
     pub deliveries: bool,
+    pub claims: bool,
 }
 
 /// Whether a log has all that its program did.
@@ -347,7 +348,11 @@ impl Segment {
             Ending::Killed => json!({}),
         };
 
-        let keys = [(Key::Broadcast, self.intact.broadcasts), (Key::Deliver, self.intact.deliveries)];
+        let keys = [
+            (Key::Broadcast, self.intact.broadcasts),
+            (Key::Deliver, self.intact.deliveries),
+            (Key::Leader, self.intact.claims),
+        ];
         let intact = Vec::from_iter(keys.iter().filter(|(_, is_intact)| *is_intact).map(|(key, _)| key.name()));
         if !intact.is_empty() {
             value["intact"] = json!(intact);

@@ -1,0 +1,51 @@
+//! FIFO order for the sends that failed or were retried, which have no place in their sender's stream.
+//!
+//! Such a message may arrive arbitrarily late, or never. But like a client's request without a reply, it must not overtake
+//! a message that had been acknowledged before it was first sent.
+
+use std::collections::BTreeMap;
+
+use super::witness::Inversion;
+use crate::ledger::Ledger;
+use crate::ledger::faults::Moment;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+use crate::property::Delivery;
+
+/// How many of the messages before such a send are compared with it.
+const PREDECESSORS_MAX: usize = 1_000;
+
+/// By node and a message that it lacks: the delivery that has overtaken that message, if it still comes.
+#[derive(Default)]
+pub(super) struct Overtakers(BTreeMap<(Node, Id), (Id, Moment)>);
+
+impl Overtakers {
+    /// Records the first delivery of a message without a place.
+    #[cold]
+    pub fn record(&mut self, ledger: &Ledger, delivery: &Delivery) {
+        let sends = &ledger.logs.sends;
+        let Some((attempt, position)) = sends.first_attempt(delivery.id) else { return };
+        let stream = ledger.stream(position.sender);
+
+        for id in (position.first..position.after).rev().take(PREDECESSORS_MAX).map(|rank| stream.at(rank)) {
+            let was_acknowledged = sends.acknowledgement(id).is_some_and(|at| at.index < attempt.index);
+            if was_acknowledged && !ledger.nodes.has(delivery.node, id) {
+                self.0.entry((delivery.node, id)).or_insert((delivery.id, delivery.at));
+            }
+        }
+    }
+
+    /// The violation, if this first delivery has been overtaken.
+    #[inline]
+    pub fn inversion(&mut self, delivery: &Delivery) -> Option<Inversion> {
+        let (early, early_at) = self.0.remove(&(delivery.node, delivery.id))?;
+        Some(Inversion {
+            node: delivery.node,
+            early,
+            early_at,
+            late: delivery.id,
+            late_at: Some(delivery.at),
+            already_reported: None,
+        })
+    }
+}
