@@ -12,8 +12,10 @@ use crate::messaging::Messaging;
 
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
+/// How long two nodes may both lead, unless the description sets a bound, in us.
+pub(crate) const LEADER_OVERLAP_DEFAULT_US: u64 = 1_000_000;
 /// The keys below it.
-pub(crate) const KEYS: [&str; 10] = [
+pub(crate) const KEYS: [&str; 11] = [
     "survives",
     "recovers_from",
     "memory_safe",
@@ -24,6 +26,7 @@ pub(crate) const KEYS: [&str; 10] = [
     "faulty_return",
     "messaging",
     "watches_logs",
+    "leader_overlap_us",
 ];
 
 /// The guarantees of a real system.
@@ -61,6 +64,9 @@ pub struct Guarantees {
     /// Whether the run records how its logs are flushed and what each kill interrupts, and ends with a demand.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watches_logs: bool,
+    /// The bound of `one-leader-at-a-time`, us, if it is not the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader_overlap_us: Option<u64>,
 }
 
 /// A failure that leaves a node half alive.
@@ -75,6 +81,11 @@ pub enum PartialFailure {
 }
 
 impl Guarantees {
+    /// How long two nodes may both lead, in ns.
+    pub fn leader_overlap_ns(&self) -> u64 {
+        self.leader_overlap_us.unwrap_or(LEADER_OVERLAP_DEFAULT_US).saturating_mul(1_000)
+    }
+
     /// Those in the value of a first line, if it has any.
     pub(crate) fn read(header: &Value) -> Result<Option<Self>, String> {
         let read = header.get(KEY).filter(|value| value.is_object()).map(Self::deserialize).transpose();

@@ -147,6 +147,7 @@ impl Judge {
         ledger.initially = header.as_ref().and_then(|header| header.initially.clone());
         ledger.service.has_own_requests = header.as_ref().is_some_and(|header| header.checker.is_some());
         ledger.judges_reads = judges_reads;
+        ledger.consumers.forbids_gaps = fifo_gaps == crate::options::FifoGaps::Forbidden;
         ledger.registers.begin(header.as_ref());
         ledger.judges_quorums = promises.contains_key(crate::table::COMMIT_ON_QUORUM);
         ledger.transactions.start_from(header.as_ref().and_then(|header| header.initially.as_ref()));
@@ -398,6 +399,8 @@ impl Judge {
         if !self.ledger.record_start(node, self.last) {
             return;
         }
+        self.ledger.tenures.end_life(node, self.last);
+        self.ledger.forget(node, self.last);
         if self.held.holds(node) {
             self.held.push(node, WaitingLine::Restart);
         } else {
@@ -428,6 +431,13 @@ impl Judge {
             Delivery { node, id, place, at, again, is_partial, follows_kill: false, disturbed, contested };
         if self.ledger.logs.has_deliveries {
             self.add_state_of_log(&mut delivery, sender);
+        }
+        if let Some(memories) = &mut self.ledger.memories {
+            memories.record_delivery(node, id, at);
+        }
+        // A member of a consumer group has no order of its own.
+        if self.ledger.consumers.is_member(node) {
+            return self.ledger.consumers.record_delivery(node, id, at);
         }
         self.orders.deliver(&self.ledger, &delivery);
         for checker in &self.delivery_checkers {

@@ -15,6 +15,7 @@ pub mod bits;
 mod broadcasts;
 pub mod calm;
 pub mod changes;
+pub mod consumers;
 pub mod contact;
 pub mod copies;
 pub mod counters;
@@ -27,6 +28,7 @@ pub mod locks;
 pub mod logs;
 pub mod majority;
 pub mod members;
+pub mod memories;
 pub mod messages;
 pub mod nodes;
 pub mod objects;
@@ -45,6 +47,7 @@ pub mod resources;
 mod runs;
 pub mod service;
 pub mod streams;
+pub mod tenures;
 pub mod topics;
 pub mod transactions;
 pub mod values;
@@ -52,7 +55,8 @@ pub mod watches;
 
 use crate::guarantees::Guarantees;
 use crate::header::{Acknowledges, Crashes};
-use crate::op::Node;
+use crate::messaging::Messaging;
+use crate::op::{Names, Node};
 use answers::Answers;
 use applied::AppliedLogs;
 use applied::comparison::Comparison;
@@ -101,6 +105,12 @@ pub struct Ledger {
     pub logs: logs::Logs,
     /// The consensus terms and replicated logs that the nodes report.
     pub replicas: Replicas,
+    /// Who led, worked and followed when.
+    pub tenures: tenures::Tenures,
+    /// The nodes that share their messages, and what they have delivered.
+    pub consumers: consumers::Consumers,
+    /// What each node has delivered since its last restart, if a restart forgets everything.
+    pub memories: Option<memories::Memories>,
     /// Whether `commit-on-quorum` is promised or required.
     pub judges_quorums: bool,
     /// What each node applied at each index of a replicated log.
@@ -194,6 +204,9 @@ impl Ledger {
             reported: Default::default(),
             logs: Default::default(),
             replicas: Replicas::default(),
+            tenures: Default::default(),
+            consumers: Default::default(),
+            memories: None,
             applied: AppliedLogs::default(),
             judges_quorums: false,
             comparison: None,
@@ -233,6 +246,12 @@ impl Ledger {
             acknowledgement_ranks: Vec::new(),
             empty_stream: Stream::default(),
         }
+    }
+
+    /// Applies the rules of a messaging system that the checkers have to know.
+    pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
+        self.consumers.declare(messaging, names);
+        self.memories = messaging.restart_forgets.then(Default::default);
     }
 
     /// How soon a healthy majority must reply (the property `majority-serves`), if the system promises that.

@@ -109,6 +109,9 @@ pub struct Summary {
     /// A number that a node delivered twice, in lines that name no sender. There may be several senders.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeated_number: Option<u64>,
+    /// Whether a message was assumed to exist only because its sender's numbers, which no log has, count past it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub assumes_numbers: bool,
     /// By property: what the ambiguous deliveries suggest against it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,

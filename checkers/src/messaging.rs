@@ -2,20 +2,26 @@
 //!
 //! A *group* is a topic, a partition or a key. A *session* lasts from a start of its node, or a [`SESSION`] op, until the next one.
 
+mod wildcards;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::wildcards::Wildcards;
 use crate::op::Message;
 use crate::text::excerpt;
 
 /// The `f` of the op with which a node begins a session, as at a reconnection or in a new view.
 pub const SESSION: &str = "session";
 /// The longest name of a group, in bytes.
-const GROUP_MAX: usize = 1_000;
+pub const GROUP_MAX: usize = 1_000;
 /// The properties that make a node owe messages from outside its sessions.
 const OF_ALL_MESSAGES: [&str; 3] = ["agreement", "uniform-agreement", "gap-free-order"];
+/// The properties that need a receiver's whole order, which the members of a consumer group don't have.
+const OF_WHOLE_ORDERS: [&str; 6] =
+    ["causal-order", "total-order", "uniform-total-order", "one-order", "gap-free-order", "stable-log"];
 
 /// Which messages a receiver owes, and in which order it may get them again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,9 +32,21 @@ pub struct Messaging {
     pub subscriptions: Subscriptions,
     /// Whether redeliveries have to be in order.
     pub redelivery: Redelivery,
-    /// By node: the groups that it receives. A `*` at the end of one matches any text. Other nodes receive all groups.
+    /// By node: the filters of the groups that it receives. Other nodes receive all groups.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub subscribes: BTreeMap<String, Vec<String>>,
+    /// The dialect of all filters.
+    #[serde(skip_serializing_if = "Wildcards::is_default")]
+    pub wildcards: Wildcards,
+    /// By the filter of some groups: the filters of the other groups in which their messages may arrive.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<String, Vec<String>>,
+    /// The sets of nodes that share their messages, and so count as one receiver each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub consumer_groups: Vec<Vec<String>>,
+    /// Whether a restart forgets everything, so that a delivery binds the other nodes only while its node stays up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restart_forgets: bool,
 }
 
 /// From when on a receiver gets messages.
@@ -65,6 +83,40 @@ pub struct Group {
     pub outsiders: Vec<String>,
 }
 
+/// How many messages a history has under one name of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupCount {
+    /// The name.
+    pub name: String,
+    /// The messages that were sent under it.
+    pub sent: u64,
+    /// The deliveries under it.
+    pub delivered: u64,
+}
+
+/// The places at which receivers skipped messages for good.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Gaps {
+    /// How many such places there are.
+    pub count: u64,
+    /// How many deliveries are missing there.
+    pub messages: u64,
+}
+
+impl Gaps {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.count += other.count;
+        self.messages = self.messages.saturating_add(other.messages);
+    }
+
+    /// Counts a missing delivery, which begins a gap or continues one.
+    pub(crate) fn add_message(&mut self, is_first: bool) {
+        self.add(Self { count: is_first.into(), messages: 1 });
+    }
+}
+
 impl Messaging {
     /// Whether these are the rules of the textbook's broadcast.
     pub fn is_default(&self) -> bool {
@@ -73,16 +125,25 @@ impl Messaging {
 
     /// Whether a node owes the messages of a group.
     pub fn is_subscribed(&self, node: &str, group: &str) -> bool {
-        let Some(patterns) = self.subscribes.get(node) else { return true };
-        patterns.iter().any(|pattern| matches(pattern, group))
+        let Some(filters) = self.subscribes.get(node) else { return true };
+        filters.iter().any(|filter| self.wildcards.matches(filter, group))
     }
-}
 
-/// Whether a pattern stands for a group. A `*` at its end matches any text.
-pub(crate) fn matches(pattern: &str, group: &str) -> bool {
-    match pattern.strip_suffix('*') {
-        Some(prefix) => group.starts_with(prefix),
-        None => group == pattern,
+    /// Why a property can't be promised under these rules, if it can't.
+    pub fn conflict(&self, property: &str) -> Option<String> {
+        if !self.consumer_groups.is_empty() && OF_WHOLE_ORDERS.contains(&property) {
+            return Some(format!(
+                "{property} can't be checked for a consumer group, whose members run in parallel; fifo-order checks the \
+                 order within each partition"
+            ));
+        }
+        self.subscriptions.conflict(property)
+    }
+
+    /// Whether the messages of one group may arrive in another.
+    pub(crate) fn has_route(&self, from: &str, to: &str) -> bool {
+        let routes = self.routes.iter().filter(|(filter, _)| self.wildcards.matches(filter, from));
+        routes.flat_map(|(_, filters)| filters).any(|filter| self.wildcards.matches(filter, to))
     }
 }
 

@@ -35,9 +35,11 @@ pub struct Orders {
     nodes: Vec<Deliveries>,
     state: State,
     /// How many deliveries tested the order: those after another sender's message, at a node that was not the first to
-    /// deliver both, with a fault in force. For a real system, all deliveries that were compared with another node's
-    /// order.
+    /// deliver both, with a fault in force. For a real system, all deliveries that complete a pair which another node has
+    /// too.
     exercised: u64,
+    /// The same for gap-free order, which a node can break without such a pair.
+    compared_positions: u64,
     /// Whether a node joined after positions that it must be compared with may have been freed. The verdict is then
     /// unknown.
     pub has_forgotten: bool,
@@ -141,19 +143,33 @@ impl Orders {
             self.nodes[node.at()].partial_from.get_or_insert(position);
         }
 
-        let follows = self.follow(ledger, delivery, position);
-        match &mut self.state {
-            State::Agreeing if follows => {}
+        let is_first_there = position as usize == self.sequence.len();
+        let is_contested = self.is_contested(ledger, delivery);
+        let follows = self.follow(delivery, position);
+        let is_compared = match &mut self.state {
+            State::Agreeing if follows => !is_first_there,
             State::Agreeing => self.start_comparing(ledger, delivery),
             State::Comparing(_) => self.compare(ledger, delivery),
-            State::Inverted(_) => {}
+            State::Inverted(_) => false,
+        };
+        if is_contested && is_compared {
+            self.exercised += 1;
+        }
+        if is_contested && !(follows && is_first_there) {
+            self.compared_positions += 1;
         }
         self.nodes[node.at()].length += 1;
     }
 
-    /// How many deliveries could have broken the order. None can if only one node delivers.
+    /// How many deliveries could have broken the order.
     pub fn exercised(&self) -> u64 {
-        if self.nodes.iter().filter(|deliveries| deliveries.length > 0).count() < 2 { 0 } else { self.exercised }
+        self.exercised
+    }
+
+    /// How many deliveries could have broken gap-free order. None can if only one node delivers.
+    pub fn compared_positions(&self) -> u64 {
+        let receivers = self.nodes.iter().filter(|deliveries| deliveries.length > 0).count();
+        if receivers < 2 { 0 } else { self.compared_positions }
     }
 
     /// Whether the positions of some node mean nothing.
@@ -214,49 +230,47 @@ impl Orders {
         circle(&sequences.collect::<Vec<_>>(), messages)
     }
 
-    /// Whether this delivery follows the common sequence. The first node to reach a position fixes it.
+    /// Whether this delivery could have overtaken its node's previous one.
     #[inline]
-    fn follow(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) -> bool {
+    fn is_contested(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
         let sender = ledger.messages.get(delivery.id).sender;
-        let has_others = self.nodes.len() > 1;
-        let deliveries = &mut self.nodes[delivery.node.at()];
-        let previous = deliveries.last.replace(sender);
+        let previous = self.nodes[delivery.node.at()].last.replace(sender);
 
         let is_real_system = ledger.guarantees.is_some();
-        let tests_order = if is_real_system {
+        if is_real_system {
             // A real system may reorder any two messages, and its logs may not name their senders.
-            previous.is_some() && has_others
+            previous.is_some()
         } else {
             // A delivery is `contested` if a fault gave its message a chance to overtake another.
             previous.is_some_and(|previous| previous != sender) && delivery.contested
-        };
-
-        let follows = if deliveries.diverged.is_some() || has_unknown_position(delivery) {
-            false
-        } else {
-            match self.sequence.get(position as usize) {
-                None if self.is_truncated => false,
-                None => {
-                    // There is nothing to compare with yet, so this delivery tests nothing.
-                    self.sequence.push(delivery.id);
-                    return true;
-                }
-                Some(expected) if *expected == delivery.id => true,
-                Some(_) => {
-                    deliveries.diverged = Some(Divergence { position, id: delivery.id, at: delivery.at });
-                    false
-                }
-            }
-        };
-        if tests_order {
-            self.exercised += 1;
         }
-        follows
     }
 
-    /// The first node has diverged: compares pairs from here on.
+    /// Whether this delivery follows the common sequence. The first node to reach a position fixes it.
+    #[inline]
+    fn follow(&mut self, delivery: &Delivery, position: u32) -> bool {
+        let deliveries = &mut self.nodes[delivery.node.at()];
+        if deliveries.diverged.is_some() || has_unknown_position(delivery) {
+            return false;
+        }
+
+        match self.sequence.get(position as usize) {
+            None if self.is_truncated => false,
+            None => {
+                self.sequence.push(delivery.id);
+                true
+            }
+            Some(expected) if *expected == delivery.id => true,
+            Some(_) => {
+                deliveries.diverged = Some(Divergence { position, id: delivery.id, at: delivery.at });
+                false
+            }
+        }
+    }
+
+    /// The first node has diverged: compares pairs from here on. Returns what [`Self::compare`] does.
     #[cold]
-    fn start_comparing(&mut self, ledger: &Ledger, delivery: &Delivery) {
+    fn start_comparing(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
         let count = self.nodes.len();
         let mut pairs = Pairs::default();
         pairs.widen(count);
@@ -287,12 +301,13 @@ impl Orders {
             deliveries.kept_from = deliveries.length;
         }
         self.state = State::Comparing(Box::new(pairs));
-        self.compare(ledger, delivery);
+        self.compare(ledger, delivery)
     }
 
-    /// Compares a delivery with each other node, and drops the state that new inversions make useless.
-    fn compare(&mut self, ledger: &Ledger, delivery: &Delivery) {
-        let State::Comparing(pairs) = &mut self.state else { return };
+    /// Compares a delivery with each other node, and drops the state that new inversions make useless. Returns whether
+    /// another node has both this message and an earlier one.
+    fn compare(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
+        let State::Comparing(pairs) = &mut self.state else { return false };
         let deliveries = &mut self.nodes[delivery.node.at()];
         let position = deliveries.length + 1;
         if pairs.inversions.is_empty() {
@@ -301,16 +316,17 @@ impl Orders {
 
         pairs.widen(self.nodes.len());
         let before = pairs.inversions.len();
-        pairs.deliver(ledger, delivery, position);
+        let has_pair = pairs.deliver(ledger, delivery, position);
         if before == 0 && !pairs.inversions.is_empty() {
             self.drop_sequences();
         }
 
-        let State::Comparing(pairs) = &mut self.state else { return };
+        let State::Comparing(pairs) = &mut self.state else { return has_pair };
         let are_all_pairs_inverted = ledger.size.is_some_and(|size| pairs.inversions.len() == size * (size - 1) / 2);
         if are_all_pairs_inverted {
             self.state = State::Inverted(std::mem::take(&mut pairs.inversions));
         }
+        has_pair
     }
 }
 
@@ -355,14 +371,17 @@ impl Pairs {
         self.positions.note(id);
     }
 
-    /// Records a delivery at node q, and compares it with each node p that has already delivered the message.
-    fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) {
+    /// Records a delivery at node q, and compares it with each node p that has already delivered the message. Returns
+    /// whether the two already had a message in common.
+    fn deliver(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) -> bool {
         let q = delivery.node;
         let id = delivery.id;
         self.positions.add(ledger, id, q);
 
+        let mut has_pair = false;
         let row: &[u32] = self.positions.get(id).unwrap_or(&[]);
         for (p, position_at_p) in row.iter().copied().enumerate().filter(|(_, position_at_p)| *position_at_p > 0) {
+            has_pair |= self.common[q.at()][p].is_some();
             // A message that q delivered before this one, and p after it.
             if let Some((_, other)) = self.common[q.at()][p].filter(|(reach, _)| *reach > position_at_p)
                 && !self.inverted[q.at()][p]
@@ -380,6 +399,7 @@ impl Pairs {
             row[q.at()] = position;
         }
         self.positions.delivered(ledger, id);
+        has_pair
     }
 }
 

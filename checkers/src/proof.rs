@@ -147,6 +147,11 @@ impl Point {
         Point { details: Some(Box::new(details)), ..self }
     }
 
+    /// The details of the witness, which are kept with its last point.
+    pub fn details_mut(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
+    }
+
     /// The index of the op, if it is known already.
     pub fn line(&self) -> Option<u64> {
         self.found.as_ref().map(|(step, _)| step.index)
@@ -197,6 +202,7 @@ impl OpRef {
         match (self, &op.process, &op.event) {
             (OpRef::Line(index), ..) if op.index == index => Some(Match::Final),
             (OpRef::Broadcast(_), Process::Node(_), Event::Broadcast(_)) => Some(Match::Final),
+            (OpRef::Broadcast(_), _, Event::Other(other)) if other.f == crate::logs::SEND => Some(Match::Final),
             (OpRef::Broadcast(_), _, Event::Request { .. }) if op.kind == Kind::Invoke => Some(Match::Provisional),
             (OpRef::Request(_), _, Event::Request { .. }) if op.kind == Kind::Invoke => Some(Match::Final),
             (OpRef::Acknowledgement(_), _, Event::Request { .. }) if op.kind == Kind::Ok => Some(Match::Final),
@@ -244,7 +250,8 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
         Event::Other(other) => match (other.f.as_str(), other.message()) {
             (crate::logs::ACKNOWLEDGED, Some(message)) => format!("gets an acknowledgement for m{message}"),
             (crate::logs::REFUSED, Some(message)) => format!("gets a refusal for m{message}"),
-            _ => other.f.clone(),
+            (crate::logs::SEND, Some(message)) => format!("tries to send m{message}"),
+            _ => wording::of_election(other).unwrap_or_else(|| other.f.clone()),
         },
         Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
             let node = names.name(*node);
@@ -329,9 +336,14 @@ impl PointSearch {
 
     /// Offers the next op of the second reading to the points that may describe it.
     pub fn take(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
-        if let Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } = op.event
-            && let Some(points) = self.by_message.get_mut(&message)
-        {
+        let message = match &op.event {
+            Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
+                Some(*message)
+            }
+            Event::Other(other) if other.f == crate::logs::SEND => other.message(),
+            _ => None,
+        };
+        if let Some(points) = message.and_then(|message| self.by_message.get_mut(&message)) {
             for (proof_index, point_index) in points {
                 let point = &mut proofs[*proof_index].points[*point_index];
                 let was_open = !point.settled;

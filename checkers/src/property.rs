@@ -15,6 +15,7 @@ use crate::ledger::logs::{BROADCAST, Logs};
 use crate::ledger::messages::{Id, MessageFlag};
 pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 pub use crate::ledger::requests::RecordedRequest;
+use crate::messaging::Gaps;
 use crate::op::{Names, Node};
 use crate::options::FifoGaps;
 use crate::orders::Orders;
@@ -145,6 +146,16 @@ pub struct Finding {
     pub unproven: Option<String>,
     /// Whether missing deliveries had to be excused. The history then proves no model of broadcast.
     pub has_excused_loss: bool,
+    /// What the violations of strict FIFO order amount to.
+    pub gaps: Gaps,
+}
+
+/// What a finding's violations prove.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    NoViolation,
+    Doubtful,
+    Proven,
 }
 
 /// An addition to a finding.
@@ -160,7 +171,40 @@ pub enum Remark {
 impl Finding {
     /// The finding of a safety checker: a violation is a proof, whatever comes later.
     pub fn of_safety(tally: Tally<Proof>, exercised: u64) -> Finding {
-        Finding { tally, doubt: None, unknown: None, exercised, remark: None, unproven: None, has_excused_loss: false }
+        Finding {
+            tally,
+            doubt: None,
+            unknown: None,
+            exercised,
+            remark: None,
+            unproven: None,
+            has_excused_loss: false,
+            gaps: Gaps::default(),
+        }
+    }
+
+    pub fn severity(&self) -> Severity {
+        match (self.tally.count(|_| true), &self.doubt) {
+            (0, _) => Severity::NoViolation,
+            (_, Some(_)) => Severity::Doubtful,
+            (_, None) => Severity::Proven,
+        }
+    }
+
+    /// Combines two findings. A doubt about the violations in one does not extend to those in the other.
+    pub fn worst(mut self, mut other: Finding) -> Finding {
+        if other.severity() > self.severity() {
+            std::mem::swap(&mut self, &mut other);
+        }
+        if other.doubt.is_none() {
+            self.tally.merge(other.tally);
+            self.gaps.add(other.gaps);
+        }
+
+        self.remark = other.remark.or(self.remark);
+        self.has_excused_loss |= other.has_excused_loss;
+        self.exercised += other.exercised;
+        self.or_unknown(other.unknown).or_unproven(other.unproven)
     }
 
     /// Makes the property unknown if there is a cause, unless it is unknown already.

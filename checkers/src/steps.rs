@@ -29,6 +29,10 @@ pub struct TypedVerdict {
     pub(crate) order_form: OrderForm,
     /// What the history's demand still waits for, if it has one that has not ended.
     pub owed: Option<crate::logs::Owed>,
+    /// The groups of messages, in the order of their names.
+    pub groups: Vec<crate::messaging::GroupCount>,
+    /// Where receivers skipped messages, against FIFO order.
+    pub gaps: crate::messaging::Gaps,
 }
 
 /// The form in which FIFO and causal order were judged.
@@ -77,6 +81,8 @@ pub struct Details {
     pub is_unreachable: bool,
     /// The group of the messages, if the history has several.
     pub group: Option<std::sync::Arc<crate::messaging::Group>>,
+    /// The sender of the messages, if only the order of that node's messages matters.
+    pub sender: Option<String>,
 }
 
 /// The meaning of a [`Step`].

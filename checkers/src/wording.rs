@@ -36,6 +36,20 @@ pub fn of_client(kind: Kind, other: &Other) -> String {
     }
 }
 
+/// A node's op that begins, shows or ends its leadership, as a verb phrase.
+pub fn of_election(Other { f, value }: &Other) -> Option<String> {
+    let term = value["term"].as_u64().map_or(String::new(), |term| format!(" in term {term}"));
+    Some(match (f.as_str(), value["leader"].as_str()) {
+        ("follows" | "steps-down", Some(leader)) => format!("follows {}{term}", shortened(leader)),
+        ("steps-down", None) => format!("steps down{term}"),
+        ("leader", _) => format!("leads{term}"),
+        ("works", _) => format!("works as the leader{term}"),
+        ("exit" | "process-exit", _) => "exits".to_owned(),
+        (crate::logs::CUT, _) => "ends its log".to_owned(),
+        _ => return None,
+    })
+}
+
 /// A known request as a verb phrase, and its object.
 fn request(Other { f, value }: &Other, node: &str, json: impl Fn(&str) -> String) -> Option<(String, String)> {
     Some(match f.as_str() {

@@ -124,6 +124,9 @@ func (o *nodeObserver) DeliverIn(group string, message any) {
 // Session reports a new subscription or view. Call it before the first delivery in that session.
 func (o *nodeObserver) Session() { o.Report("session", nil) }
 
+// Subscribed is like Session, once the server has confirmed the subscription. It then owes all later messages.
+func (o *nodeObserver) Subscribed() { o.Report("session", Body{"confirmed": true}) }
+
 // Applied reports a message of a replicated log, at the log's own index. It counts as a "deliver".
 func (o *nodeObserver) Applied(index uint64, message any) {
 	o.Report("deliver", Body{"index": index, "message": message})
@@ -160,6 +163,12 @@ func (o *nodeObserver) Vote(term uint64, candidate string) {
 
 // StepsDown reports that this node no longer leads.
 func (o *nodeObserver) StepsDown() { o.Report("steps-down", nil) }
+
+// Leads reports that this node leads, in a system without terms.
+func (o *nodeObserver) Leads() { o.Report("leader", nil) }
+
+// Works reports a piece of a leader's work. Such reports then decide when this node leads.
+func (o *nodeObserver) Works() { o.Report("works", nil) }
 
 // Report is for reports with further fields, such as "pos" or "group".
 func (o *nodeObserver) Report(kind string, fields Body) {

@@ -485,6 +485,10 @@ class Observer:
         """Reports a new subscription or view, for all groups or for one. Call this before its first delivery."""
         self._report("session", group=group)
 
+    def subscribed(self, group: str | int | None = None) -> None:
+        """Like `session`, once the server has confirmed the subscription. It then owes all later messages."""
+        self._report("session", group=group, confirmed=True)
+
     def applied(
         self,
         index: int,
@@ -512,10 +516,10 @@ class Observer:
         """Reports that the replica has restarted, though the adapter has not. It may now apply its log again."""
         self._report("program-start")
 
-    def leader(self, term: int, group: str | None = None) -> None:
+    def leader(self, term: int | None = None, group: str | None = None) -> None:
         self._report("leader", term=term, group=group)
 
-    def follows(self, term: int, leader: str, group: str | None = None) -> None:
+    def follows(self, term: int | None, leader: str, group: str | None = None) -> None:
         self._report("follows", term=term, leader=leader, group=group)
 
     def vote(self, term: int, candidate: str, group: str | None = None) -> None:
@@ -523,6 +527,10 @@ class Observer:
 
     def steps_down(self, term: int | None = None, group: str | None = None) -> None:
         self._report("steps-down", term=term, group=group)
+
+    def works(self, group: str | None = None) -> None:
+        """Reports a piece of a leader's work. Such reports then decide when this node leads."""
+        self._report("works", group=group)
 
     def _report(self, kind: str, **fields: object) -> None:
         body = {"type": kind, **{name: value for name, value in fields.items() if value is not None}}

@@ -145,6 +145,11 @@ pub mod observer {
         report(json!({ "type": "session" }));
     }
 
+    /// Like [`session`], once the server has confirmed the subscription. It then owes all later messages.
+    pub fn subscribed() {
+        report(json!({ "type": "session", "confirmed": true }));
+    }
+
     /// A message of a replicated log, at the log's own index. It counts as a `deliver`.
     pub fn applied(index: u64, message: u64) {
         report(json!({ "type": "deliver", "index": index, "message": message }));
@@ -188,6 +193,16 @@ pub mod observer {
     /// This node no longer leads.
     pub fn steps_down() {
         report(json!({ "type": "steps-down" }));
+    }
+
+    /// This node leads, in a system without terms.
+    pub fn leads() {
+        report(json!({ "type": "leader" }));
+    }
+
+    /// A piece of a leader's work. Such reports then decide when this node leads.
+    pub fn works() {
+        report(json!({ "type": "works" }));
     }
 
     /// For reports with further fields, such as `pos` or `group`.

@@ -34,6 +34,7 @@ impl Judge {
         self.ledger.logs.record(node, self.last, EventKind::ProgramStart);
         self.ledger.nodes.get_mut(node).program_starts += 1;
         self.ledger.replicas.restarted(node);
+        self.ledger.forget(node, self.last);
         if self.ledger.reported.leaders {
             self.report(node, ReportContent::StepsDown(None));
         }
@@ -51,6 +52,7 @@ impl Judge {
         for (&node, steps) in &self.ledger.applied.nodes {
             let mut deliveries =
                 Deliveries::new(node, &comparison, (!self.ledger.logs.summary.anonymous).then_some(&sent));
+            deliveries.is_member = self.ledger.consumers.is_member(node);
             let mut done = 0;
             for line in self.held.take_all(node) {
                 match line {

@@ -34,8 +34,8 @@ use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 use crate::verdict::{Judgement, Standing};
 
-const OF_DELIVERIES: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
-const OF_LEADERS: [&str; 2] = ["eventual-leadership", "one-leader-in-the-end"];
+pub(super) const OF_DELIVERIES: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
+const OF_LEADERS: [&str; 3] = ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"];
 const FIFO_ORDER: &str = "fifo-order";
 
 /// A time without faults, in ns.
@@ -201,8 +201,10 @@ impl<'a> Traffic<'a> {
         periods
     }
 
+    /// The first delivery of a message by a node, or by another member of its consumer group.
     fn delivery(&self, node: Node, id: Id) -> Option<Moment> {
-        self.deliveries.get(&node)?[id.at()]
+        let each = self.end.ledger.consumers.peers(node).filter_map(|peer| self.deliveries.get(&peer)?[id.at()]);
+        each.min_by_key(|at| at.index)
     }
 
     fn is_subscribed(&self, node: Node, message: &Sent<'_>) -> bool {
@@ -221,7 +223,9 @@ impl<'a> Traffic<'a> {
 
     /// Whether a node has delivered anything by the end of a stretch. A first start may take longer than a recovery.
     fn has_started(&self, node: Node, stretch: &Period) -> bool {
-        self.first_deliveries_ns.get(&node).is_some_and(|first_ns| *first_ns <= stretch.times.end)
+        let mut firsts_ns =
+            self.end.ledger.consumers.peers(node).filter_map(|peer| self.first_deliveries_ns.get(&peer));
+        firsts_ns.any(|first_ns| *first_ns <= stretch.times.end)
     }
 
     /// Whether a busy host may have held the system up in a stretch.

@@ -21,7 +21,8 @@ use crate::ledger::streams::Reporting;
 use crate::messaging::{Redelivery, Subscriptions};
 use crate::op::Node;
 use crate::options::FifoGaps;
-use crate::properties::applied_log;
+use crate::proof::Proof;
+use crate::properties::{applied_log, consumers};
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, find};
 use crate::tally::Tally;
@@ -80,7 +81,14 @@ impl Evidence<'_> {
         // `ledger.comparison` is set if deliveries carry their index in a replicated log. They are then compared by
         // that index, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
-        let feed = if is_by_index && checker.feed == Feed::Commits { Feed::DeliveryOrder } else { checker.feed };
+        let is_by_offset = checker.name == "fifo-order" && consumers::judges_offsets(self.end);
+        let feed = match checker.feed {
+            Feed::Commits if is_by_index => Feed::DeliveryOrder,
+            // Offsets show an order without a sender or a second receiver.
+            _ if is_by_offset => Feed::Deliveries,
+            feed => feed,
+        };
+        let is_by_index = is_by_index || is_by_offset;
         let checker = &Checker { feed, ..*checker };
         if self.is_of_other_workload(checker) {
             return not_judged(OTHER_WORKLOAD.to_owned());
@@ -121,11 +129,29 @@ impl Evidence<'_> {
         if feed.is_of_order() && !is_by_index {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
             finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
+            if checker.name == "fifo-order" {
+                finding.tally = finding.tally.map(|proof| self.with_sender(proof));
+            }
             let redeliveries = if is_promised { self.redeliveries() } else { None };
             finding =
                 finding.noting([self.assumed_publishers(), redeliveries]).or_unproven(self.excused_skips(checker));
         }
         finding
+    }
+
+    /// Names the sender whose order a proof is about. If no log has its numbers, says how to allow a skip in them.
+    fn with_sender(&self, mut proof: Proof) -> Proof {
+        let ledger = self.end.ledger;
+        let Some(id) = proof.messages.first().and_then(|message| ledger.messages.lookup(*message)) else {
+            return proof;
+        };
+        if let Some(last) = proof.points.last_mut() {
+            last.details_mut().sender = Some(self.end.name(ledger.messages.get(id).sender).to_owned());
+        }
+        if ledger.logs.summary.assumes_numbers && proof.shape == "gap" {
+            proof.sentence += consumers::GAPS_HINT;
+        }
+        proof
     }
 
     /// Whether only a workload that did not run promises this property.
@@ -249,7 +275,9 @@ impl Evidence<'_> {
     /// The correct nodes whose `deliver` pattern matched no known message, except those whose topics had none.
     fn silent_nodes(&self) -> Vec<Node> {
         let mut nodes = self.end.correct();
-        nodes.retain(|node| self.end.ledger.logs.declares_at(DELIVER, *node) && !self.has_deliveries(*node));
+        let consumers = &self.end.ledger.consumers;
+        nodes.retain(|node| self.end.ledger.logs.declares_at(DELIVER, *node));
+        nodes.retain(|node| !consumers.peers(*node).any(|peer| self.has_deliveries(peer)));
         nodes.retain(|node| !self.end.ledger.idle_subscribers.contains(node));
         nodes
     }

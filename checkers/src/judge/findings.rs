@@ -26,13 +26,13 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
 use crate::logs::Owed;
-use crate::messaging::Subscriptions;
+use crate::messaging::{Gaps, GroupCount, Subscriptions};
 use crate::options::FifoGaps;
 
 use crate::op::{Event, Names, Node, Op, Process};
 use crate::outage::Outage;
 use crate::proof::{PointSearch, Proof};
-use crate::properties::recovers;
+use crate::properties::{consumers, recovers};
 use crate::property::{Ending, Finding, Property};
 use crate::reason::Reason;
 use crate::steps::{DownNodes, OrderForm, TypedVerdict};
@@ -63,6 +63,8 @@ pub struct Findings {
     down: DownNodes,
     checker_error: Option<String>,
     order_form: OrderForm,
+    groups: Vec<GroupCount>,
+    gaps: Gaps,
     owed: Option<Owed>,
 }
 
@@ -112,6 +114,8 @@ impl Findings {
             down: self.down,
             checker_error: self.checker_error,
             order_form: self.order_form,
+            groups: self.groups,
+            gaps: self.gaps,
             owed: self.owed,
         }
     }
@@ -231,6 +235,9 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         (all, conclusion, owed)
     });
     let (outcome, reasons) = conclusion.into_parts();
+    let gaps = judged.iter().find(|judged| judged.gaps.count > 0).map(|judged| judged.gaps).unwrap_or_default();
+    // One assumed message stands for a whole gap, so its size is unknown.
+    let gaps = if judge.ledger.logs.summary.assumes_numbers { Gaps::default() } else { gaps };
     let checker_error = judged.iter().find_map(Judged::checker_error);
 
     // Classify the system by the isolation levels that held, or else by the kinds of broadcast, if it delivered any.
@@ -275,6 +282,8 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         down,
         checker_error,
         order_form,
+        groups: group_findings.counts,
+        gaps,
         owed,
     }
 }
@@ -287,10 +296,11 @@ pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Ev
 /// A checker's finding, combined with the comparison of what the nodes applied at each log index, if there is one.
 pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Ending<'_>) -> Finding {
     let finding = state.finish(end);
-    match &end.ledger.comparison {
+    let finding = match &end.ledger.comparison {
         Some(comparison) => comparison.finding(checker.name, finding, end),
         None => finding,
-    }
+    };
+    consumers::extend(checker.name, finding, end)
 }
 
 /// Turns a finding into the verdict on its property. If only a workload that did not run promises the property, it is

@@ -23,12 +23,13 @@ pub(super) const RETURN: &str = "return";
 
 /// The properties whose violations a returning node could repair. `validity` is not listed, because it is about correct senders.
 /// Nor is `replicas-agree`, whose comparison stays closed once it has failed.
-const REPAIRABLE: [&str; 14] = [
+const REPAIRABLE: [&str; 15] = [
     "agreement",
     "uniform-agreement",
     "termination",
     "eventual-leadership",
     "one-leader-in-the-end",
+    "all-follow-the-leader",
     "reads-complete",
     "reads-lose-nothing",
     "counter-sums",

@@ -4,15 +4,20 @@
 //! ([`projection`]), so the checkers know nothing about groups. A property's result is the worst of them. [`sessions`] and
 //! [`redeliveries`] add their rules there, so a history with those is recorded too, even if it has only one group.
 
+mod beginnings;
+mod filters;
 mod projection;
 mod recording;
 mod redeliveries;
+mod routes;
 mod sessions;
+mod shared_ops;
 mod silences;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::filters::{SessionFilters, UnusedFilter};
 use self::projection::Projection;
 pub(super) use self::recording::Recording;
 use self::silences::Silences;
@@ -20,22 +25,22 @@ use super::evidence::Evidence;
 use super::findings::{finding_of, weigh_finding};
 use super::outcome::Judged;
 use super::{Judge, demands};
-use crate::messaging::{Group, Messaging};
+use crate::messaging::{Group, GroupCount, Messaging, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::proof::Proof;
-use crate::property::{Finding, Property, Remark};
-use crate::steps::Details;
+use crate::property::{Finding, Property, Remark, Severity};
 use crate::table::Checker;
 use crate::tally::Tally;
-use crate::text::{quoted, shortened};
+use crate::text::quoted;
 
 /// What is known about each property beside the finding of the checker that has seen the whole history.
 #[derive(Default)]
 pub(super) struct GroupFindings {
     /// The findings of all groups together. Empty for a history without groups.
     merged: BTreeMap<&'static str, Merged>,
-    /// What the periods without faults show.
-    demanded: BTreeMap<&'static str, Finding>,
+    /// What the periods without faults show, and the routes of messages.
+    further: BTreeMap<&'static str, Finding>,
+    pub counts: Vec<GroupCount>,
 }
 
 /// The findings of one property so far.
@@ -68,30 +73,47 @@ impl Judge {
 
     /// Judges each group, once the history has ended.
     pub(super) fn judge_groups(&mut self, processes: &[Node], names: &Names) -> GroupFindings {
-        let demanded =
+        let further =
             self.with_evidence(processes, names, |evidence| demands::judge(evidence, self.recording.as_deref()));
-        let mut findings = GroupFindings { demanded, ..GroupFindings::default() };
+        let mut findings = GroupFindings { further, ..GroupFindings::default() };
         let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
         let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
 
-        for (name, patterns) in &messaging.subscribes {
-            if !patterns.iter().any(|pattern| recording.has_group(pattern)) {
+        for (name, filters) in &messaging.subscribes {
+            if filters.iter().all(|filter| recording.matching(filter, messaging.wildcards).next().is_none()) {
                 self.ledger.idle_subscribers.extend(names.find(name));
             }
         }
 
+        let rerouted = recording.rerouted();
+        findings.counts = recording.counts();
+        if !rerouted.is_empty() {
+            findings.further.insert("no-creation", routes::judge(&rerouted, &messaging, names));
+        }
+        let filters = SessionFilters::new(&recording, &rerouted, messaging.wildcards);
+        let rerouted_to = BTreeSet::from_iter(rerouted.iter().map(|delivery| (delivery.from, delivery.node)));
+
         let mut possible_repeats = 0;
         let mut silences = Silences::default();
         let mut ungrouped = Silences::default();
-        for (name, ops) in recording.groups() {
-            let projection =
-                Projection { whole: self, recording: &recording, messaging: &messaging, name, ops, processes, names };
+        for (name, ops) in recording.groups(&rerouted) {
+            let projection = Projection {
+                whole: self,
+                recording: &recording,
+                messaging: &messaging,
+                filters: &filters,
+                rerouted_to: &rerouted_to,
+                name,
+                ops: recording.shared.merge_into(ops, &filters.of_group(name)),
+                processes,
+                names,
+            };
             let result = projection.judge();
             possible_repeats += result.possible_repeats;
             match name {
                 Some(_) => silences.merge(result.silences),
                 // A `session` op for some groups doesn't end the session of the messages without one.
-                None if recording.has_group_sessions() => {}
+                None if !recording.shared.sessions.is_empty() => {}
                 None => ungrouped = result.silences,
             }
 
@@ -112,7 +134,7 @@ impl Judge {
             findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).or_unknown(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;
-        findings.with_mistakes(&recording, &messaging)
+        findings.with_mistakes(&recording, &messaging, &filters)
     }
 }
 
@@ -127,68 +149,45 @@ impl GroupFindings {
         };
 
         // A message that never arrived was overdue too, and must not count twice.
-        if let Some(demanded) = self.demanded.remove(checker.name)
-            && severity(&finding) != Severity::Proven
+        if let Some(further) = self.further.remove(checker.name)
+            && finding.severity() != Severity::Proven
         {
-            finding = worst(finding, demanded);
+            finding = finding.worst(further);
         }
         weigh_finding(checker, finding, evidence)
     }
 
     /// Adds the signs that the user has named the groups wrongly.
-    fn with_mistakes(self, recording: &Recording, messaging: &Messaging) -> Self {
+    fn with_mistakes(self, recording: &Recording, messaging: &Messaging, filters: &SessionFilters<'_>) -> Self {
         let conflict = recording.conflict.map(|index| {
             format!("line {} broadcasts a message to a second group (give each message a unique id)", index + 1)
         });
-        let unused = messaging.subscribes.iter().find_map(|(node, patterns)| {
-            let pattern = patterns.iter().find(|pattern| !recording.has_group(pattern))?;
-            Some(format!("{} subscribes to {}, but no message has that group", shortened(node), quoted(pattern)))
-        });
+        let unused = UnusedFilter::find(recording, messaging);
+        let has_sessions = messaging.subscriptions == Subscriptions::FromNow;
 
         let each = self.merged.into_iter().map(|(property, Merged { finding, remarks })| {
-            let finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone()).noting([unused.clone()]);
+            let mut finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone());
+            let is_of_sessions = has_sessions && property == "fifo-order";
+            if let Some(unused) =
+                unused.as_ref().filter(|_| is_of_sessions || demands::OF_DELIVERIES.contains(&property))
+            {
+                finding = unused.qualify(finding);
+            }
+            if is_of_sessions {
+                finding = finding.or_unproven(filters.mistake());
+            }
             (property, Merged { finding, remarks })
         });
-        Self { merged: each.collect(), demanded: self.demanded }
+        Self { merged: each.collect(), ..self }
     }
 
     fn add(&mut self, property: &'static str, finding: Finding) {
         let remarks = u64::from(finding.remark.is_some() || finding.unproven.is_some());
         let merged = match self.merged.remove(property) {
-            Some(known) => Merged { finding: worst(known.finding, finding), remarks: known.remarks + remarks },
+            Some(known) => Merged { finding: known.finding.worst(finding), remarks: known.remarks + remarks },
             None => Merged { finding, remarks },
         };
         self.merged.insert(property, merged);
-    }
-}
-
-/// Combines two findings. A doubt about the violations in one does not extend to those in the other.
-fn worst(mut first: Finding, mut second: Finding) -> Finding {
-    if severity(&second) > severity(&first) {
-        std::mem::swap(&mut first, &mut second);
-    }
-    if second.doubt.is_none() {
-        first.tally.merge(second.tally);
-    }
-
-    first.remark = second.remark.or(first.remark);
-    first.has_excused_loss |= second.has_excused_loss;
-    first.exercised += second.exercised;
-    first.or_unknown(second.unknown).or_unproven(second.unproven)
-}
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    NoViolation,
-    Doubtful,
-    Proven,
-}
-
-fn severity(finding: &Finding) -> Severity {
-    match (finding.tally.count(|_| true), &finding.doubt) {
-        (0, _) => Severity::NoViolation,
-        (_, Some(_)) => Severity::Doubtful,
-        (_, None) => Severity::Proven,
     }
 }
 
@@ -207,8 +206,8 @@ fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
 
     finding.tally = finding.tally.map(|mut proof: Proof| {
         name_in(&mut proof.sentence);
-        if let Some(last) = proof.points.pop() {
-            proof.points.push(last.with_details(Details { group: Some(Arc::clone(group)), ..Details::default() }));
+        if let Some(last) = proof.points.last_mut() {
+            last.details_mut().group = Some(Arc::clone(group));
         }
         proof
     });

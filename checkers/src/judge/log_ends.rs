@@ -1,6 +1,6 @@
 //! The ends of the programs' logs: decides what their lost lines can explain, before the deliveries after a kill are judged.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::Judge;
 use super::hold_back::WaitingLine;
 use crate::guarantees::Guarantees;
+use crate::header::Condition;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::estimates::backlogs::Backlogs;
@@ -54,6 +55,7 @@ impl Judge {
             self.ledger.logs.get_mut(node).cuts.push(self.last.index);
             self.ledger.logs.record(node, self.last, EventKind::Cut);
             self.ledger.applied.restart(node, self.last);
+            self.ledger.forget(node, self.last);
             if self.ledger.logs.declares_at(DELIVER, node) {
                 self.held.push(node, WaitingLine::Cut);
             }
@@ -81,7 +83,7 @@ impl Judge {
         self.ledger.logs.due = self.ledger.due_messages(self.last);
         self.find_backlogs();
 
-        let mut promises = self.promises.clone();
+        let mut promises = self.promises_of_each_node();
         if self.expects_groups() {
             self.ledger.logs.times = self.ledger.logs.send_times(self.ledger.messages.len());
             // No order holds between the messages of different groups.
@@ -98,10 +100,15 @@ impl Judge {
         self.find_backlogs();
         self.ledger.logs.backlogs.absorb(&whole.logs.backlogs);
 
-        self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises);
+        self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises_of_each_node());
         if whole.comparison.is_none() && ids.len() < whole.messages.len() {
             self.ledger.logs.lost.narrow_to(&whole.logs.lost, &ids);
         }
+    }
+
+    /// The promises that narrow down what a node's lost lines can hold. Those to a consumer group bind no single member.
+    fn promises_of_each_node(&self) -> BTreeMap<String, Condition> {
+        if self.ledger.consumers.groups.is_empty() { self.promises.clone() } else { BTreeMap::new() }
     }
 
     fn find_backlogs(&mut self) {
@@ -109,7 +116,11 @@ impl Judge {
             return;
         }
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");
-        let find = if must_agree { Backlogs::of_each_receiver } else { Backlogs::of_workers };
+        let find = if must_agree && self.ledger.consumers.groups.is_empty() {
+            Backlogs::of_each_receiver
+        } else {
+            Backlogs::of_workers
+        };
 
         let ledger = &self.ledger;
         let backlogs = match (&self.recording, &ledger.guarantees) {

@@ -20,6 +20,7 @@ use super::evidence::Evidence;
 use crate::copies;
 use crate::header::{Condition, Header};
 use crate::ledger::Ledger;
+use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::proof::Proof;
 use crate::properties::test_commands;
@@ -45,6 +46,8 @@ pub struct Judged {
     pub of_living_senders: Judgement,
     /// Whether missing deliveries had to be excused.
     pub has_excused_loss: bool,
+    /// What the violations of strict FIFO order amount to.
+    pub gaps: Gaps,
     /// Why the property is unknown, if it is.
     pub unknown: UnknownKind,
 }
@@ -97,7 +100,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let counts = |sender| !needs_living_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
-    let Finding { tally, doubt, unknown, exercised, remark, unproven, has_excused_loss } = finding;
+    let Finding { tally, doubt, unknown, exercised, remark, unproven, has_excused_loss, gaps } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
     let kept = tally.into_causes(counts);
     if needs_living_sender && only_crashed_senders {
@@ -140,7 +143,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     };
     let proofs = if judgement == Judgement::Invalid { kept } else { Vec::new() };
     let proofs = proofs.into_iter().map(|(_, proof)| proof).collect();
-    let judged = Judged { verdict, proofs, overall, of_living_senders, has_excused_loss, unknown: unknown_kind };
+    let judged = Judged { verdict, proofs, overall, of_living_senders, has_excused_loss, gaps, unknown: unknown_kind };
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 

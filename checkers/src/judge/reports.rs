@@ -18,6 +18,7 @@ use crate::ledger::members::Members;
 use crate::ledger::nodes::{Comeback, ExitCause};
 use crate::ledger::replicated_log::Entry;
 use crate::logs;
+use crate::messaging::SESSION;
 use crate::op::{Names, Node, Other};
 use crate::property::{Misbehaviour, NodeReport, ReportContent};
 
@@ -33,6 +34,7 @@ impl Judge {
             "process-start" => return self.process_started(node, &other.value),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
+            SESSION => return self.ledger.consumers.record_session(node, self.last),
             "forbidden-line" => self.forbidden_line(node, &other.value),
             // The node's own copy of a part of the data, for comparing replicas.
             copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
@@ -72,7 +74,15 @@ impl Judge {
         };
 
         if let Some(what) = what {
-            self.notify_checkers(&NodeReport { node, at: self.last, what, group: election_group(other) });
+            let report = NodeReport { node, at: self.last, what, group: election_group(other) };
+            self.notify_checkers(&report);
+
+            // A node that follows another without a term steps down, and names that leader.
+            if let (ReportContent::StepsDown(term), Some(leader)) = (&report.what, other.value.get("leader")) {
+                let leader = leader.as_str().and_then(|name| names.find(name));
+                let leader = leader.map(|leader| self.ledger.members.first(leader));
+                self.ledger.tenures.follow(&report, leader, *term);
+            }
         }
     }
 
@@ -89,6 +99,7 @@ impl Judge {
             checker.reported(&self.ledger, report);
         }
         self.ledger.reported.record(&report.what);
+        self.ledger.record_tenure(report);
 
         // After a failure without an excuse, the node has to restart and serve again to count as recovered.
         if let ReportContent::Exited(ExitCause::Itself, ..)
@@ -132,6 +143,7 @@ impl Judge {
         // If deliveries are parsed from logs, `cut_log` records this restart at its place in the log.
         if !self.ledger.logs.has_deliveries {
             self.ledger.applied.restart(node, self.last);
+            self.ledger.forget(node, self.last);
         }
     }
 
@@ -152,7 +164,7 @@ impl Judge {
 
 /// The consensus group that an op about an election names, in a system that has several.
 fn election_group(Other { f, value }: &Other) -> Option<String> {
-    if !["leader", "follows", "vote", "term", "steps-down"].contains(&f.as_str()) {
+    if !["leader", "follows", "vote", "term", "steps-down", "works"].contains(&f.as_str()) {
         return None;
     }
     let group = value.get("group")?;
@@ -188,6 +200,7 @@ fn consensus_report(f: &str, value: &Value, names: &Names, members: &Members) ->
     Some(match f {
         "leader" => ReportContent::Claims { term: number("term") },
         "steps-down" => ReportContent::StepsDown(number("term")),
+        "works" => ReportContent::Works,
         "follows" => ReportContent::Follows(number("term")?, node("leader")?),
         "term" => ReportContent::Term(number("term")?),
         "vote" => ReportContent::Voted(number("term")?, node("for")?),

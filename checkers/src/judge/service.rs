@@ -25,8 +25,9 @@ impl Judge {
     /// Reads what a real system guarantees, and its log patterns, from the history's header.
     pub(super) fn first_line(&mut self, value: &Value, names: &Names) {
         self.ledger.guarantees = Guarantees::read(value).ok().flatten();
-        if let Some(guarantees) = &self.ledger.guarantees {
+        if let Some(guarantees) = self.ledger.guarantees.clone() {
             self.ledger.logs.declare(&guarantees.logs, names);
+            self.ledger.declare(&guarantees.messaging, names);
             let settle_us = self.header.as_ref().and_then(|header| header.settle_us);
             self.ledger.logs.watch = settle_us.filter(|_| guarantees.watches_logs).map(Watch::new);
 

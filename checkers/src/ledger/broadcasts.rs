@@ -194,6 +194,12 @@ impl Ledger {
         Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
     }
 
+    /// Whether FIFO order puts the message at this rank before the one at this place.
+    pub fn precedes(&self, rank: u32, place: StreamPosition) -> bool {
+        let stream = self.stream(place.sender);
+        (place.first..place.after).contains(&rank) && stream.skip_open(rank, stream.epoch(place.after)) == rank
+    }
+
     /// The position that a sender's next message would get.
     pub fn end_of_stream(&self, sender: Node) -> StreamPosition {
         let stream = self.stream(sender);

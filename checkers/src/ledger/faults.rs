@@ -32,6 +32,8 @@ pub struct FaultLedger {
     open: BTreeMap<u64, RecordedFault>,
     /// The first faults that have ended.
     past: Vec<RecordedFault>,
+    /// The later ones that affect time. They are all kept, since each may excuse a leader.
+    later: Vec<RecordedFault>,
     /// Whether more faults were in force at once than the ledger tracks.
     pub has_dropped: bool,
     /// Counts the faults that had an effect, and keeps the reasons of those that had none.
@@ -106,6 +108,11 @@ impl FaultLedger {
     /// All faults so far.
     pub fn all(&self) -> impl Iterator<Item = &RecordedFault> {
         self.past.iter().chain(self.open.values())
+    }
+
+    /// All faults so far that suspend a node or make a clock wrong, however many there are.
+    pub fn all_that_affect_time(&self) -> impl Iterator<Item = &RecordedFault> {
+        self.all().filter(|fault| fault.affects_time()).chain(&self.later)
     }
 
     /// All faults in the order of their requests, including those that were never lifted.
@@ -293,6 +300,8 @@ impl FaultLedger {
         self.first_undisturbed = at.messages;
         if self.past.len() < KEPT {
             self.past.push(fault);
+        } else if fault.affects_time() {
+            self.later.push(fault);
         }
     }
 }

@@ -40,6 +40,8 @@ use crate::op::{Names, Node};
 pub const BROADCAST: &str = "broadcast";
 pub const DELIVER: &str = "deliver";
 pub const LEADER: &str = "leader";
+/// The lines of two nodes that arrive within this time may have been written in either order, in ns.
+pub const POLLING_NS: u64 = 100_000_000;
 
 /// The logs of all nodes.
 #[derive(Default)]

@@ -251,9 +251,7 @@ impl Ledger {
     }
 
     fn has_stalled_disk(&self, node: Node) -> bool {
-        self.faults
-            .in_force()
-            .any(|fault| fault.node == Some(node) && ["stall-at-io", "disk-slow"].contains(&&*fault.f))
+        self.faults.in_force().any(|fault| fault.node == Some(node) && fault.stalls_disk())
     }
 
     fn has_majority_of_each_role(&self, group: &[Node], members: &[Node]) -> bool {

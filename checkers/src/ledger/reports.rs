@@ -61,6 +61,8 @@ pub enum ReportContent {
     },
     /// The node no longer leads this term or an earlier one; without a term, any.
     StepsDown(Option<u64>),
+    /// The node does a piece of a leader's work.
+    Works,
     /// In this term the node follows that node.
     Follows(u64, Node),
     /// The node's term is this one now.

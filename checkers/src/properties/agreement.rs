@@ -86,6 +86,8 @@ enum Cause {
 struct Nodes {
     correct: Vec<Node>,
     others: Vec<Node>,
+    /// How many receivers the correct nodes are, if a consumer group counts as one.
+    receivers: usize,
 }
 
 impl Property for Agreement {
@@ -131,7 +133,7 @@ impl Nodes {
         let correct = end.correct_receivers();
         let all = end.ledger.nodes.iter().map(|(node, _)| node);
         let others = all.filter(|node| correct.binary_search(node).is_err()).collect();
-        Nodes { correct, others }
+        Nodes { receivers: end.ledger.consumers.count_receivers(&correct), correct, others }
     }
 }
 
@@ -140,6 +142,12 @@ impl Agreement {
     fn owed(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
         let by_correct = delivered_by(&nodes.correct, word, end);
         match self.obliges {
+            Obliges::Correct if end.ledger.memories.is_some() => {
+                let is_kept = |id: Id| nodes.correct.iter().any(|node| end.ledger.binds_others(*node, id, u64::MAX));
+                ones(by_correct)
+                    .filter(|bit| is_kept(Id((64 * word + bit) as u32)))
+                    .fold(0, |bits, bit| bits | 1 << bit)
+            }
             Obliges::Correct => by_correct,
             Obliges::Any => by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end),
         }
@@ -149,7 +157,7 @@ impl Agreement {
     /// agreement, those that a faulty node delivered.
     fn at_risk(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
         match self.obliges {
-            Obliges::Correct if nodes.correct.len() < 2 => 0,
+            Obliges::Correct if nodes.receivers < 2 => 0,
             Obliges::Correct => end.ledger.disturbed.word(word),
             Obliges::Any => delivered_by(&nodes.others, word, end),
         }
@@ -233,7 +241,7 @@ fn nodes_lacking<'a>(id: Id, nodes: &'a Nodes, end: &'a Ending<'_>) -> impl Iter
 /// Those of a word's `messages` that a node lacks. Unproven cases are counted in `absences`.
 fn provably_missing(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
     let state = end.ledger.nodes.get(node);
-    let delivered = state.word(word);
+    let delivered = end.ledger.consumers.peers(node).fold(0, |any, peer| any | end.ledger.nodes.get(peer).word(word));
     let sent_before_joining = state.spared(word);
     end.ledger.proven_absent(node, word, messages & !(delivered | sent_before_joining), absences)
 }
@@ -265,8 +273,9 @@ impl Missing {
     fn into_proof(self, nodes: &Nodes, end: &Ending<'_>) -> Proof {
         let entry = end.ledger.messages.get(self.id);
         let message = end.message(self.id);
-        let deliverer =
-            nodes.correct.iter().chain(&nodes.others).copied().find(|node| end.ledger.nodes.get(*node).ever(self.id));
+        let deliverers =
+            nodes.correct.iter().chain(&nodes.others).filter(|node| end.ledger.nodes.get(**node).ever(self.id));
+        let deliverer = deliverers.copied().min_by_key(|node| !end.ledger.binds_others(*node, self.id, u64::MAX));
 
         // The blamed node is named first.
         let others = nodes_lacking(self.id, nodes, end).filter(|node| *node != self.node);

@@ -65,6 +65,10 @@ impl Comparison {
                     ..Finding::of_safety(Tally::new(), 0)
                 }
             }
+            // The members of a consumer group each have only some indexes.
+            "agreement" | "uniform-agreement" if !end.ledger.consumers.groups.is_empty() => {
+                plain.or_unknown(self.lacks_message_ids().then_some("no entry has the id of a message"))
+            }
             // A certain violation by message ids stands. Otherwise indexes may show more.
             "agreement" | "uniform-agreement"
                 if !has_violation || plain.doubt.is_some() || !has_unindexed_deliveries && self.lacks_message_ids() =>

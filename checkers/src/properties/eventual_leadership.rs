@@ -21,7 +21,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::final_leader::{HIDDEN, UNFLUSHED, shows_final_leaders};
-use super::tenures::{Settled, Tenures, settled_stretches, unwritten_claims};
+use super::stretches::{Settled, settled_stretches, unwritten_claims};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -52,7 +52,6 @@ struct EventualLeadership {
     claim_lines: BTreeMap<Node, u64>,
     /// The roles whose nodes have claimed to lead.
     electing_roles: BTreeSet<usize>,
-    tenures: Tenures,
 }
 
 /// A node's report of a term.
@@ -70,7 +69,6 @@ pub fn eventual_leadership() -> Box<dyn Property> {
 
 impl Property for EventualLeadership {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        self.tenures.record(ledger, report);
         let NodeReport { node, at, .. } = *report;
         if let ReportContent::Leads(_) | ReportContent::Claims { .. } = report.what {
             self.electing_roles.insert(ledger.members.role(node));
@@ -193,13 +191,13 @@ impl EventualLeadership {
             for role in &self.electing_roles {
                 let nodes = end.processes.iter().copied().filter(|node| ledger.members.role(*node) == *role);
                 let nodes = Vec::from_iter(nodes);
-                if !self.is_leaderless(&nodes, &stretch) {
+                if !is_leaderless(&nodes, &stretch, ledger) {
                     continue;
                 }
 
                 let proof = vacancy_proof(&nodes, &stretch, end);
                 if !stretch.is_long
-                    || self.tenures.has_restart_at(stretch.times.start)
+                    || ledger.tenures.has_restart_at(stretch.times.start)
                     || nodes.iter().any(|node| ledger.is_buffered(*node))
                 {
                     finding = finding.or_unproven(Some(proof.sentence));
@@ -213,13 +211,6 @@ impl EventualLeadership {
             }
         }
         finding
-    }
-
-    /// Whether one of these nodes led before a stretch had settled, and none afterwards. A first election may take longer.
-    fn is_leaderless(&self, nodes: &[Node], stretch: &Settled) -> bool {
-        let tenures = self.tenures.all.iter().filter(|tenure| nodes.contains(&tenure.node));
-        let ends = tenures.filter(|tenure| tenure.began.time < stretch.times.end).map(|tenure| tenure.ended_ns);
-        ends.max().is_some_and(|ended_ns| ended_ns < stretch.times.start)
     }
 
     /// Makes a violation inconclusive if the logs may not show the last leader.
@@ -237,6 +228,13 @@ impl EventualLeadership {
         let is_unflushed = correct.iter().any(|node| ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
         finding.or_doubt(is_unflushed.then_some(UNFLUSHED))
     }
+}
+
+/// Whether one of these nodes led before a stretch had settled, and none afterwards. A first election may take longer.
+fn is_leaderless(nodes: &[Node], stretch: &Settled, ledger: &Ledger) -> bool {
+    let tenures = ledger.tenures.all.iter().filter(|tenure| nodes.contains(&tenure.node));
+    let ends = tenures.filter(|tenure| tenure.began.time < stretch.times.end).map(|tenure| tenure.ended_ns());
+    ends.max().is_some_and(|ended_ns| ended_ns < stretch.times.start)
 }
 
 /// Explains that none of the `correct` nodes leads, with a sentence and the lines of the history that show it.

@@ -43,6 +43,7 @@ use crate::ledger::logs::gaps as log_holes;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::{Reporting, Stream};
 use crate::ledger::{Ledger, StreamPosition};
+use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::property::{Delivery, Ending, Finding, Property};
@@ -72,6 +73,8 @@ struct FifoOrder {
     stretches: PerStream<u64>,
     /// How often a predecessor is missing whose delivery may be in a hole. That makes the result unknown.
     skips_at_holes: u64,
+    /// The ranks that a node has newly skipped at each gap, with that node and the sender.
+    skipped: Vec<(Node, Node, Range<u32>)>,
 }
 
 /// A checker of FIFO order: weak if `gaps` are allowed, otherwise strict.
@@ -87,6 +90,7 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         implausible: 0,
         stretches: PerStream::default(),
         skips_at_holes: 0,
+        skipped: Vec::new(),
     })
 }
 
@@ -135,15 +139,18 @@ impl Property for FifoOrder {
             self.tally.add(Some(place.sender), ViolationKind::First, delivery.at.index, || inversion);
         }
 
-        // A delivery is `contested` if a fault gave its message a chance to overtake another.
-        let has_predecessor = place.after > place.first;
+        // A delivery is `contested` if a fault gave its message a chance to overtake another. The weak form can only fail
+        // at a node that delivers two messages of the sender.
+        let is_weak = self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node);
+        let has_predecessor =
+            place.after > place.first && (!is_weak || self.has_delivery_from(ledger, delivery.node, place));
         if delivery.contested && has_predecessor {
             self.exercised += 1;
         }
 
         // `follows_kill`: a kill may have cut earlier lines off this node's log. `is_partial`: the node need not show all
         // earlier messages, because its log has holes or it joined without a past.
-        if self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node) {
+        if is_weak {
             self.check_weak(ledger, delivery, place);
         } else if delivery.follows_kill && stretch_of(ledger, delivery) > 0 {
             self.check_after_kill_and_hole(ledger, delivery, place);
@@ -167,13 +174,27 @@ impl Property for FifoOrder {
         let unknown = log_holes::unproven(self.skips_at_holes, "skipped deliveries")
             .or(end.ledger.logs.implausible(self.implausible));
 
-        Finding::of_safety(tally, self.exercised).or_unknown(unknown).or_unproven(explained_note).noting([
+        let finding =
+            Finding { gaps: count_gaps(&self.skipped, end.ledger), ..Finding::of_safety(tally, self.exercised) };
+        finding.or_unknown(unknown).or_unproven(explained_note).noting([
             unordered(end.ledger),
             end.ledger.logs.sends.unordered(),
             // A note on the deliveries that no order property compares.
             end.ledger.logs.left_out(),
         ])
     }
+}
+
+/// Counts the skipped messages that never came.
+fn count_gaps(skipped: &[(Node, Node, Range<u32>)], ledger: &Ledger) -> Gaps {
+    let mut gaps = Gaps::default();
+    for (node, sender, ranks) in skipped {
+        let ids = ranks.clone().map(|rank| ledger.stream(*sender).at(rank));
+        for (nth, _) in ids.filter(|id| !ledger.nodes.get(*node).ever(*id)).enumerate() {
+            gaps.add_message(nth == 0);
+        }
+    }
+    gaps
 }
 
 /// A note for the verdict that counts the requests whose order can't be fully checked. If a sender reports no
@@ -247,6 +268,9 @@ impl FifoOrder {
         if next < place.after {
             // Only a message that no earlier delivery required makes this a new violation.
             let newly_skipped = self.first_missing(ledger, delivery, stream, required.max(next)..place.after);
+            if newly_skipped < place.after {
+                self.skipped.push((delivery.node, place.sender, newly_skipped..place.after));
+            }
             self.report_skip(
                 delivery,
                 place,
@@ -365,6 +389,12 @@ impl FifoOrder {
                 kept.late_at = Some(delivery.at);
             }
         }
+    }
+
+    /// For the weak form: whether a node has already delivered a message of this life of a sender.
+    fn has_delivery_from(&mut self, ledger: &Ledger, node: Node, place: StreamPosition) -> bool {
+        let epoch = ledger.stream(place.sender).epoch(place.after);
+        (0..=epoch).rev().any(|epoch| self.watermarks.get_mut(node, place, epoch).set_by.is_some())
     }
 
     /// The weak form: the node must not have delivered a later message.

@@ -16,9 +16,10 @@
 
 use std::collections::BTreeMap;
 
-use super::tenures::{Settled, Tenure, Tenures, last_term_ended, settled_stretches, unwritten_claims};
+use super::stretches::{Settled, settled_stretches, unwritten_claims};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
+use crate::ledger::tenures::Tenure;
 use crate::logs::Flushing;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
@@ -37,11 +38,10 @@ pub(super) const HIDDEN: &str = "the missing lines of a log may show that its no
 struct OneLeaderInTheEnd {
     /// The claims that had not ended before the final SIGTERM, by group and node.
     claims: BTreeMap<Option<String>, BTreeMap<Node, Claim>>,
-    /// How many distinct claims there were. Each after the first tests the property.
+    /// How many distinct claims there were. Each after the first of its group tests the property.
     elections: u64,
     /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so no line counts as late.
     has_timely_claim: bool,
-    tenures: Tenures,
 }
 
 #[derive(Clone, Copy)]
@@ -70,8 +70,7 @@ pub(super) fn shows_final_leaders(ledger: &Ledger) -> bool {
 
 impl Property for OneLeaderInTheEnd {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        self.tenures.record(ledger, report);
-        if let Some(last_term) = last_term_ended(ledger, report) {
+        if let Some(last_term) = ledger.last_term_ended(report) {
             self.end_claim(ledger, report, last_term);
         }
 
@@ -96,6 +95,7 @@ impl Property for OneLeaderInTheEnd {
         let ledger = end.ledger;
         let mut tally = Tally::new();
         let mut unknown = None;
+        let exercised = self.elections.saturating_sub(self.claims.len() as u64);
         for (group, claims) in self.claims {
             let all = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
                 let is_correct = ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node);
@@ -118,7 +118,7 @@ impl Property for OneLeaderInTheEnd {
         }
 
         for stretch in settled_stretches(ledger) {
-            let Some(pair) = overlap(&self.tenures, &stretch, ledger) else { continue };
+            let Some(pair) = overlap(&stretch, ledger) else { continue };
             let proof = overlap_proof(pair, &stretch, end);
             match stretch.doubt(&pair.map(|tenure| tenure.node), end) {
                 Some(why) => unknown = unknown.or(Some(format!("{}, but {why}", proof.sentence))),
@@ -129,9 +129,11 @@ impl Property for OneLeaderInTheEnd {
         // Missing lines may hide a further leader.
         let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
         let unknown = unknown.or(is_hidden.then(|| HIDDEN.to_owned()));
-        end.finding_of_liveness(tally, self.elections.saturating_sub(1))
-            .or_unknown(unknown)
-            .or_unproven(unwritten_claims(end.processes, end.last.index, end))
+        end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unwritten_claims(
+            end.processes,
+            end.last.index,
+            end,
+        ))
     }
 }
 
@@ -220,18 +222,18 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
 }
 
 /// Whether a node has a pattern for its claims, but none for their end.
-fn hides_steps_down(node: Node, ledger: &Ledger) -> bool {
+pub(super) fn hides_steps_down(node: Node, ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node)
 }
 
 /// Two tenures in one group that both lasted for the last `settle` of a long stretch.
-fn overlap<'t>(tenures: &'t Tenures, stretch: &Settled, ledger: &Ledger) -> Option<[&'t Tenure; 2]> {
+fn overlap<'t>(stretch: &Settled, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]> {
     let settle_ns = ledger.logs.watch.as_ref().filter(|_| stretch.is_long)?.settle_ns;
     let mut by_group = BTreeMap::new();
-    for tenure in &tenures.all {
+    for tenure in &ledger.tenures.all {
         let has_lasted =
-            tenure.began.time.saturating_add(settle_ns) <= stretch.times.end && stretch.times.end <= tenure.ended_ns;
+            tenure.began.time.saturating_add(settle_ns) <= stretch.times.end && stretch.times.end <= tenure.ended_ns();
         if has_lasted
             && !ledger.is_buffered(tenure.node)
             && !hides_steps_down(tenure.node, ledger)

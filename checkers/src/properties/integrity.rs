@@ -56,7 +56,8 @@ impl Property for NoDuplication {
             return;
         }
         if may_have_restarted {
-            self.reported_again += 1;
+            // A node that has forgotten a message rightly delivers it again.
+            self.reported_again += u64::from(ledger.memories.is_none());
             return;
         }
         let sender = ledger.messages.get(delivery.id).sender;

@@ -13,10 +13,10 @@
 //! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
 //! violated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::tenures::unwritten_claims;
+use super::stretches::unwritten_claims;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -126,8 +126,9 @@ impl Property for OneLeaderPerTerm {
             }
         }
 
-        // The first report has nothing to contradict, so it does not test the property.
-        let exercised = self.leader_reports.saturating_sub(1);
+        // The first report of a group has nothing to contradict, so it does not test the property.
+        let groups = BTreeSet::from_iter(leaders.keys().map(|term| &term.group));
+        let exercised = self.leader_reports.saturating_sub(groups.len() as u64);
         let unknown = (self.leader_reports == 0 && self.lacks_terms).then_some(
             "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
         );

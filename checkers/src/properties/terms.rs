@@ -107,6 +107,7 @@ struct OneVotePerTerm {
     tally: Tally<TwoVotes>,
     /// How many votes were reported.
     reports: u64,
+    has_vote_for_other: bool,
 }
 
 /// A node voted for two candidates.
@@ -126,17 +127,18 @@ struct Vote {
 
 /// A checker of one vote per term.
 pub fn one_vote_per_term() -> Box<dyn Property> {
-    Box::new(OneVotePerTerm { votes: BTreeMap::new(), tally: Tally::new(), reports: 0 })
+    Box::new(OneVotePerTerm { votes: BTreeMap::new(), tally: Tally::new(), reports: 0, has_vote_for_other: false })
 }
 
 impl Property for OneVotePerTerm {
-    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let ReportContent::Voted(term, candidate) = report.what else { return };
         let node = report.node;
         let at = report.at;
 
         let first = *self.votes.entry((node, term, report.group.clone())).or_insert(Vote { candidate, at });
         self.reports += 1;
+        self.has_vote_for_other |= candidate != ledger.members.first(node);
         if first.candidate != candidate {
             let votes = [first, Vote { candidate, at }];
             self.tally.add(None, Rank::First, at.index, || TwoVotes { node, term, votes });
@@ -144,7 +146,8 @@ impl Property for OneVotePerTerm {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let exercised = self.reports.saturating_sub(1);
+        // Nodes that only report their votes for themselves can't show a second candidate.
+        let exercised = if self.has_vote_for_other { self.reports.saturating_sub(1) } else { 0 };
         Finding::of_safety(self.tally.map(|votes| two_votes_proof(&votes, end)), exercised)
     }
 }

@@ -82,7 +82,10 @@ impl Property for Pairwise {
             tally.add(None, rank, inversion.at.index, || inversion_proof(inversion, weaker, end));
         }
 
-        pairwise_finding(tally, end)
+        let finding = pairwise_finding(tally, end);
+        let correct =
+            end.ledger.nodes.iter().filter(|(node, state)| state.has_delivered() && !end.ledger.faulty(*node));
+        if *self == Pairwise::Correct && correct.count() < 2 { Finding { exercised: 0, ..finding } } else { finding }
     }
 }
 
@@ -120,7 +123,7 @@ impl Property for GapFree {
         } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
             // A node that joined late and need not deliver old messages (`owes_from`), or whose log lacks lines, has no
             // positions to compare, but it has an order.
-            let finding = Box::new(OneOrder).finish(end);
+            let finding = Finding { exercised: end.orders.compared_positions(), ..Box::new(OneOrder).finish(end) };
 
             // One order still lets a node skip messages. Look for skips in logs with holes (missing lines), then in
             // logs that go on after a kill. Each check adds a violation only if there is none yet.
@@ -128,7 +131,7 @@ impl Property for GapFree {
             return restarts::check_skips_after_kills(finding, end);
         }
 
-        Finding::of_safety(tally, end.orders.exercised())
+        Finding::of_safety(tally, end.orders.compared_positions())
     }
 }
 

@@ -125,7 +125,7 @@ impl Receivers {
 
     /// How sure it is that none of these nodes delivered a message; `None` if one did, in any of its incarnations.
     fn absence(&self, nodes: &[Node], id: Id, end: &Ending<'_>) -> Option<Absence> {
-        if nodes.iter().any(|node| end.ledger.nodes.get(*node).ever(id)) {
+        if nodes.iter().any(|node| end.ledger.has_received(*node, id)) {
             return None;
         }
 
@@ -153,6 +153,9 @@ impl Receivers {
 /// Whether a message was acknowledged for ever, or broadcast by a correct node.
 fn is_owed(id: Id, end: &Ending<'_>) -> bool {
     let entry = end.ledger.messages.get(id);
+    if end.ledger.is_forgotten(id, u64::MAX) {
+        return false;
+    }
     if end.is_acknowledged_for_ever(id) {
         return true;
     }
@@ -195,7 +198,7 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
     }
 
     // The normal case: some incarnation of the sender delivered the message.
-    if state.ever(id) {
+    if ledger.has_received(sender, id) {
         return None;
     }
 

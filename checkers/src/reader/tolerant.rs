@@ -303,7 +303,7 @@ fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Even
             }
             Ok(other(f, value))
         }
-        "deliver" if has_group && value.get("pos").is_none() => {
+        "deliver" if value.is_object() && value.get("pos").is_none() => {
             Ok(Event::Deliver { message: message(value.get("message"), "a delivery")?, pos: None })
         }
         "deliver" if value.is_object() => {

@@ -2,8 +2,9 @@
 
 use super::{Checker, Feed, PropertyKind};
 use crate::properties::{
-    agreement, causal_order, commitment, eventual_leadership, fifo_order, final_leader, integrity, leaders_log,
-    leadership, log_matching, quorum, single_value, stable_log, terms, total_order, validity,
+    agreement, causal_order, commitment, eventual_leadership, fifo_order, final_leader, followers, integrity,
+    leader_overlap, leaders_log, leadership, log_matching, quorum, single_value, stable_log, terms, total_order,
+    validity,
 };
 
 const TOTAL_EXERCISE: &str = "deliveries after another sender's message, at a node that was not the first to get that \
@@ -151,6 +152,24 @@ pub(super) const OF_NODES: &[Checker] = &[
         source: "Cachin, Guerraoui and Rodrigues 2011, 2.6.5, eventual agreement",
         exercise: "elections after the first one, if this is promised",
         start: |_| final_leader::one_leader_in_the_end(),
+    },
+    Checker {
+        name: leader_overlap::NAME,
+        kind: PropertyKind::Safety,
+        feed: Feed::Leaders,
+        definition: "no two running nodes lead, or do a leader's work, together for longer than a bound",
+        source: "Gray and Cheriton 1989, leases",
+        exercise: "changes of the leader, if this is promised",
+        start: |_| leader_overlap::one_leader_at_a_time(),
+    },
+    Checker {
+        name: followers::NAME,
+        kind: PropertyKind::Liveness,
+        feed: Feed::Leaders,
+        definition: "in the end, every running node follows the last leader",
+        source: "Cachin, Guerraoui and Rodrigues 2011, 2.6.5, eventual agreement",
+        exercise: "running nodes other than the leader, if this is promised",
+        start: |_| followers::all_follow_the_leader(),
     },
     Checker {
         name: "rising-terms",

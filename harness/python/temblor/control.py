@@ -172,7 +172,7 @@ class Cluster:
             self.request("fail", error=operation.refusal)
 
     def report(self, node: str, f: str, **value: Any) -> None:
-        """Records an event of a node: `deliver` with its `message`, or `leader`, `steps-down`, `term`, `vote` or `follows`.
+        """Records an event of a node: `deliver` with its `message`, or `leader`, `steps-down`, `works`, `term`, `vote` or `follows`.
 
         For a replicated log, give `deliver` an `index`, and report `installed`, `state-hash` and `program-start`.
         """

@@ -7,6 +7,7 @@ pub mod explanation;
 pub mod html;
 pub mod log_excerpt;
 pub mod mermaid;
+pub(crate) mod messages;
 pub(crate) mod outages;
 pub(crate) mod reading;
 pub(crate) mod roster;

@@ -25,6 +25,7 @@ pub const OBSERVE: &[&str] = &[
     "leader",
     "follows",
     "steps-down",
+    "works",
     "term",
     "vote",
     "append",

@@ -134,6 +134,11 @@ fn without_group(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String> 
                 _ => Err(format!("deliver with pos {pos}; positions are whole numbers from 1 to 2^32 - 1")),
             }
         }
+        // A leader under a lease may have no term.
+        "leader" if body.term.is_none() => {
+            let group = messaging::group_of(&indication_value("leader", raw)?)?;
+            Ok(Indication::Other("leader".to_owned(), group.map_or(json!({}), |group| json!({ "group": group }))))
+        }
         "leader" => {
             let term = checked_number("leader", "term", body.term)?;
             let claim = indication_value("leader", raw)?;

@@ -111,7 +111,7 @@ impl PastRun {
             let inside = Self::open_with(unpacked.path(), files)?;
             return Ok(Self { origin: folder.to_owned(), _unpacked: Some(unpacked), ..inside });
         }
-        if !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
+        if folder.is_file() || !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
             // The folder of a campaign, which holds many runs, gets a more specific error.
             refuse_campaign(folder)?;
             return Err(usage(format!(

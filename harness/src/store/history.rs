@@ -239,6 +239,11 @@ impl History {
         self.latest_verdict().as_ref()?.outages.clone()
     }
 
+    /// Applies a function to the latest verdict, if the history has been judged.
+    pub(crate) fn with_latest_verdict<T>(&self, read: impl FnOnce(&TypedVerdict) -> T) -> Option<T> {
+        self.latest_verdict().as_ref().map(read)
+    }
+
     /// Reads the history from its beginning, as JSON lines. `Lines` drops the blank ones.
     pub fn bytes(&self) -> Result<Box<dyn Read + '_>> {
         Ok(Box::new(Lines::new(self.text().with_context(|| self.failed())?)))

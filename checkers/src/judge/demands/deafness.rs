@@ -87,7 +87,7 @@ fn add_channel(
 
     // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
     let is_preview = traffic.watch.demand.is_some_and(|demand| demand.ended.is_none());
-    let may_have_reconnected = ledger.logs.declares_at("session", node)
+    let may_have_reconnected = ["session", "subscribed"].iter().any(|key| ledger.logs.declares_at(key, node))
         && overdue.len() == 1
         && youngest_ns >= Some(period.fresh_ns)
         && !is_preview;

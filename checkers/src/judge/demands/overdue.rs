@@ -45,18 +45,23 @@ fn debtors(
     stretch: &Period,
 ) -> Vec<(Vec<Node>, u64)> {
     let ledger = traffic.end.ledger;
+    let last_line = stretch.last_line.map_or(u64::MAX, |at| at.index);
     let subscribers = receivers.iter().copied().filter(|node| traffic.is_subscribed(*node, message));
     if property == "validity" {
-        if message.released_ns < stretch.times.end {
+        if message.released_ns < stretch.times.end || ledger.is_forgotten(message.id, last_line) {
             return Vec::new();
         }
         let is_peer = ledger.is_receiver(message.sender) && traffic.is_subscribed(message.sender, message);
         return vec![(if is_peer { vec![message.sender] } else { subscribers.collect() }, message.time_ns)];
     }
 
-    let delivered = receivers.iter().filter_map(|node| traffic.delivery(*node, message.id));
+    let binding =
+        receivers.iter().filter(|node| property != "agreement" || ledger.binds_others(**node, message.id, last_line));
+    let delivered = binding.filter_map(|node| traffic.delivery(*node, message.id));
     let Some(first_ns) = delivered.map(|at| at.time).min() else { return Vec::new() };
-    subscribers.map(|node| (vec![node], first_ns)).collect()
+    let mut debtors = Vec::from_iter(subscribers.map(|node| (Vec::from_iter(ledger.consumers.peers(node)), first_ns)));
+    debtors.dedup();
+    debtors
 }
 
 /// Whether a node logged no new delivery in a stretch.

@@ -43,7 +43,7 @@ impl Evidence<'_> {
         let feed = checker.feed;
         // Some properties make no sense for the kind of subscriptions that the system has.
         if let Some(guarantees) = &ledger.guarantees
-            && let Some(why) = guarantees.messaging.subscriptions.conflict(checker.name)
+            && let Some(why) = guarantees.messaging.conflict(checker.name)
         {
             return Some(why);
         }
@@ -144,6 +144,7 @@ impl Evidence<'_> {
                 "consensus-agreement",
                 "one-leader-per-term",
                 "one-leader-in-the-end",
+                "all-follow-the-leader",
             ]
             .contains(&checker.name);
         let why = "it compares nodes, but the logs show only one (if nodes share a file, add --text 'node=PATTERN' with <node>)";

@@ -1,11 +1,12 @@
 //! Judges the history restricted to one group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::filters::SessionFilters;
 use super::recording::{Recording, message_of};
+use super::redeliveries;
 use super::sessions::Sessions;
 use super::silences::Silences;
-use super::{Severity, redeliveries, severity, worst};
 use crate::guarantees::Guarantees;
 use crate::judge::Judge;
 use crate::judge::findings::finding_of;
@@ -13,7 +14,7 @@ use crate::ledger::logs::BROADCAST;
 use crate::messaging::{Group, Messaging, Redelivery, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::options::{FifoGaps, Options};
-use crate::property::Finding;
+use crate::property::{Finding, Severity};
 use crate::table::{CHECKERS, Checker, Feed, PropertyKind};
 use crate::tally::Tally;
 
@@ -26,6 +27,9 @@ pub(super) struct Projection<'a> {
     pub whole: &'a Judge,
     pub recording: &'a Recording,
     pub messaging: &'a Messaging,
+    pub filters: &'a SessionFilters<'a>,
+    /// The groups whose messages reach a node under another name, each with that node.
+    pub rerouted_to: &'a BTreeSet<(&'a str, Node)>,
     /// `None` for the messages without a group.
     pub name: Option<&'a str>,
     pub ops: Vec<&'a Op>,
@@ -56,7 +60,7 @@ impl Projection<'_> {
         {
             let is_settled = self.whole.limits.unsettled.is_none();
             let found = judge.with_evidence(self.processes, self.names, |evidence| {
-                let found = worst(swaps, sessions.holes(evidence.end));
+                let found = swaps.worst(sessions.holes(evidence.end)).worst(sessions.missing_beginnings(evidence.end));
                 if !is_settled {
                     return found;
                 }
@@ -64,7 +68,7 @@ impl Projection<'_> {
                 if evidence.end.ledger.logs.watch.is_none() {
                     silences = sessions.silences(evidence.end);
                 }
-                worst(found, sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
+                found.worst(sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
             });
             findings.insert("fifo-order", found);
         }
@@ -73,8 +77,8 @@ impl Projection<'_> {
             for (property, of_lives) in redeliveries::judge(self, &sessions) {
                 // That finding includes the violations among the first deliveries, which must not count twice.
                 let known = findings.remove(property).expect("both judges have the same checkers");
-                let is_violated = severity(&known) == Severity::Proven;
-                findings.insert(property, if is_violated { known } else { worst(known, of_lives) });
+                let is_violated = known.severity() == Severity::Proven;
+                findings.insert(property, if is_violated { known } else { known.worst(of_lives) });
             }
         }
 
@@ -113,6 +117,15 @@ impl Projection<'_> {
             judge.ledger.guarantees = Some(Guarantees::default());
             judge.ledger.logs.declare(&guarantees.logs, &self.recording.names);
         }
+        judge.ledger.declare(self.messaging, &self.recording.names);
+        judge.ledger.consumers.forbids_gaps = whole.consumers.forbids_gaps;
+
+        // A node that only gets rerouted messages, as from a dead-letter topic, owes none of the others.
+        for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
+            if self.name.is_some_and(|group| self.rerouted_to.contains(&(group, node))) {
+                judge.ledger.nodes.get_mut(node).owes_from = Some(usize::MAX);
+            }
+        }
         judge
     }
 
@@ -124,7 +137,7 @@ impl Projection<'_> {
         for op in &self.ops {
             judge.op(op, &self.recording.names);
             if needs_sessions {
-                sessions.observe(op, &judge.ledger.members);
+                sessions.observe(op, &judge.ledger.members, self.filters);
             }
         }
         sessions
@@ -136,6 +149,9 @@ impl Projection<'_> {
         judge.last = self.whole.last;
         judge.close.clone_from(&self.whole.close);
         judge.ledger.service.overloaded = whole.service.overloaded;
+        if !whole.consumers.groups.is_empty() {
+            judge.ledger.service.late.clone_from(&whole.service.late);
+        }
         judge.ledger.logs.summary.clone_from(&whole.logs.summary);
         judge.ledger.logs.watch.clone_from(&whole.logs.watch);
 

@@ -1,11 +1,13 @@
 //! The ops that the judges of groups need, and the group of each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::shared_ops::SharedOps;
 use crate::applied;
+use crate::ledger::faults::Moment;
 use crate::logs;
-use crate::messaging::{self, Messaging, SESSION};
-use crate::op::{Event, Message, Names, Node, Op, Process};
+use crate::messaging::{self, GroupCount, Messaging, SESSION};
+use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 
 /// The reports of nodes that matter in every group.
 const SHARED_REPORTS: [&str; 8] =
@@ -19,16 +21,18 @@ const UNNAMED: u32 = 0;
 pub(in crate::judge) struct Recording {
     /// The nodes, as the file names them.
     pub(super) names: Names,
-    /// The ops that belong to one group, and those that belong to all.
+    /// The ops that belong to one group.
     own: Vec<Op>,
-    shared: Vec<Op>,
-    /// The number of each named group, from 1.
-    numbers: BTreeMap<String, u32>,
+    pub(super) shared: SharedOps,
+    /// The number of each name that a message was sent or delivered under, from 1.
+    pub(super) numbers: BTreeMap<String, u32>,
     of_messages: BTreeMap<Message, Assignment>,
     /// The line of the first broadcast that puts a message into a second group.
     pub(super) conflict: Option<u64>,
     /// The groups of ops without a message, by their lines.
     of_lines: BTreeMap<u64, u32>,
+    /// By line: the deliveries that name a group, unless that was known to be the one of their broadcast.
+    named_deliveries: BTreeMap<u64, NamedDelivery>,
 }
 
 #[derive(Clone, Copy)]
@@ -37,10 +41,29 @@ struct Assignment {
     is_by_broadcast: bool,
 }
 
+#[derive(Clone, Copy)]
+struct NamedDelivery {
+    node: Node,
+    message: Message,
+    at: Moment,
+    group: u32,
+}
+
+/// A delivery under another name than that of its message's group.
+pub(super) struct Rerouted<'a> {
+    pub node: Node,
+    pub message: Message,
+    pub at: Moment,
+    pub from: &'a str,
+    pub to: &'a str,
+    /// Whether a broadcast has named `from`, and whether any has named `to`.
+    pub are_both_sent: bool,
+}
+
 impl Recording {
     /// Records the group that the next op names. A message belongs to the group of its broadcast, or else of its first delivery.
     pub(super) fn assign(&mut self, op: &Op, group: &str) {
-        if session_pattern(op).is_some() {
+        if matches!(&op.event, Event::Other(other) if other.f == SESSION) {
             return;
         }
 
@@ -55,16 +78,16 @@ impl Recording {
             return;
         };
 
-        let is_by_broadcast = match &op.event {
-            Event::Other(other) => other.f == logs::SEND,
-            event => matches!(event, Event::Broadcast(_)),
-        };
-        let new = Assignment { group: number, is_by_broadcast };
+        let new = Assignment { group: number, is_by_broadcast: is_send(op) };
         let known = self.of_messages.entry(message).or_insert(new);
         if new.is_by_broadcast && !known.is_by_broadcast {
             *known = new;
         } else if new.is_by_broadcast && known.group != number {
             self.conflict.get_or_insert(op.index);
+        } else if let Process::Node(node) = op.process
+            && (!known.is_by_broadcast || known.group != number)
+        {
+            self.named_deliveries.insert(op.index, NamedDelivery { node, message, at: Moment::of(op), group: number });
         }
     }
 
@@ -75,24 +98,23 @@ impl Recording {
             self.names = names.of_nodes();
         }
 
-        let list = match (op.process, &op.event) {
-            (_, Event::Request { .. } | Event::Broadcast(_) | Event::Deliver { .. }) => &mut self.own,
-            _ if self.of_lines.contains_key(&op.index) => &mut self.own,
-            (Process::Node(_), Event::Start { .. }) => &mut self.shared,
-            (Process::Node(_), Event::Other(other)) if SHARED_REPORTS.contains(&&*other.f) => &mut self.shared,
+        match (op.process, &op.event) {
+            (_, Event::Request { .. } | Event::Broadcast(_) | Event::Deliver { .. }) => self.own.push(op.clone()),
+            _ if self.of_lines.contains_key(&op.index) => self.own.push(op.clone()),
+            (Process::Node(_), Event::Start { .. }) => self.shared.add(op),
+            (Process::Node(_), Event::Other(other)) if SHARED_REPORTS.contains(&&*other.f) => self.shared.add(op),
             (Process::Node(_), Event::Other(other))
                 if messaging::takes_group(&other.f) || logs::is_of_send(&other.f) =>
             {
-                &mut self.own
+                self.own.push(op.clone());
             }
             (Process::Nemesis, Event::Other(other))
                 if SHARED_FAULTS.contains(&&*other.f) || other.value["class"] == "membership" =>
             {
-                &mut self.shared
+                self.shared.add(op);
             }
-            _ => return,
-        };
-        list.push(op.clone());
+            _ => {}
+        }
     }
 
     /// Whether any message has a group.
@@ -100,20 +122,19 @@ impl Recording {
         !self.of_messages.is_empty()
     }
 
-    /// Whether any `session` op is only for some groups.
-    pub(super) fn has_group_sessions(&self) -> bool {
-        self.own.iter().chain(&self.shared).any(|op| session_group(op).is_some())
-    }
-
-    /// Whether a pattern matches any group.
-    pub(super) fn has_group(&self, pattern: &str) -> bool {
-        self.numbers.keys().any(|name| messaging::matches(pattern, name))
+    /// The name of each group, by its number.
+    fn names_by_number(&self) -> Vec<Option<&str>> {
+        let mut names = vec![None; self.numbers.len() + 1];
+        for (name, number) in &self.numbers {
+            names[*number as usize] = Some(name.as_str());
+        }
+        names
     }
 
     /// Tells the name of a message's group.
     pub fn groups_of_messages<'a>(&'a self) -> impl Fn(Message) -> Option<&'a str> + 'a {
-        let names = BTreeMap::from_iter(self.numbers.iter().map(|(name, number)| (*number, name.as_str())));
-        move |message| Some(names[&self.of_messages.get(&message)?.group])
+        let names = self.names_by_number();
+        move |message| names[self.of_messages.get(&message)?.group as usize]
     }
 
     /// Tells whether a node subscribes to the group of a message. A message without a group is only for the nodes that
@@ -129,40 +150,82 @@ impl Recording {
         }
     }
 
-    /// Each group that has ops: its name, if it has one, and the history restricted to it.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (Option<&str>, Vec<&Op>)> {
-        let mut groups = vec![(None, Vec::new()); self.numbers.len() + 1];
-        for (name, number) in &self.numbers {
-            groups[*number as usize].0 = Some(name.as_str());
-        }
-        for op in &self.own {
-            let number = match message_of(op) {
-                Some(message) => self.of_messages.get(&message).map(|known| &known.group),
-                None => self.of_lines.get(&op.index),
-            };
-            groups[number.copied().unwrap_or(UNNAMED) as usize].1.push(op);
-        }
+    /// The deliveries that name another group than their message has, in the order of their lines.
+    pub(super) fn rerouted(&self) -> Vec<Rerouted<'_>> {
+        let names = self.names_by_number();
+        let sent = self.of_messages.values().filter(|known| known.is_by_broadcast);
+        let sent = BTreeSet::from_iter(sent.map(|known| known.group));
 
-        groups.into_iter().filter(|(_, ops)| !ops.is_empty()).map(|(name, mut ops)| {
-            ops.extend(self.shared.iter().filter(|op| {
-                session_pattern(op).is_none_or(|pattern| messaging::matches(pattern, name.unwrap_or_default()))
-            }));
-            ops.sort_by_key(|op| op.index);
-            (name, ops)
-        })
+        let each = self.named_deliveries.values().filter_map(|&NamedDelivery { node, message, at, group }| {
+            let known = self.of_messages.get(&message).filter(|known| known.group != group)?;
+            let are_both_sent = known.is_by_broadcast && sent.contains(&group);
+            Some(Rerouted {
+                node,
+                message,
+                at,
+                from: names[known.group as usize]?,
+                to: names[group as usize]?,
+                are_both_sent,
+            })
+        });
+        each.collect()
     }
-}
 
-/// The pattern of a `session` op that is for several groups.
-fn session_pattern(op: &Op) -> Option<&str> {
-    session_group(op).filter(|group| group.ends_with('*'))
-}
+    /// How many messages were sent and delivered under each name, in the order of the names.
+    pub(super) fn counts(&self) -> Vec<GroupCount> {
+        let mut sent = vec![0; self.numbers.len() + 1];
+        for known in self.of_messages.values().filter(|known| known.is_by_broadcast) {
+            sent[known.group as usize] += 1;
+        }
 
-/// The group or pattern that a `session` op names.
-fn session_group(op: &Op) -> Option<&str> {
-    match &op.event {
-        Event::Other(other) if other.f == SESSION => other.value["group"].as_str(),
-        _ => None,
+        let mut delivered = vec![0; self.numbers.len() + 1];
+        for op in self.own.iter().filter(|op| is_delivery(op)) {
+            let number = self.named_deliveries.get(&op.index).map_or_else(|| self.number_of(op), |named| named.group);
+            delivered[number as usize] += 1;
+        }
+
+        let each = self.numbers.iter().map(|(name, number)| GroupCount {
+            name: name.clone(),
+            sent: sent[*number as usize],
+            delivered: delivered[*number as usize],
+        });
+        each.collect()
+    }
+
+    /// Each group that has ops: its name, if it has one, and its own ops.
+    pub(super) fn groups(&self, rerouted: &[Rerouted<'_>]) -> impl Iterator<Item = (Option<&str>, Vec<&Op>)> {
+        let copies = self.copies(rerouted);
+        let mut groups = Vec::from_iter(self.names_by_number().into_iter().map(|name| (name, Vec::new())));
+        for op in self.own.iter().filter(|op| !copies.contains(&op.index)) {
+            groups[self.number_of(op) as usize].1.push(op);
+        }
+        groups.into_iter().filter(|(_, ops)| !ops.is_empty())
+    }
+
+    /// The lines of the rerouted deliveries whose node also got the message in its own group. They are no duplicates.
+    fn copies(&self, rerouted: &[Rerouted<'_>]) -> BTreeSet<u64> {
+        let mut lines: BTreeMap<(Node, Message), Vec<u64>> = BTreeMap::new();
+        for delivery in rerouted {
+            lines.entry((delivery.node, delivery.message)).or_default().push(delivery.at.index);
+        }
+
+        let mut copies = BTreeSet::new();
+        for op in self.own.iter().filter(|op| !lines.is_empty() && is_delivery(op)) {
+            if let (Process::Node(node), Some(message)) = (op.process, message_of(op))
+                && let Some(lines) = lines.get(&(node, message)).filter(|lines| lines.binary_search(&op.index).is_err())
+            {
+                copies.extend(lines);
+            }
+        }
+        copies
+    }
+
+    fn number_of(&self, op: &Op) -> u32 {
+        let number = match message_of(op) {
+            Some(message) => self.of_messages.get(&message).map(|known| &known.group),
+            None => self.of_lines.get(&op.index),
+        };
+        number.copied().unwrap_or(UNNAMED)
     }
 }
 
@@ -172,5 +235,19 @@ pub(super) fn message_of(op: &Op) -> Option<Message> {
         Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => Some(*message),
         Event::Other(other) if matches!(op.process, Process::Node(_)) => other.message(),
         _ => None,
+    }
+}
+
+fn is_send(op: &Op) -> bool {
+    match &op.event {
+        Event::Other(other) => other.f == logs::SEND,
+        event => matches!(event, Event::Broadcast(_)),
+    }
+}
+
+fn is_delivery(op: &Op) -> bool {
+    match &op.event {
+        Event::Other(other) => other.f == "deliver" && op.kind == Kind::Info,
+        event => matches!(event, Event::Deliver { .. }),
     }
 }

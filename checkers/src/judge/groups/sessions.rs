@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::filters::SessionFilters;
 use super::recording::message_of;
 use super::silences::{UNHEARD_MIN, backlog_of_session};
 use crate::applied;
@@ -15,8 +16,8 @@ use crate::ledger::members::Members;
 use crate::ledger::messages::Id;
 use crate::ledger::{Ledger, StreamPosition};
 use crate::logs;
-use crate::messaging::SESSION;
-use crate::op::{Event, Message, Node, Op, Process};
+use crate::messaging::{self, Gaps, SESSION};
+use crate::op::{Event, Kind, Message, Node, Op, Process};
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
@@ -32,6 +33,9 @@ pub(super) struct Sessions {
     pub heal: Option<Moment>,
     /// By sender: the broadcasts after the heal, each with its line.
     pub calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
+    /// By message: the line of its first request, and the time of its `broadcast` op, in ns.
+    pub requests: BTreeMap<Message, u64>,
+    pub broadcasts_ns: BTreeMap<Message, u64>,
 }
 
 #[derive(Default)]
@@ -40,6 +44,8 @@ pub(super) struct Session {
     pub line: u64,
     /// The time of that line, ns.
     pub began_ns: u64,
+    /// Whether it began when the server confirmed the subscription.
+    pub is_confirmed: bool,
     /// Whether it began within an incarnation.
     pub continues_life: bool,
     /// Whether an earlier incarnation may have delivered something.
@@ -50,9 +56,9 @@ pub(super) struct Session {
 /// A delivery of a message that has a place in its sender's order.
 #[derive(Clone, Copy)]
 pub(super) struct Placed {
-    id: Id,
+    pub id: Id,
     pub place: StreamPosition,
-    at: Moment,
+    pub at: Moment,
 }
 
 /// A message that a session lacks.
@@ -67,27 +73,37 @@ pub(super) struct Hole {
 /// What the holes of a group prove.
 struct Holes {
     tally: Tally<Hole>,
+    gaps: Gaps,
     absences: Absences,
     /// Those that may precede their sessions, because the earlier message can have been overtaken after its sender crashed.
     uncertain: Vec<Hole>,
 }
 
 impl Sessions {
-    pub fn observe(&mut self, op: &Op, members: &Members) {
+    pub fn observe(&mut self, op: &Op, members: &Members, filters: &SessionFilters<'_>) {
         if op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal") {
             self.heal.get_or_insert(Moment::of(op));
+        }
+        if let (Kind::Invoke, Event::Request { message, .. }) = (op.kind, &op.event) {
+            self.requests.entry(*message).or_insert(op.index);
         }
         let Process::Node(node) = op.process else { return };
         let sessions = self.by_node.entry(members.current(node)).or_insert_with(|| vec![Session::default()]);
 
         match &op.event {
-            Event::Broadcast(message) if self.heal.is_some() => {
-                self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
+            Event::Broadcast(message) => {
+                self.broadcasts_ns.entry(*message).or_insert(op.time);
+                if self.heal.is_some() {
+                    self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
+                }
             }
-            Event::Broadcast(_) => {}
             Event::Other(other) if logs::is_of_send(&other.f) => {}
             Event::Other(other) if other.f == SESSION => {
-                sessions.push(Session { continues_life: true, ..Session::beginning_with(op) });
+                // A filter that matches no group may be for one without messages.
+                let filter = messaging::group_of(&other.value).ok().flatten();
+                let is_confirmed =
+                    other.value["confirmed"] == true && !filter.is_some_and(|it| filters.is_unmatched(&it));
+                sessions.push(Session { is_confirmed, continues_life: true, ..Session::beginning_with(op) });
             }
             event if separates_lives(event) => {
                 let is_cut = matches!(event, Event::Other(other) if other.f == logs::CUT);
@@ -181,8 +197,12 @@ impl Session {
         Self { line: op.index, began_ns: op.time, ..Self::default() }
     }
 
+    pub fn beginning(&self) -> Moment {
+        Moment { index: self.line, time: self.began_ns }
+    }
+
     /// Its deliveries from each sender, in that sender's order.
-    fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<Placed>> {
+    pub fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<Placed>> {
         let mut senders: BTreeMap<Node, Vec<Placed>> = BTreeMap::new();
         for &(message, at) in &self.deliveries {
             let Some(id) = ledger.messages.lookup(message) else { continue };
@@ -202,7 +222,7 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
     let last = delivered[delivered.len() - 1].place;
     let stream = ledger.stream(last.sender);
 
-    let missing = (last.after..stream.len()).map(|rank| stream.at(rank)).filter(|id| !ledger.nodes.get(node).ever(*id));
+    let missing = (last.after..stream.len()).map(|rank| stream.at(rank)).filter(|id| !ledger.has_received(node, *id));
     missing
         .filter_map(|id| Some(Hole { node, id, earlier: last_sent_before(id, delivered, ledger)?, later: None }))
         .collect()
@@ -222,18 +242,12 @@ fn arrived_first(delivery: Placed, later: Id, ledger: &Ledger) -> bool {
 
     // A sender's last messages before a crash may be overtaken, but not by one that it sent after their delivery.
     let is_of_last_life = !ledger.stream(place.sender).has_crashed_after(place.after);
-    precedes(rank, place, ledger) || is_of_last_life && delivery.at.index < ledger.nodes.get(place.sender).started
-}
-
-/// Whether FIFO order puts the message at this rank before the one at this place.
-fn precedes(rank: u32, place: StreamPosition, ledger: &Ledger) -> bool {
-    let stream = ledger.stream(place.sender);
-    (place.first..place.after).contains(&rank) && stream.skip_open(rank, stream.epoch(place.after)) == rank
+    ledger.precedes(rank, place) || is_of_last_life && delivery.at.index < ledger.nodes.get(place.sender).started
 }
 
 impl Holes {
     fn new() -> Self {
-        Self { tally: Tally::new(), absences: Absences::default(), uncertain: Vec::new() }
+        Self { tally: Tally::new(), gaps: Gaps::default(), absences: Absences::default(), uncertain: Vec::new() }
     }
 
     /// Adds the messages of one sender that a node lacks between these deliveries.
@@ -242,12 +256,12 @@ impl Holes {
         let stream = ledger.stream(delivered[0].place.sender);
         let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
 
-        for rank in ranks.filter(|rank| !ledger.nodes.get(node).ever(stream.at(*rank))) {
+        for rank in ranks.filter(|rank| !ledger.has_received(node, stream.at(*rank))) {
             let id = stream.at(rank);
             let (before, after) = delivered.split_at(delivered.partition_point(|one| one.place.after <= rank));
             let later = after[0];
             let Some(earlier) = last_sent_before(id, before, ledger) else { continue };
-            if precedes(rank, later.place, ledger) {
+            if ledger.precedes(rank, later.place) {
                 self.add(Hole { node, id, earlier, later: Some(later) }, end);
             } else if ledger.is_open(id) {
                 self.absences.add(Absence::SenderCrashed);
@@ -265,6 +279,7 @@ impl Holes {
             Absence::Proven => {
                 let rank = if hole.previous(end.ledger).is_some() { Rank::Consequence } else { Rank::First };
                 let line = hole.later.map_or(end.last.index, |later| later.at.index);
+                self.gaps.add_message(rank == Rank::First);
                 self.tally.add(Some(hole.earlier.place.sender), rank, line, || hole);
             }
             other => self.absences.add(other),
@@ -282,7 +297,7 @@ impl Holes {
                 end.name(first.node)
             )
         });
-        Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0)
+        Finding { gaps: self.gaps, ..Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0) }
             .with_absences(&self.absences, &end.ledger.logs)
             .or_unknown(uncertain)
     }
@@ -295,7 +310,7 @@ impl Hole {
         if logs.gaps.stretch(self.node, self.earlier.at.index) != logs.gaps.stretch(self.node, until) {
             return Absence::InGap;
         }
-        if self.later.is_none() {
+        if self.later.is_none() || ledger.consumers.is_member(self.node) {
             return ledger.absence(self.node, self.id);
         }
 
@@ -311,7 +326,7 @@ impl Hole {
     fn previous(&self, ledger: &Ledger) -> Option<Id> {
         let rank = ledger.rank(self.id)?.checked_sub(1)?;
         let previous = ledger.stream(self.earlier.place.sender).at(rank);
-        (!ledger.nodes.get(self.node).ever(previous)).then_some(previous)
+        (!ledger.has_received(self.node, previous)).then_some(previous)
     }
 
     fn into_proof(self, end: &Ending<'_>) -> Proof {

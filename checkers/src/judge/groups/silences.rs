@@ -132,7 +132,8 @@ impl Sessions {
     /// What the last sessions of each correct receiver got after the heal.
     pub fn silences(&self, end: &Ending<'_>) -> Silences {
         let mut silences = Silences { may_be_buffered: end.ledger.logs.summary.may_be_buffered, ..Silences::default() };
-        for node in end.correct_receivers() {
+        // A member of a consumer group may have no partition.
+        for node in end.correct_receivers().into_iter().filter(|node| !end.ledger.consumers.is_member(*node)) {
             let sessions = self.by_node.get(&node).map_or(&[][..], |all| until_drain(all, &end.ledger.logs));
             if !sessions.is_empty() {
                 silences.by_receiver.insert(node, self.receiver(node, sessions, end.ledger));

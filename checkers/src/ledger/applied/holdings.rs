@@ -19,18 +19,21 @@ pub struct Deliveries<'a> {
     /// Its snapshots have covered so many of all batches.
     covered: usize,
     is_new_life: bool,
+    /// Whether the node is in a consumer group. Then it only has the messages that it reports, and repeats count.
+    pub is_member: bool,
     delivered: BTreeSet<Message>,
 }
 
 impl<'a> Deliveries<'a> {
     pub fn new(node: Node, comparison: &'a Comparison, sent: Option<&'a BTreeSet<Message>>) -> Self {
-        Self { node, comparison, sent, covered: 0, is_new_life: true, delivered: BTreeSet::new() }
+        Self { node, comparison, sent, covered: 0, is_new_life: true, is_member: false, delivered: BTreeSet::new() }
     }
 
     /// The messages that the node has for the first time after its next step.
     pub fn after(&mut self, step: &Step) -> Vec<Message> {
         let mut messages = Vec::new();
         match step.kind {
+            StepKind::Entry(Content::Message(message)) if self.is_member => return vec![message],
             StepKind::Start => self.is_new_life = true,
             StepKind::State => {}
             StepKind::Snapshot => {

@@ -67,6 +67,20 @@ impl RecordedFault {
         self.effect != Effect::Missed || self.has_killed || self.kind == FaultKind::Pause
     }
 
+    /// Whether the fault keeps its node from running, at least in part.
+    pub fn suspends(&self) -> bool {
+        matches!(self.kind, FaultKind::Pause | FaultKind::Stutter | FaultKind::PauseProcess) || self.stalls_disk()
+    }
+
+    pub fn stalls_disk(&self) -> bool {
+        ["stall-at-io", "disk-slow"].contains(&&*self.f)
+    }
+
+    /// Whether the fault suspends its node, or makes its clock wrong.
+    pub fn affects_time(&self) -> bool {
+        self.suspends() || self.f.starts_with("clock-")
+    }
+
     /// Whether a test that passes under the fault has shown something.
     pub fn had_effect(&self) -> bool {
         self.effect == Effect::Observed || self.has_killed

@@ -33,8 +33,12 @@ pub enum Absence {
 pub struct Absences([u64; Absence::Proven as usize + 1]);
 
 impl Ledger {
-    /// What it means if a receiver has not reported a message.
+    /// What it means if a receiver has not reported a message. In a consumer group, the best excuse of a member counts.
     pub fn absence(&self, node: Node, id: Id) -> Absence {
+        self.consumers.peers(node).map(|peer| self.absence_at(peer, id)).min().unwrap_or(Absence::Proven)
+    }
+
+    fn absence_at(&self, node: Node, id: Id) -> Absence {
         let logs = &self.logs;
         if !logs.has_deliveries {
             return Absence::Proven;

@@ -16,6 +16,7 @@ impl Logs {
     pub fn unordered(&self, key: &str) -> Option<String> {
         let keys = match key {
             "leader" => "leader`, `follows` and `steps-down",
+            DELIVER if self.declares("subscribed") => "deliver` and `subscribed",
             DELIVER if self.declares("session") => "deliver` and `session",
             _ => key,
         };
@@ -81,10 +82,19 @@ impl Logs {
     /// Why a line that feeds this report was not used.
     pub fn skipped(&self, report: &str) -> Option<String> {
         let keys: &[&str] = match report {
-            DELIVER => {
-                &[DELIVER, BROADCAST, "acknowledged", "refused", "abandoned", "installed", "state", "start", "session"]
-            }
-            "leader" => &["leader", "follows", "steps-down", "term", "start"],
+            DELIVER => &[
+                DELIVER,
+                BROADCAST,
+                "acknowledged",
+                "refused",
+                "abandoned",
+                "installed",
+                "state",
+                "start",
+                "session",
+                "subscribed",
+            ],
+            "leader" => &["leader", "follows", "steps-down", "works", "term", "start"],
             _ => &["vote", "term"],
         };
         keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Arg, ArgMatches, Args, value_parser};
-use temblor_checkers::messaging::{Redelivery, Subscriptions};
+use temblor_checkers::messaging::{Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::Options;
 
 use crate::host::exit::usage;
@@ -43,6 +43,19 @@ pub(crate) struct LogArgs {
     /// With in-order, the messages that a restarted node gets again must be in order too
     #[arg(long, value_name = "ORDER", value_parser = ["any-order", "in-order"])]
     redelivery: Option<String>,
+    /// How to read the filters in --subscribes, --route and session lines [default: a final *
+    /// matches any text]
+    #[arg(long, value_name = "DIALECT", value_parser = ["prefix", "mqtt", "nats", "amqp"])]
+    wildcards: Option<String>,
+    /// Other groups in which the messages of a group may arrive, such as 'orders=audit' (repeatable)
+    #[arg(long, value_name = "GROUP=GROUPS", value_parser = route)]
+    route: Vec<(String, Vec<String>)>,
+    /// Nodes that share their messages, and so count as one receiver (repeatable)
+    #[arg(long, value_name = "NODES")]
+    consumer_group: Vec<String>,
+    /// A restart forgets everything, so only nodes that stayed up bind the others
+    #[arg(long)]
+    restart_forgets: bool,
     /// Nodes that crashed, whose logs may be missing their last lines
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     crashed: Vec<String>,
@@ -72,6 +85,10 @@ impl LogArgs {
             subscribes,
             subscriptions,
             redelivery,
+            wildcards,
+            route,
+            consumer_group,
+            restart_forgets,
             crashed,
             cut,
             whole,
@@ -80,6 +97,8 @@ impl LogArgs {
         } = self;
         let is_described = !publishers.is_empty() || !crashed.is_empty() || !cut.is_empty() || *whole || *settled;
         let has_rules = !subscribes.is_empty() || subscriptions.is_some() || redelivery.is_some();
+        let has_rules =
+            has_rules || wildcards.is_some() || !route.is_empty() || !consumer_group.is_empty() || *restart_forgets;
         *logs || has_rules || !text.is_empty() || texts_from.is_some() || is_described || are_of_course(paths)
     }
 
@@ -93,6 +112,10 @@ impl LogArgs {
             subscribes,
             subscriptions,
             redelivery,
+            wildcards,
+            route,
+            consumer_group,
+            restart_forgets,
             crashed,
             cut,
             whole,
@@ -108,6 +131,10 @@ impl LogArgs {
         words.extend(subscribes.iter().map(|(node, groups)| format!("--subscribes={node}={}", groups.join(","))));
         words.extend(subscriptions.iter().map(|when| format!("--subscriptions={when}")));
         words.extend(redelivery.iter().map(|order| format!("--redelivery={order}")));
+        words.extend(wildcards.iter().map(|dialect| format!("--wildcards={dialect}")));
+        words.extend(route.iter().map(|(from, to)| format!("--route={from}={}", to.join(","))));
+        words.extend(consumer_group.iter().map(|nodes| format!("--consumer-group={nodes}")));
+        words.extend(restart_forgets.then(|| "--restart-forgets".to_owned()));
         words.extend(crashed.iter().map(|node| format!("--crashed={node}")));
         words.extend(cut.iter().map(|cut| format!("--cut={cut}")));
         words.extend(whole.then(|| "--whole".to_owned()));
@@ -123,6 +150,10 @@ impl LogArgs {
             subscribes: self.subscribes.clone(),
             subscriptions: serde_json::from_value::<Option<Subscriptions>>(self.subscriptions.clone().into())?,
             redelivery: serde_json::from_value::<Option<Redelivery>>(self.redelivery.clone().into())?,
+            wildcards: serde_json::from_value::<Option<Wildcards>>(self.wildcards.clone().into())?,
+            routes: self.route.clone(),
+            consumer_groups: self.consumer_group.iter().map(|nodes| listed(nodes)).collect(),
+            restart_forgets: self.restart_forgets,
             crashed: self.crashed.clone(),
             cuts: self.cut.clone(),
             are_whole: self.whole,
@@ -155,12 +186,22 @@ pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {
 }
 
 fn subscriber(argument: &str) -> Result<(String, Vec<String>), String> {
-    match argument.split_once('=') {
-        Some((node, groups)) if !node.is_empty() && !groups.is_empty() => {
-            Ok((node.to_owned(), groups.split(',').map(|group| group.trim().to_owned()).collect()))
-        }
-        _ => Err("write NODE=GROUP,GROUP; for a node that receives nothing, use --publishers".to_owned()),
-    }
+    with_groups(argument)
+        .ok_or_else(|| "write NODE=GROUP,GROUP; for a node that receives nothing, use --publishers".to_owned())
+}
+
+fn route(argument: &str) -> Result<(String, Vec<String>), String> {
+    with_groups(argument).ok_or_else(|| "write GROUP=GROUP,GROUP, from the group that a message is sent in".to_owned())
+}
+
+/// Splits `NAME=GROUP,GROUP`.
+fn with_groups(argument: &str) -> Option<(String, Vec<String>)> {
+    let (name, groups) = argument.split_once('=').filter(|(name, groups)| !name.is_empty() && !groups.is_empty())?;
+    Some((name.to_owned(), listed(groups)))
+}
+
+fn listed(names: &str) -> Vec<String> {
+    names.split(',').map(|name| name.trim().to_owned()).collect()
 }
 
 fn text(argument: &str) -> Result<(Key, String), String> {

@@ -85,10 +85,12 @@ pub(in crate::cli) enum Protocol {
     Broadcast,
     Broker,
     Election,
+    WorkQueue,
+    Singleton,
 }
 
 /// The flag and the help of each protocol.
-const PROTOCOLS: [(&str, Protocol, &str); 4] = [
+const PROTOCOLS: [(&str, Protocol, &str); 6] = [
     (
         "replicated-log",
         Protocol::ReplicatedLog,
@@ -97,6 +99,8 @@ const PROTOCOLS: [(&str, Protocol, &str); 4] = [
     ("broadcast", Protocol::Broadcast, "Test the order and delivery of messages between peers, from their log lines"),
     ("broker", Protocol::Broker, "Test a message broker, with publishers, subscribers and two topics"),
     ("election", Protocol::Election, "Test a leader election, from its log lines"),
+    ("work-queue", Protocol::WorkQueue, "Test that workers which run COMMAND handle each job at least once"),
+    ("singleton", Protocol::Singleton, "Test that only one copy of COMMAND is active at a time, as under a lease"),
 ];
 
 fn with_system_flags(system: clap::Command) -> clap::Command {

@@ -9,7 +9,7 @@ use crate::cli::Flags;
 use crate::host::exit::{Exit, UsageError};
 use crate::report::roster;
 use crate::report::unexercised::Promises;
-use crate::report::{reading, summary};
+use crate::report::{messages, reading, summary};
 use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
@@ -61,7 +61,8 @@ pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
             let (reading, nodes) = (reading::text(&history), roster::text(&history)?);
             let quotes = reading::quoted_lines(&history, &verdict);
             answer(&format!(
-                "{title}{reading}{nodes}{quotes}{}",
+                "{title}{reading}{nodes}{quotes}{}{}",
+                history.with_latest_verdict(messages::text).unwrap_or_default(),
                 summary::verdict_with(
                     &summary::with_named_faults(&verdict, &history.effects()),
                     history.outages().as_deref()

@@ -173,7 +173,7 @@ impl ProcessExecutor<'_> {
         }
         // Each role (kind of node) holds its own elections, so the conductor adds the node's role to the election's
         // group.
-        if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown) {
+        if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown | Key::Works) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
         let at = Arrival { quote, ..self.arrival() };

@@ -182,6 +182,9 @@ struct Collector {
     tracks: Vec<Track>,
     /// The group of messages, such as a topic, that the witness is about. Tracks leave out all others.
     group: Option<std::sync::Arc<Group>>,
+    /// The only sender whose order matters, if there is one, and the messages of all others. Tracks leave those out.
+    sender: Option<String>,
+    of_other_senders: BTreeSet<u64>,
     seen: Vec<RelevantOp>,
     /// The number of ops kept for each node.
     kept: Vec<usize>,
@@ -223,6 +226,8 @@ impl Collector {
             orders,
             tracks: Vec::new(),
             group: typed.details().group.clone(),
+            sender: typed.details().sender.clone(),
+            of_other_senders: BTreeSet::new(),
             seen: Vec::new(),
             kept: Vec::new(),
             faults: Faults::default(),
@@ -271,6 +276,7 @@ impl Collector {
         }
 
         self.faults.record(op, names);
+        self.note_sender(op, names);
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
                 self.reset_tracks_on_join(op, other, names);
@@ -357,6 +363,18 @@ impl Collector {
         }
     }
 
+    /// Notes a message that is sent by another node than the one whose order matters.
+    fn note_sender(&mut self, op: &Op, names: &Names) {
+        let (node, message) = match (op.process, &op.event) {
+            (Process::Node(node), Event::Broadcast(message)) => (node, *message),
+            (_, Event::Request { node, message }) => (*node, *message),
+            _ => return,
+        };
+        if self.sender.as_ref().is_some_and(|sender| sender != names.name(node)) && !self.messages.contains(&message) {
+            self.of_other_senders.insert(message);
+        }
+    }
+
     /// Adds a node's op to its track, and keeps it if the diagram may show it.
     fn record_node_op(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
         let what = match event {
@@ -423,6 +441,9 @@ impl Collector {
     /// Adds a message to one of a node's orders, if that is tracked. `position` is the one that the node reported.
     fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
         if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
+            return;
+        }
+        if self.of_other_senders.contains(&message) {
             return;
         }
 

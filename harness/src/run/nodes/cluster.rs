@@ -62,7 +62,9 @@ impl Conductor<'_> {
     pub(in crate::run) fn settles_unseen(&self) -> bool {
         let is_unseen = self.layout.has_event_logs
             || self.scripts.has_messages()
-            || judges(self.task.header, "one-leader-in-the-end");
+            || ["one-leader-in-the-end", "one-leader-at-a-time", "all-follow-the-leader"]
+                .iter()
+                .any(|property| judges(self.task.header, property));
         is_unseen && !self.phases.is_interrupted()
     }
 

@@ -45,8 +45,13 @@ impl Conductor<'_> {
                 self.led(node, Some(term));
             }
             NodeOutput::Indication(Indication::Other(kind, value)) => {
-                let is_of_election = ["leader", "follows", "vote", "term", "steps-down"].contains(&&*kind);
+                let is_of_election = ["leader", "follows", "vote", "term", "steps-down", "works"].contains(&&*kind);
                 let value = if is_of_election && value.is_object() { self.claim_of(node, value) } else { value };
+                // In a history, `follows` needs a term. Without one, the node steps down in favour of that leader.
+                let lacks_term = kind == "follows"
+                    && value["term"].is_null()
+                    && value["leader"].as_str().is_some_and(|it| it != name);
+                let kind = if lacks_term { "steps-down".to_owned() } else { kind };
                 self.recorder.node(name, &kind, &value);
                 self.obligations.record_report(node, &kind, &value);
                 if kind == "leader" {

@@ -53,10 +53,10 @@ impl Conductor<'_> {
     }
 
     /// Whether the promises owe a leader, and the drain's obligations can't show who leads.
-    fn demands_leaders(&self) -> bool {
+    pub(super) fn demands_leaders(&self) -> bool {
         self.watches("leader")
             && (self.layout.has_event_logs || self.has_only_tests())
-            && ["eventual-leadership", "one-leader-in-the-end"]
+            && ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"]
                 .iter()
                 .any(|property| judges(self.task.header, property))
     }

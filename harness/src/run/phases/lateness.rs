@@ -13,9 +13,12 @@ use super::Phase;
 use crate::run::conductor::Conductor;
 use crate::run::order::{Lateness, Order};
 use crate::run::recorder::Type;
+use crate::store::event_logs::judges;
 
 /// The sampling interval in a run with the user's test commands, which have time limits, in ns.
 const TEST_SAMPLE_NS: u64 = 5_000_000_000;
+/// The shortest sampling interval for a bound on the overlap of leaders, in ns. With less, any host would seem busy.
+const OVERLAP_SAMPLE_MIN_NS: u64 = 500_000_000;
 
 /// The state of the periodic sampling.
 #[derive(Debug, Default)]
@@ -108,15 +111,24 @@ impl Conductor<'_> {
         }
     }
 
-    /// The sampling interval, if the run needs samples: a quarter of the time within which the system promises to
-    /// serve, or else a fixed one for the user's tests, or the time to settle if stretches without faults are judged.
+    /// The sampling interval, if the run needs samples: the shortest time within which it requires something.
     fn sample_ns(&self) -> Option<u64> {
+        let overlap_ns = self.guarantees.leader_overlap_ns().max(OVERLAP_SAMPLE_MIN_NS);
+        let for_leaders = judges(self.task.header, "one-leader-at-a-time").then_some(overlap_ns);
+        for_leaders.into_iter().chain(self.service_sample_ns()).min()
+    }
+
+    /// A quarter of the time within which the system promises to serve, or else a fixed interval for the user's tests, or
+    /// the time to settle if stretches without faults or the order between consumers are judged.
+    fn service_sample_ns(&self) -> Option<u64> {
         if let Some(within_us) = self.guarantees.serves_within_us {
             // 1,000 ns per us, divided by 4.
             return Some(within_us.saturating_mul(250));
         }
         // In a scripted run, the user's script replaces the plan. That script is listed among the tests.
         let for_tests = (!self.layout.tests.is_empty() && !self.is_scripted()).then_some(TEST_SAMPLE_NS);
-        for_tests.or(self.demands_deliveries().then_some(self.task.bound_ms.max(1) * 1_000_000))
+        let has_consumer_groups = !self.guarantees.messaging.consumer_groups.is_empty();
+        let judges_times = self.demands_deliveries() || self.demands_leaders() || has_consumer_groups;
+        for_tests.or(judges_times.then_some(self.task.bound_ms.max(1) * 1_000_000))
     }
 }

@@ -152,7 +152,7 @@ impl Conductor<'_> {
             INSTALLED | STATE => ("gap-free-order", &["deliver"]),
             // A program that temblor did not start reports its own start.
             START => ("gap-free-order", &["deliver", "leader"]),
-            "leader" | "follows" | "steps-down" | "term" | "vote" => {
+            "leader" | "follows" | "steps-down" | "works" | "term" | "vote" => {
                 ("one-leader-per-term", &["leader", "term", "vote"])
             }
             _ => ("linearizable", &[]),

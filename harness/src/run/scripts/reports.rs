@@ -15,9 +15,10 @@ use crate::run::node_output::{Indication, NodeOutput, applied_value};
 const TEXT_MAX: usize = 200;
 const OF_MESSAGES: [&str; 5] = ["broadcast", "deliver", INSTALLED, STATE, START];
 /// The reports about elections, each with the keys that it needs.
-const OF_ELECTIONS: [(&str, &[&str]); 5] = [
+const OF_ELECTIONS: [(&str, &[&str]); 6] = [
     ("leader", &[]),
     ("steps-down", &[]),
+    ("works", &[]),
     ("term", &["term"]),
     ("vote", &["term", "for"]),
     ("follows", &["term", "leader"]),

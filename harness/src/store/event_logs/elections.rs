@@ -31,8 +31,11 @@ impl EventLogs {
                 value[if key == Key::Vote { "for" } else { "leader" }] = self.nodes[other].name.clone().into();
                 Some(Op::other(key.name(), value))
             }
-            // Without a term, all that it shows is that this node does not lead.
-            (Key::Follows, None) if other != Some(node) => Some(Op::other(Key::StepsDown.name(), value)),
+            // A `follows` op needs a term and a leader. Without those, this node steps down, in favour of that leader.
+            (Key::Follows, None) if other != Some(node) => {
+                value["leader"] = other.map(|other| self.nodes[other].name.clone()).into();
+                Some(Op::other(Key::StepsDown.name(), value))
+            }
             _ => None,
         }
     }

@@ -1,7 +1,7 @@
 //! Logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
 
 use super::texts::Key;
-use super::{Event, EventLogs, HashMap, What};
+use super::{Event, EventLogs, HashMap, HashSet, What};
 
 impl EventLogs {
     /// If one id or number occurs in two groups, names every message by its group too: `a/1`. Numbers then count as ids.
@@ -38,10 +38,14 @@ impl EventLogs {
     }
 
     fn has_name_in_two_groups(&self) -> bool {
+        // A message that has a `broadcast` line may be delivered in several groups, such as a dead-letter topic.
+        let broadcast: HashSet<u64> = self.all_events().filter_map(|(_, event)| event.what.broadcast()).collect();
+
         let mut groups = HashMap::default();
         self.all_events().any(|(node, event)| {
             let (Some(key), Some(group)) = (event.key(), event.group) else { return false };
             let scope = match &event.what {
+                What::Deliver { .. } if broadcast.contains(&key) => return false,
                 What::Deliver { sender, .. } => Scope::Deliveries { node, sender: *sender },
                 What::Applied(applied) => Scope::Deliveries { node, sender: applied.sender },
                 _ => Scope::Broadcasts { node: self.naming.has_senders.then_some(node) },

@@ -85,6 +85,7 @@ impl EventLogs {
     /// Turns all events into ops. The flags say what the history has already: clients' requests to broadcast, and the
     /// claims to lead from before the final SIGTERM.
     pub(super) fn resolve(&mut self, mut promised: Promised, has_requests: bool, records_leaders: bool) -> Resolved {
+        let forbids_gaps = promised.fifo == Some(FifoGaps::Forbidden);
         if self.naming.has_groups {
             // A sender's numbers may arrive in any order, if they are of different groups.
             promised.fifo = None;
@@ -127,6 +128,9 @@ impl EventLogs {
         let mut drafts = Vec::new();
         for (node, segments) in all.iter_mut().enumerate() {
             drafts.push(resolver.translate(node, segments));
+        }
+        if forbids_gaps && !has_requests {
+            resolver.infer_skipped();
         }
         // Scratch space for `assemble`: by position, whether a broadcast has yet to be placed among the ops.
         let mut is_pending = vec![false; resolver.messages.len()];
@@ -261,6 +265,13 @@ impl Resolver<'_> {
         }
     }
 
+    /// Gives a delivery the group that its line names.
+    fn in_group(&mut self, op: Op, group: Option<u32>) -> Op {
+        let Some((position, group)) = op.delivered().zip(group) else { return op };
+        let known = *self.groups.entry(position).or_insert(group);
+        if known != group && matches!(op, Op::Deliver(_)) { Op::Reroute(position, group) } else { op }
+    }
+
     /// The node that a delivery names as its sender, if senders matter and the name is known.
     fn sender(&mut self, word: Option<u32>) -> Option<usize> {
         if !self.has_senders() {
@@ -301,9 +312,12 @@ impl Resolver<'_> {
                     What::Send { key, step } => Some(Op::Send(key as u32, step)),
                     What::Start => Some(Op::other(START, json!({}))),
                     // The node subscribes anew, or enters a new view.
-                    What::Session => {
-                        let value =
+                    What::Session { is_confirmed } => {
+                        let mut value =
                             group.map_or(json!({}), |word| json!({ "group": self.logs.words.texts[word as usize] }));
+                        if is_confirmed {
+                            value["confirmed"] = true.into();
+                        }
                         Some(Op::other(SESSION, value))
                     }
                     // Lines are missing here or, in a sparse log, anywhere.
@@ -329,11 +343,7 @@ impl Resolver<'_> {
                         }
                     },
                 };
-                let Some(op) = op else { continue };
-                if let Some(position) = op.delivered() {
-                    self.assign_group(position, group);
-                }
-                ops.push((at, op));
+                ops.extend(op.map(|op| (at, self.in_group(op, group))));
             }
             drafts.push(ops);
         }

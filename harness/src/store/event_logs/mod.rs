@@ -138,7 +138,9 @@ enum What {
     Applied(Box<Applied>),
     Election(Box<Fact>),
     Start,
-    Session,
+    Session {
+        is_confirmed: bool,
+    },
     /// Lines are missing here, although the program went on.
     Gap,
 }
@@ -165,6 +167,8 @@ enum Op {
         is_anywhere: bool,
     },
     Deliver(u32),
+    /// A delivery under another group than that of its message, with the word of that group.
+    Reroute(u32, u32),
     Applied(Option<u32>, Box<Applied>),
     Other(Box<(&'static str, Value)>),
 }
@@ -314,7 +318,7 @@ impl EventLogs {
             })),
             (Key::Identity | Key::Term, _) => return,
             (Key::Start, _) => What::Start,
-            (Key::Session, _) => What::Session,
+            (Key::Session | Key::Subscribed, _) => What::Session { is_confirmed: fact.key == Key::Subscribed },
             (Key::Broadcast, _) => What::Broadcast { key },
             (Key::Acknowledged, _) => What::Send { key, step: Step::Acknowledged },
             (Key::Refused, _) => What::Send { key, step: Step::Refused },
@@ -371,7 +375,7 @@ impl Op {
     /// The message that it delivers.
     fn delivered(&self) -> Option<u32> {
         match self {
-            Self::Deliver(message) => Some(*message),
+            Self::Deliver(message) | Self::Reroute(message, _) => Some(*message),
             Self::Applied(message, _) => *message,
             Self::Broadcast(_) | Self::Send(..) | Self::Gap { .. } | Self::Other(_) => None,
         }

@@ -11,6 +11,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+use temblor_checkers::messaging::GROUP_MAX;
+
 use super::json::{self, Fields, ObjectPattern};
 use super::pattern::Pattern;
 use super::texts::{Fact, Key};
@@ -99,6 +101,9 @@ impl LineReader {
 
         for fact in &mut facts {
             self.follow_terms(fact);
+            if fact.group.as_ref().is_some_and(|group| group.len() > GROUP_MAX) {
+                fact.flaw = Some(format!("its <group> is longer than {GROUP_MAX} bytes"));
+            }
         }
         facts
     }

@@ -120,6 +120,11 @@ impl Sender {
         later.peek().is_none() || later.any(|(first, _)| first <= base)
     }
 
+    /// Whether the log has any broadcast.
+    pub fn has_lines(&self) -> bool {
+        self.spans.iter().any(|span| span.numbers.is_some())
+    }
+
     pub fn has_gaps(&self) -> bool {
         self.spans.iter().any(|span| !span.gaps.is_empty())
     }

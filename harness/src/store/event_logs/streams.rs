@@ -13,11 +13,11 @@ impl Event {
     fn order(&self) -> Key {
         match &self.what {
             What::Broadcast { .. } => Key::Broadcast,
-            What::Deliver { .. } | What::Session => Key::Deliver,
+            What::Deliver { .. } | What::Session { .. } => Key::Deliver,
             What::Send { .. } => Key::Acknowledged,
             What::Applied(applied) => applied.key,
             What::Start | What::Gap => Key::Start,
-            What::Election(fact) if fact.key == Key::Vote => Key::Vote,
+            What::Election(fact) if matches!(fact.key, Key::Vote | Key::Works) => fact.key,
             What::Election(_) => Key::Leader,
         }
     }

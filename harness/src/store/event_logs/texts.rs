@@ -26,6 +26,8 @@ pub(crate) enum Key {
     Term,
     /// A node subscribes anew, or enters a new view.
     Session,
+    /// The same, once the server has confirmed that.
+    Subscribed,
     Installed,
     /// The outcomes of a send. A failure comes first, since "not acknowledged" contains "acknowledged".
     Refused,
@@ -39,6 +41,8 @@ pub(crate) enum Key {
     Follows,
     StepsDown,
     Leader,
+    /// A node does a piece of a leader's work.
+    Works,
 }
 
 /// What a line says.
@@ -83,7 +87,7 @@ pub(crate) struct Naming {
 
 impl Key {
     /// The keys of a description.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Broadcast,
         Self::Deliver,
         Self::Leader,
@@ -99,6 +103,8 @@ impl Key {
         Self::Acknowledged,
         Self::Refused,
         Self::Abandoned,
+        Self::Works,
+        Self::Subscribed,
     ];
     /// The keys that only log files need.
     pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
@@ -123,6 +129,8 @@ impl Key {
             Self::Follows => "follows",
             Self::StepsDown => "steps-down",
             Self::Leader => "leader",
+            Self::Works => "works",
+            Self::Subscribed => "subscribed",
         }
     }
 
@@ -139,7 +147,7 @@ impl Key {
         match self {
             Self::Run => &[],
             Self::Node | Self::Start => &[SELF],
-            Self::Session => &["<group>", SELF],
+            Self::Session | Self::Subscribed => &["<group>", SELF],
             Self::Identity => &["<node>", SELF],
             Self::Broadcast | Self::Acknowledged | Self::Refused | Self::Abandoned => {
                 &["<id>", "<sender>", "<number>", "<group>", SELF]
@@ -147,7 +155,7 @@ impl Key {
             Self::Deliver => &["<id>", "<sender>", "<number>", "<pos>", "<entry>", "<hash>", "<group>", SELF],
             Self::Installed | Self::State => &["<pos>", "<hash>", "<group>", SELF],
             Self::Vote | Self::Follows => &["<term>", "<node>", "<group>", SELF],
-            Self::Term | Self::StepsDown | Self::Leader => &["<term>", "<group>", SELF],
+            Self::Term | Self::StepsDown | Self::Leader | Self::Works => &["<term>", "<group>", SELF],
         }
     }
 
@@ -234,6 +242,10 @@ impl Naming {
                 Key::Broadcast if !naming.has_deliveries => "a `broadcast` pattern also needs a `deliver` pattern",
                 Key::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
                 _ if key.is_outcome() && !naming.has_broadcasts => "this pattern also needs a `broadcast` pattern",
+                Key::Works if !has_key(Key::Leader) => "a `works` pattern also needs a `leader` pattern",
+                Key::Works if of_key(Key::Leader).any(|leader| leader == text) => {
+                    "a line can't be both a claim to lead and a leader's work; if it is the only sign, keep it in `leader`"
+                }
                 Key::Deliver if naming.has_indexes && !text.contains("<pos>") => {
                     "this pattern needs <pos>, as the other `deliver` patterns have it"
                 }
@@ -262,7 +274,7 @@ impl Naming {
                 (Key::Deliver, true) if self.has_numbers && !self.has_broadcasts => {
                     "a `deliver` pattern with <number> and <group> also needs a `broadcast` pattern; for offsets, use <pos>"
                 }
-                (Key::Session, true) if self.has_broadcasts && !self.has_groups => {
+                (Key::Session | Key::Subscribed, true) if self.has_broadcasts && !self.has_groups => {
                     "this pattern needs <group> in the `broadcast` patterns too; for the number of a view, write <*>"
                 }
                 (Key::Installed | Key::State, true) if self.has_deliveries && !self.has_groups => {

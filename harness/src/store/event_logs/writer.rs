@@ -283,6 +283,7 @@ impl<'a> Writer<'a> {
 
         let with_group = match op {
             Op::Broadcast(message) | Op::Deliver(message) if !self.groups.is_empty() => self.with_group(message),
+            Op::Reroute(message, group) => Some(self.value_in_group(message, group)),
             _ => None,
         };
         let (f, value) = match op {
@@ -290,7 +291,7 @@ impl<'a> Writer<'a> {
                 self.due[message as usize] = None;
                 ("broadcast", &self.ids[message as usize])
             }
-            Op::Deliver(message) => ("deliver", &self.ids[message as usize]),
+            Op::Deliver(message) | Op::Reroute(message, _) => ("deliver", &self.ids[message as usize]),
             Op::Send(message, step) => (step.f(), &self.value_of_send(message, step)),
             // Log lines are missing here. With `anywhere`, they may also be missing before each later line.
             Op::Gap { is_anywhere: true } => (GAP, &json!({ "anywhere": true }).to_string()),
@@ -309,8 +310,12 @@ impl<'a> Writer<'a> {
 
     /// The value for the first op of a message that has a group (a topic); `None` for any other op.
     fn with_group(&mut self, message: u32) -> Option<String> {
-        let group = json!(self.words[self.groups.remove(&message)? as usize]);
-        Some(format!(r#"{{"message":{},"group":{group}}}"#, self.ids[message as usize]))
+        let group = self.groups.remove(&message)?;
+        Some(self.value_in_group(message, group))
+    }
+
+    fn value_in_group(&self, message: u32, group: u32) -> String {
+        format!(r#"{{"message":{},"group":{}}}"#, self.ids[message as usize], json!(self.words[group as usize]))
     }
 
     /// The value for a step of a send.

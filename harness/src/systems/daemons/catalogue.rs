@@ -36,6 +36,8 @@ const FILES: &[(&str, &str)] = files!(
     "etcd.toml",
     "etcd_admin.py",
     "etcd_replicas.py",
+    "kazoo.toml",
+    "kazoo_election.py",
     "mariadb.py",
     "mariadb.toml",
     "mariadb_server.py",

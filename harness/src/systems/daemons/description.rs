@@ -10,7 +10,7 @@ mod checks;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer};
-use temblor_checkers::messaging::{Redelivery, Subscriptions};
+use temblor_checkers::messaging::{Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::FifoGaps;
 use temblor_node::model::{Crashes, Faulty};
 use temblor_workloads::plan::Selection;
@@ -21,7 +21,7 @@ use super::antithesis::Antithesis;
 use super::containers::Within;
 use super::drawn::DrawnVariant;
 use super::features::{Disk, Rate, Support};
-use super::guarantees::{DiskError, Lock, Majority};
+use super::guarantees::{DiskError, Leadership, Lock, Majority};
 use super::localhost::LocalPort;
 use super::mistakes::of_reader;
 use super::nodes::ListedNode;
@@ -190,6 +190,20 @@ pub struct Description {
     /// The groups of messages that a node or a role receives, if not all.
     #[serde(default)]
     pub(super) subscribes: BTreeMap<Spanned<String>, Vec<String>>,
+    /// The dialect of the filters in `subscribes`, `routes` and sessions.
+    #[serde(default)]
+    pub(super) wildcards: Wildcards,
+    /// By group of messages: the other groups in which they may arrive.
+    #[serde(default)]
+    pub(super) routes: BTreeMap<String, Vec<String>>,
+    /// The roles whose nodes share their messages, and so count as one receiver.
+    #[serde(default, rename = "consumer-groups")]
+    pub(super) consumer_groups: Vec<Spanned<String>>,
+    /// Whether a node that restarts has lost all its messages.
+    #[serde(default, rename = "restart-forgets")]
+    pub(super) restart_forgets: bool,
+    /// The bound of `one-leader-at-a-time`.
+    pub(super) leadership: Option<Leadership>,
     /// Whether its programs have finished, and have logged everything, when a run ends.
     #[serde(default)]
     pub(super) settled: bool,

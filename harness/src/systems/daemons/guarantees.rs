@@ -1,4 +1,4 @@
-//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `survives`, `recovers-from` and `memory-safe`.
+//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `[leadership]`, `survives`, `recovers-from` and `memory-safe`.
 //!
 //! This file checks that the promises have the keys that they need, and builds the [`Guarantees`] that the judge gets.
 
@@ -16,7 +16,7 @@ use crate::store::event_logs::texts::Key;
 
 /// The promise that needs `[majority]`.
 const MAJORITY: &str = "majority-serves";
-/// The smallest value of `majority.serves-within`, in us.
+/// The smallest value of `majority.serves-within` and `leadership.overlap`, in us.
 const BOUND_MIN_US: u64 = 100_000;
 
 /// A temporary disk error, in `recovers-from`.
@@ -49,6 +49,15 @@ pub(super) struct Majority {
     despite: Vec<PartialFailure>,
 }
 
+/// The table `[leadership]`.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Leadership {
+    /// How long two nodes may both lead, in us.
+    #[serde(deserialize_with = "bound")]
+    overlap: u64,
+}
+
 impl Description {
     /// The guarantees that the judge holds the system to, in any run.
     pub(crate) fn guarantees(&self) -> Guarantees {
@@ -68,6 +77,7 @@ impl Description {
             |error| self.recovers_from.contains(&error) || (error == DiskError::DiskFull && survives_full_disk);
         guarantees.recovers_from =
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
+        guarantees.leader_overlap_us = self.leadership.map(|leadership| leadership.overlap);
         guarantees.memory_safe = self.memory_safe;
         guarantees.serves_within_us = self.majority.as_ref().map(|majority| majority.serves_within);
         guarantees.serves_despite = self.majority.iter().flat_map(|majority| majority.despite.clone()).collect();
@@ -87,13 +97,22 @@ impl Description {
             ));
         }
         let misses_step_downs = self.has_text("leader") && !self.has_text("steps-down") && !self.has_text("follows");
-        if misses_step_downs && let Some(promise) = find_promise("one-leader-in-the-end") {
+        let needs_step_downs = find_promise("one-leader-in-the-end")
+            .or(find_promise("one-leader-at-a-time").filter(|_| !self.has_text("works")));
+        if misses_step_downs && let Some(promise) = needs_step_downs {
             return Err(Mistake::at(
                 promise,
                 "this property needs to know when a leader steps down; add a `steps-down` or `follows` pattern next \
                  to `leader`",
             ));
         }
+        if self.has_text("leader")
+            && !self.has_text("follows")
+            && let Some(promise) = find_promise("all-follow-the-leader")
+        {
+            return Err(Mistake::at(promise, "this property needs a `follows` pattern next to `leader`"));
+        }
+
         let daemon_texts = self.process.iter().flat_map(|process| process.forbidden.iter().chain(&process.allowed));
         let adapter_texts = self.adapters().flat_map(|adapter| adapter.forbidden.iter().chain(&adapter.allowed));
         Forbidden::check(daemon_texts.chain(adapter_texts))
@@ -124,7 +143,7 @@ fn lease<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     Ok(lease_ms)
 }
 
-/// Reads `majority.serves-within`, in us.
+/// Reads `majority.serves-within` or `leadership.overlap`, in us.
 fn bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let bound_us = duration(deserializer)?;
     if bound_us < BOUND_MIN_US {

@@ -59,7 +59,7 @@ pub struct Process {
     /// Texts in its log that mean that this node leads.
     #[serde(default)]
     pub leader: Vec<String>,
-    /// Texts that show a broadcast. Each key from here to `abandoned` lists the texts for the event of its name.
+    /// Texts that show a broadcast. Each key from here to `subscribed` lists the texts for the event of its name.
     #[serde(default)]
     pub(super) broadcast: Vec<String>,
     #[serde(default)]
@@ -86,6 +86,10 @@ pub struct Process {
     pub(super) refused: Vec<String>,
     #[serde(default)]
     pub(super) abandoned: Vec<String>,
+    #[serde(default)]
+    pub(super) works: Vec<String>,
+    #[serde(default)]
+    pub(super) subscribed: Vec<String>,
     /// Whether the daemon writes each line at once: a send before it sends, and a delivery before it acknowledges.
     pub(crate) flushed: Option<bool>,
     /// The command that publishes the message `{id}` to `{group}`, once the system has settled.
@@ -139,6 +143,8 @@ impl Process {
             &self.acknowledged,
             &self.refused,
             &self.abandoned,
+            &self.works,
+            &self.subscribed,
         ];
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
     }

@@ -1,4 +1,4 @@
-//! `temblor new system` for a replicated log, a broadcast, a broker or an election. Daemons are checked from their log lines.
+//! `temblor new system` for a replicated log, a broadcast, a broker, a work queue, an election or a singleton. Daemons are checked from their log lines.
 
 use std::path::{Path, PathBuf};
 
@@ -23,6 +23,11 @@ const BROKER: &[(&str, &str, bool)] = &[
     ("%NAME%.toml", include_str!("../../templates/log/broker.toml"), false),
     ("publish.sh", include_str!("../../templates/log/publish.sh"), true),
 ];
+const WORK_QUEUE: &[(&str, &str, bool)] = &[
+    ("%NAME%.toml", include_str!("../../templates/log/work_queue.toml"), false),
+    ("produce.sh", include_str!("../../templates/log/produce.sh"), true),
+];
+const SINGLETON: &[(&str, &str, bool)] = &[("%NAME%.toml", include_str!("../../templates/log/singleton.toml"), false)];
 const LIBRARY: &[(&str, &str, bool)] = &[
     ("%NAME%.toml", include_str!("../../templates/log/library.toml"), false),
     ("%NAME%-adapter.py", include_str!("../../templates/log/replica.py"), true),
@@ -49,6 +54,8 @@ pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs
         Protocol::Broadcast => BROADCAST,
         Protocol::Broker => BROKER,
         Protocol::Election => ELECTION,
+        Protocol::WorkQueue => WORK_QUEUE,
+        Protocol::Singleton => SINGLETON,
     };
     let files = own.iter().chain(SHARED);
     write_all(&folder, files.map(|(file, text, is_program)| (fill(file), fill(text), *is_program)).collect())?;
@@ -64,6 +71,10 @@ pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs
             "These two files are a working example for MQTT. Put in your broker's clients:\n\
              \x20 {description}   the port, the subscriber, and what the broker promises\n\
              \x20 {publisher}   how a message is published"
+        )
+    } else if matches!(protocol, Protocol::WorkQueue | Protocol::Singleton) {
+        format!(
+            "{description} starts Redis as the server. Put in yours, and edit the patterns to match your log lines."
         )
     } else {
         format!("Edit the patterns in {description} to match your program's log lines.")

@@ -20,7 +20,7 @@ use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::excused_losses;
 use crate::report::html::run::REPORT;
 use crate::report::verdict_json;
-use crate::report::{outages, roster, summary, violations};
+use crate::report::{messages, outages, roster, summary, violations};
 use crate::store::history::History;
 use crate::store::ranking::broken;
 use crate::systems::System;
@@ -75,7 +75,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
             Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, outages),
             Detail::Brief | Detail::Full => summary::in_full(verdict, outages, run.promising.as_deref()),
         };
-        answer(&format!("{nodes}{summary}"))?;
+        answer(&format!("{nodes}{}{summary}", messages::text(&record.judged)))?;
     }
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;

@@ -211,6 +211,9 @@ impl Conversion<'_> {
             events.end(at, Arrival::default(), ending);
         }
 
+        if events.naming.has_numbers && !self.reading.matches.has(Key::Broadcast) && !self.settings.has_shared_files() {
+            events.add_senders();
+        }
         // A history needs a node, even if no pattern has named one.
         if events.nodes.is_empty() {
             events.add_node("unknown");
@@ -230,7 +233,14 @@ impl Conversion<'_> {
             // Deliveries are entries of a replicated log, which may hold a command twice, and drop what a deposed
             // leader proposed.
             promised.retain(|name| !["no-duplication", "validity"].contains(name));
-            promised.push("gap-free-order");
+            // A single log has no other one to compare with. Without contents, its indexes are a consumer's offsets.
+            let has_contents = self.texts.iter().any(|(_, text)| text.contains("<entry>") || text.contains("<hash"));
+            promised.push(if self.members.len() == 1 && !has_contents { "fifo-order" } else { "gap-free-order" });
+        }
+        if !self.messaging.consumer_groups.is_empty() {
+            // A new owner may repeat messages. Offsets alone don't show what another group owes.
+            promised.retain(|name| *name != "no-duplication" && (*name != "agreement" || naming.has_broadcasts));
+            promised.push("fifo-order");
         }
         if self.messaging.redelivery == Redelivery::InOrder {
             promised.retain(|name| *name != "no-duplication");
@@ -238,9 +248,10 @@ impl Conversion<'_> {
         }
         if self.messaging.subscriptions == Subscriptions::FromNow {
             // No node may have been subscribed when a message was sent.
-            promised.retain(|name| *name != "validity" && Subscriptions::FromNow.conflict(name).is_none());
+            promised.retain(|name| *name != "validity");
             promised.push("fifo-order");
         }
+        promised.retain(|name| self.messaging.conflict(name).is_none());
         promised
     }
 

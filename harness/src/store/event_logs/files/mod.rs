@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use temblor_checkers::check::check;
 use temblor_checkers::foreign::Utf8;
-use temblor_checkers::messaging::{Messaging, Redelivery, Subscriptions};
+use temblor_checkers::messaging::{Messaging, Redelivery, Subscriptions, Wildcards};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use tempfile::{SpooledData, SpooledTempFile};
@@ -73,6 +73,12 @@ pub(crate) struct Settings {
     pub redelivery: Option<Redelivery>,
     /// The nodes that only subscribe to some groups of messages, each with its groups.
     pub subscribes: Vec<(String, Vec<String>)>,
+    pub wildcards: Option<Wildcards>,
+    /// The groups whose messages may arrive in other groups, each with those.
+    pub routes: Vec<(String, Vec<String>)>,
+    /// The sets of nodes that each count as one receiver.
+    pub consumer_groups: Vec<Vec<String>>,
+    pub restart_forgets: bool,
     pub crashed: Vec<String>,
     pub cuts: Vec<Cut>,
     /// Whether logs are whole even if they are empty or seem to begin late.
@@ -209,9 +215,20 @@ fn history_of(
         let node = &reading.nodes[find("--subscribes", name)?];
         messaging.subscribes.entry(node.name.clone()).or_default().extend_from_slice(groups);
     }
+    for names in &settings.consumer_groups {
+        let mut group = Vec::new();
+        for name in names {
+            let name = &reading.nodes[find("--consumer-group", name)?].name;
+            if messaging.consumer_groups.iter().chain([&group]).flatten().any(|member| member == name) {
+                return Err(usage(format!("--consumer-group: {name} is in a consumer group already")));
+            }
+            group.push(name.clone());
+        }
+        messaging.consumer_groups.push(group);
+    }
     // Refuse a property that needs every message at every node, if subscribers may miss some.
     let promises = settings.options.require.as_ref().unwrap_or(&settings.promises);
-    if let Some(why) = promises.iter().find_map(|name| messaging.subscriptions.conflict(name)) {
+    if let Some(why) = promises.iter().find_map(|name| messaging.conflict(name)) {
         return Err(usage(why));
     }
 

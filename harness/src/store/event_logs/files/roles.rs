@@ -6,7 +6,7 @@ use std::fmt;
 use anyhow::Result;
 use temblor_checkers::messaging::Messaging;
 
-use super::{Conversion, Key, Settings};
+use super::{Conversion, Key, NODES_MAX, Settings};
 use crate::host::exit::usage;
 use crate::host::text::listed;
 use crate::store::event_logs::{Arrival, Ending, EventLogs, What};
@@ -29,6 +29,11 @@ impl Settings {
         let mut messaging = self.roles.as_ref().map(|roles| roles.messaging_of(nodes)).unwrap_or_default();
         messaging.subscriptions = self.subscriptions.unwrap_or(messaging.subscriptions);
         messaging.redelivery = self.redelivery.unwrap_or(messaging.redelivery);
+        messaging.wildcards = self.wildcards.unwrap_or(messaging.wildcards);
+        messaging.restart_forgets |= self.restart_forgets;
+        for (from, to) in &self.routes {
+            messaging.routes.entry(from.clone()).or_default().extend_from_slice(to);
+        }
         messaging
     }
 
@@ -70,6 +75,29 @@ impl Conversion<'_> {
 }
 
 impl EventLogs {
+    /// Adds the senders that deliveries name, but that have no log. Their numbers then still have an order.
+    pub(super) fn add_senders(&mut self) {
+        let senders = self.nodes.iter().flat_map(|log| log.events()).filter_map(|what| match what {
+            What::Deliver { sender, .. } => *sender,
+            _ => None,
+        });
+        for word in BTreeSet::from_iter(senders) {
+            if self.nodes.len() < NODES_MAX {
+                self.add_sender(&self.words.texts[word as usize].clone());
+            }
+        }
+    }
+
+    /// Adds a node without a log, unless one has this name.
+    fn add_sender(&mut self, name: &str) {
+        if self.node_called(name).is_none() {
+            let node = self.nodes.len();
+            self.add_node(name);
+            self.begin(node, Arrival::default());
+            self.end(node, Arrival::default(), Ending::Killed);
+        }
+    }
+
     /// Gives all deliveries the same sender, because their lines have only a number.
     pub(super) fn assume_one_sender(&mut self) -> Result<()> {
         let senders = self.nodes.iter().filter(|log| log.events().any(|what| what.broadcast().is_some()));
@@ -84,13 +112,7 @@ impl EventLogs {
             }
         };
 
-        if self.node_called(&name).is_none() {
-            let node = self.nodes.len();
-            self.add_node(&name);
-            self.begin(node, Arrival::default());
-            self.end(node, Arrival::default(), Ending::Killed);
-        }
-
+        self.add_sender(&name);
         self.naming.has_senders = true;
         let word = self.words.intern(&name);
         for log in &mut self.nodes {

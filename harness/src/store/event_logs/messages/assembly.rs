@@ -80,7 +80,7 @@ impl Resolver<'_> {
             // broadcast may be in any missing lines. The checker would take them for inventions too, and might show one
             // of them as its proof.
             if self.has_invention {
-                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) if self.anonymous.contains(position)));
+                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) | Op::Reroute(position, _) if self.anonymous.contains(position)));
             }
             // Queue the segment's broadcasts in the order of their lines.
             let mut pending = VecDeque::new();
@@ -110,7 +110,10 @@ impl Resolver<'_> {
             for (at, op) in draft {
                 // A program may log that it delivered its own message, or `Applied` it from a replicated log, before
                 // the broadcast. So the first mention of a message places its broadcast, after all earlier ones.
-                while let Op::Broadcast(position) | Op::Deliver(position) | Op::Applied(Some(position), _) = op
+                while let Op::Broadcast(position)
+                | Op::Deliver(position)
+                | Op::Reroute(position, _)
+                | Op::Applied(Some(position), _) = op
                     && is_pending[position as usize]
                 {
                     let (quote, next) = pending.pop_front().expect("this one is among them");

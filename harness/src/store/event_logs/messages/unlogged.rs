@@ -76,6 +76,28 @@ impl Resolver<'_> {
         position
     }
 
+    /// Infers the messages that all receivers have skipped, of each sender that logs no broadcasts. Its numbers count its
+    /// messages in equal steps. One message stands for each gap, since the numbers may be huge.
+    pub(super) fn infer_skipped(&mut self) {
+        let mut skipped = Vec::new();
+        for (&(node, segment), numbers) in
+            self.unlogged.iter().filter(|((node, _), _)| !self.senders[*node].has_lines())
+        {
+            let pairs = || numbers.keys().zip(numbers.keys().skip(1));
+            let Some(step) = pairs().map(|(lower, higher)| higher - lower).min() else { continue };
+            let gaps = pairs().filter(|(lower, higher)| *higher - *lower > step);
+            skipped.extend(gaps.map(|(lower, _)| (node, segment, lower + step)));
+        }
+
+        for (node, segment, number) in skipped {
+            let epoch = self.senders[node].epoch_of(segment);
+            if let (position, true) = self.position(self.name(node, epoch, number)) {
+                self.infer(node, segment, number, position);
+                self.logs.summary.assumes_numbers = true;
+            }
+        }
+    }
+
     /// Records that a segment of a node lacks the broadcast of this message.
     fn infer(&mut self, node: usize, segment: usize, number: u64, position: u32) {
         self.unlogged.entry((node, segment)).or_default().insert(number, position);

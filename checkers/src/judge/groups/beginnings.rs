@@ -1,0 +1,143 @@
+//! Finds the messages that a session lacks before its first delivery from a sender.
+//!
+//! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start or
+//! `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven.
+
+use super::sessions::{Placed, Session, Sessions};
+use super::silences::UNHEARD_MIN;
+use crate::ledger::Ledger;
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::logs::estimates::send_times::Certainty;
+use crate::ledger::logs::{BROADCAST, POLLING_NS};
+use crate::ledger::messages::Id;
+use crate::logs::Flushing;
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+
+impl Sessions {
+    pub(super) fn missing_beginnings(&self, end: &Ending<'_>) -> Finding {
+        let ledger = end.ledger;
+        let mut finding = Finding::of_safety(Tally::new(), 0);
+        if ledger.logs.summary.of_files {
+            return finding;
+        }
+
+        let mut absences = Absences::default();
+        let times = ledger.logs.send_times(ledger.messages.len());
+        for (&node, sessions) in self.by_node.iter().filter(|(node, _)| ledger.unreported != Some(**node)) {
+            let beginnings = Vec::from_iter(sessions.iter().map(Session::beginning));
+            let passed = times.as_ref().map(|times| times.count_passed(&beginnings, Certainty::Proven));
+            let confirms = sessions.iter().any(|session| session.is_confirmed);
+
+            for (nth, session) in (0..).zip(sessions) {
+                let is_estimated_later = |id: Id| passed.as_ref().is_some_and(|passed| passed[id.at()] > nth);
+                let is_later = |id: Id| self.is_sent_after(id, session.beginning(), ledger) || is_estimated_later(id);
+                for first in session.by_sender(ledger).into_iter().map(|delivered| delivered[0]) {
+                    let missing = missing_before(first, node, is_later, ledger);
+                    if session.is_confirmed {
+                        add_owed(&missing, (node, session, first), &mut finding, &mut absences, end);
+                    } else if missing.len() >= UNHEARD_MIN && !confirms {
+                        finding = finding.or_unproven(Some(late_start(missing.len(), node, first, end)));
+                    }
+                }
+            }
+        }
+        finding.with_absences(&absences, &ledger.logs)
+    }
+
+    /// Whether a message was requested after this moment, or reported after it by a sender that reports before it sends.
+    fn is_sent_after(&self, id: Id, moment: Moment, ledger: &Ledger) -> bool {
+        let entry = ledger.messages.get(id);
+        if let Some(request) = self.requests.get(&entry.number) {
+            return moment.index < *request;
+        }
+        let reports_first = !ledger.logs.declares_at(BROADCAST, entry.sender)
+            || ledger.flushing(entry.sender) == Some(Flushing::Declared);
+        let reported_ns = self.broadcasts_ns.get(&entry.number);
+        reports_first && reported_ns.is_some_and(|time_ns| moment.time.saturating_add(POLLING_NS) < *time_ns)
+    }
+}
+
+/// The messages that a node lacks before its first delivery from a sender, as far as they were sent later than the session
+/// began. The earliest comes first.
+fn missing_before(first: Placed, node: Node, is_later: impl Fn(Id) -> bool, ledger: &Ledger) -> Vec<Id> {
+    let sender = first.place.sender;
+    if ledger.is_buffered(sender) {
+        return Vec::new();
+    }
+
+    let stream = ledger.stream(sender);
+    let ranks = (0..first.place.after).rev().take_while(|rank| is_later(stream.at(*rank)));
+    let is_owed =
+        |rank: u32| ledger.precedes(rank, first.place) || ledger.logs.sends.acknowledgement(stream.at(rank)).is_some();
+    let mut missing = Vec::from_iter(ranks.filter(|rank| is_owed(*rank)).map(|rank| stream.at(rank)));
+    missing.retain(|id| !ledger.has_received(node, *id));
+    missing.reverse();
+    missing
+}
+
+fn add_owed(
+    missing: &[Id],
+    (node, session, first): (Node, &Session, Placed),
+    finding: &mut Finding,
+    absences: &mut Absences,
+    end: &Ending<'_>,
+) {
+    let ledger = end.ledger;
+    let mut rank = Rank::First;
+    for &id in missing {
+        // The session has a later line, so only another node can have lost this one.
+        let absence = if ledger.consumers.is_member(node) {
+            ledger.absence(node, id)
+        } else if ledger.may_be_left_out(node, id) {
+            Absence::Ambiguous
+        } else {
+            Absence::Proven
+        };
+        if absence != Absence::Proven {
+            absences.add(absence);
+            continue;
+        }
+
+        finding.gaps.add_message(rank == Rank::First);
+        finding.tally.add(Some(first.place.sender), rank, first.at.index, || proof(id, node, session, first, end));
+        rank = Rank::Consequence;
+    }
+}
+
+fn late_start(count: usize, node: Node, first: Placed, end: &Ending<'_>) -> String {
+    format!(
+        "a session of {} lacks the first {count} messages of {} (add a `subscribed` pattern for the server's confirmation)",
+        end.name(node),
+        end.name(first.place.sender)
+    )
+}
+
+fn proof(id: Id, node: Node, session: &Session, first: Placed, end: &Ending<'_>) -> Proof {
+    let [missing, delivered] = [id, first.id].map(|id| end.ledger.messages.get(id).number);
+    let name = end.name(node);
+    let sender = first.place.sender;
+    Proof {
+        sentence: format!(
+            "{name} never delivered m{missing}, which {} broadcast after the subscription was confirmed",
+            end.name(sender)
+        ),
+        points: vec![
+            Point::known(
+                session.beginning(),
+                name,
+                "has its subscription confirmed".to_owned(),
+                "it owes all later messages",
+            ),
+            Point::find(OpRef::Broadcast(missing), "so the session must get it"),
+            Point::delivery(first.at, name, delivered, format!("in the same session, without m{missing}")),
+        ],
+        nodes: vec![node, sender],
+        messages: vec![delivered, missing],
+        shape: "gap",
+        consequence_of: None,
+    }
+}

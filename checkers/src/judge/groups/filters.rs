@@ -1,0 +1,143 @@
+//! Finds the groups that the filters in `subscribes` and in `session` ops stand for, and the filters that stand for none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use super::recording::{Recording, Rerouted};
+use crate::messaging::{Messaging, Wildcards};
+use crate::property::Finding;
+use crate::text::{quoted, shortened};
+
+const DIALECT_HINT: &str = "set `wildcards` to mqtt, nats or amqp, as the broker's filters need";
+
+/// Which `session` ops apply to which group.
+pub(super) struct SessionFilters<'a> {
+    by_group: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The filters that match no group, but seem to be misread. Their ops apply to all groups.
+    unmatched: Vec<&'a str>,
+    /// The first other filter that matches no group. It may be for one without messages.
+    unused: Option<&'a str>,
+    wildcards: Wildcards,
+    all: Vec<&'a str>,
+}
+
+impl Recording {
+    /// Whether a filter may be another spelling of a group, such as `orders-0` or `/orders`, or no message shows its group.
+    fn may_spell_group(&self, filter: &str) -> bool {
+        let mut parts = filter.char_indices().flat_map(|(at, _)| [&filter[..at], &filter[at..]]);
+        let next = self.numbers.range::<str, _>((Bound::Included(filter), Bound::Unbounded)).next();
+        self.numbers.is_empty()
+            || parts.any(|part| self.numbers.contains_key(part))
+            || next.is_some_and(|(name, _)| name.starts_with(filter))
+    }
+
+    /// The names that match a filter.
+    pub(super) fn matching<'a>(&'a self, filter: &str, wildcards: Wildcards) -> impl Iterator<Item = &'a str> {
+        let prefix = wildcards.prefix(filter);
+        let names =
+            self.numbers.range::<str, _>((Bound::Included(prefix), Bound::Unbounded)).map(|(name, _)| name.as_str());
+        // A filter without wildcards can only match the first of them.
+        let count = if filter == prefix { 1 } else { usize::MAX };
+        names
+            .take(count)
+            .take_while(move |name| name.starts_with(prefix))
+            .filter(move |name| wildcards.matches(filter, name))
+    }
+}
+
+impl<'a> SessionFilters<'a> {
+    pub fn new(recording: &'a Recording, rerouted: &[Rerouted<'a>], wildcards: Wildcards) -> Self {
+        // A receiver may have a name of its own for a group.
+        let mut aliases: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for delivery in rerouted.iter().filter(|delivery| !delivery.are_both_sent) {
+            aliases.entry(delivery.to).or_default().insert(delivery.from);
+        }
+
+        let all = Vec::from_iter(recording.shared.sessions.keys().map(String::as_str));
+        let mut filters =
+            Self { by_group: BTreeMap::new(), unmatched: Vec::new(), unused: None, wildcards, all: all.clone() };
+        for filter in all {
+            let mut groups = BTreeSet::from_iter(recording.matching(filter, wildcards));
+            if groups.is_empty() {
+                groups.extend(listed_filters(filter).flat_map(|part| recording.matching(part, wildcards)));
+            }
+            let meant = Vec::from_iter(groups.iter().filter_map(|name| aliases.get(name)).flatten().copied());
+            groups.extend(meant);
+
+            if groups.is_empty() && (wildcards.is_foreign(filter) || recording.may_spell_group(filter)) {
+                filters.unmatched.push(filter);
+            } else if groups.is_empty() {
+                filters.unused.get_or_insert(filter);
+            }
+            for group in groups {
+                filters.by_group.entry(group).or_default().push(filter);
+            }
+        }
+        filters
+    }
+
+    /// The filters that apply to a group, or to the messages without one.
+    pub fn of_group(&self, group: Option<&str>) -> Vec<&'a str> {
+        let mut filters = self.unmatched.clone();
+        match group {
+            Some(group) => filters.extend(self.by_group.get(group).into_iter().flatten()),
+            None => {
+                let is_of_all = |filter: &&str| self.wildcards.matches(filter, "") && !self.is_unmatched(filter);
+                filters.extend(self.all.iter().copied().filter(is_of_all));
+            }
+        }
+        filters
+    }
+
+    pub fn is_unmatched(&self, filter: &str) -> bool {
+        self.unmatched.binary_search(&filter).is_ok()
+    }
+
+    /// Why the sessions may not be those that the user means.
+    pub fn mistake(&self) -> Option<String> {
+        let Some(filter) = self.unmatched.first() else {
+            return Some(format!("a session is for {}, but no message has that group", quoted(self.unused?)));
+        };
+        let hint = if self.wildcards.is_foreign(filter) { format!(" ({DIALECT_HINT})") } else { String::new() };
+        Some(format!("a session is for {}, which matches no group, so it counts for all{hint}", quoted(filter)))
+    }
+}
+
+/// The filters in a text such as `['a', 'b']`.
+fn listed_filters(text: &str) -> impl Iterator<Item = &str> {
+    let is_punctuation = |c: char| c.is_whitespace() || ",;'\"`[](){}".contains(c);
+    text.split(is_punctuation).filter(|part| !part.is_empty())
+}
+
+/// A filter in `subscribes` that matches no group. Its node may be deaf, and nothing would show that.
+pub(super) struct UnusedFilter {
+    why: String,
+    /// Whether it has a wildcard or a placeholder that was taken for plain text.
+    is_misread: bool,
+}
+
+impl UnusedFilter {
+    /// The worst such filter.
+    pub fn find(recording: &Recording, messaging: &Messaging) -> Option<Self> {
+        let wildcards = messaging.wildcards;
+        let all =
+            messaging.subscribes.iter().flat_map(|(node, filters)| filters.iter().map(move |filter| (node, filter)));
+        let unused = all.filter(|(_, filter)| recording.matching(filter, wildcards).next().is_none());
+
+        let each = unused.map(|(node, filter)| {
+            let mut why =
+                format!("{} subscribes to {}, but no message has that group", shortened(node), quoted(filter));
+            if wildcards.is_foreign(filter) {
+                why += &format!(" ({DIALECT_HINT})");
+            }
+            Self { why, is_misread: wildcards.is_foreign(filter) || filter.contains('{') }
+        });
+        each.min_by_key(|unused| !unused.is_misread)
+    }
+
+    /// Adds this to the finding of a property that says which messages a subscriber has to get.
+    pub fn qualify(&self, finding: Finding) -> Finding {
+        let why = Some(self.why.clone());
+        if self.is_misread { finding.or_unknown(why) } else { finding.or_unproven(why) }
+    }
+}

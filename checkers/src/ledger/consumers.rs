@@ -1,0 +1,83 @@
+//! Consumer groups: nodes that share their messages, and so count as one receiver.
+
+use std::collections::BTreeMap;
+
+use super::Ledger;
+use super::faults::Moment;
+use super::messages::Id;
+use crate::messaging::{Messaging, Subscriptions};
+use crate::op::{Names, Node};
+
+#[derive(Default)]
+pub struct Consumers {
+    pub groups: Vec<ConsumerGroup>,
+    /// By member: the position of its group.
+    positions: BTreeMap<Node, usize>,
+    /// Whether a receiver must not skip messages. The checkers of a history with sessions allow that in any case.
+    pub forbids_gaps: bool,
+    /// By node: the lines of its `session` ops. `None` unless a receiver may miss messages between its sessions.
+    sessions: Option<BTreeMap<Node, Vec<u64>>>,
+}
+
+pub struct ConsumerGroup {
+    pub members: Vec<Node>,
+    /// The deliveries of all members, each in its own order.
+    pub deliveries: Vec<(Node, Id, Moment)>,
+}
+
+impl Consumers {
+    pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
+        self.sessions = (messaging.subscriptions == Subscriptions::FromNow).then(BTreeMap::new);
+        for members in &messaging.consumer_groups {
+            let members = Vec::from_iter(members.iter().filter_map(|name| names.find(name)));
+            self.positions.extend(members.iter().map(|member| (*member, self.groups.len())));
+            self.groups.push(ConsumerGroup { members, deliveries: Vec::new() });
+        }
+    }
+
+    #[inline]
+    pub fn is_member(&self, node: Node) -> bool {
+        !self.positions.is_empty() && self.positions.contains_key(&node)
+    }
+
+    /// The nodes that count as one receiver with this one, including itself.
+    pub fn peers(&self, node: Node) -> impl Iterator<Item = Node> + Clone {
+        let members = self.positions.get(&node).map(|position| &self.groups[*position].members);
+        members.into_iter().flatten().copied().chain(members.is_none().then_some(node))
+    }
+
+    /// How many receivers these nodes are.
+    pub fn count_receivers(&self, nodes: &[Node]) -> usize {
+        let has_node = |group: &&ConsumerGroup| group.members.iter().any(|member| nodes.contains(member));
+        nodes.iter().filter(|node| !self.is_member(**node)).count() + self.groups.iter().filter(has_node).count()
+    }
+
+    /// Records a delivery of a member.
+    pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
+        self.groups[self.positions[&node]].deliveries.push((node, id, at));
+    }
+
+    pub fn record_session(&mut self, node: Node, at: Moment) {
+        if let Some(sessions) = &mut self.sessions {
+            sessions.entry(node).or_default().push(at.index);
+        }
+    }
+
+    /// Whether a receiver may miss messages between its sessions.
+    pub fn has_sessions(&self) -> bool {
+        self.sessions.is_some()
+    }
+
+    /// Whether a `session` op of a node lies between these lines.
+    pub fn has_session_between(&self, node: Node, from: u64, until: u64) -> bool {
+        let Some(lines) = self.sessions.as_ref().and_then(|sessions| sessions.get(&node)) else { return false };
+        lines.get(lines.partition_point(|line| *line < from)).is_some_and(|line| *line < until)
+    }
+}
+
+impl Ledger {
+    /// Whether a node, or another member of its consumer group, ever delivered a message.
+    pub fn has_received(&self, node: Node, id: Id) -> bool {
+        self.consumers.peers(node).any(|peer| self.nodes.get(peer).ever(id))
+    }
+}

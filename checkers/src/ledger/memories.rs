@@ -1,0 +1,68 @@
+//! What the nodes still have, in a system whose restarts forget everything.
+//!
+//! A message that died with the only node that had it is owed to nobody. So a delivery binds the other nodes only while its
+//! node stays up, and a node no longer owes what it sent before a restart.
+
+use std::collections::BTreeMap;
+
+use super::Ledger;
+use super::faults::Moment;
+use super::logs::BROADCAST;
+use super::messages::Id;
+use crate::op::Node;
+
+#[derive(Default)]
+pub struct Memories {
+    /// By node and message: the line of its latest delivery.
+    deliveries: BTreeMap<Node, BTreeMap<Id, u64>>,
+    /// By node: its restarts, each with the number of messages that were known by then.
+    restarts: BTreeMap<Node, Vec<(Moment, usize)>>,
+}
+
+impl Memories {
+    pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
+        self.deliveries.entry(node).or_default().insert(id, at.index);
+    }
+
+    /// Whether a node has delivered a message, and has not restarted between that and this line.
+    pub fn has(&self, node: Node, id: Id, line: u64) -> bool {
+        let Some(&delivered) = self.deliveries.get(&node).and_then(|lines| lines.get(&id)) else { return false };
+        !self.restarts_of(node).any(|(at, _)| (delivered..line).contains(&at.index))
+    }
+
+    /// Whether a node has restarted between its broadcast of a message and this line.
+    pub fn has_forgotten_send(&self, sender: Node, id: Id, line: u64) -> bool {
+        self.restarts_of(sender).any(|(at, known)| id.at() < *known && at.index < line)
+    }
+
+    fn restarts_of(&self, node: Node) -> impl Iterator<Item = &(Moment, usize)> {
+        self.restarts.get(&node).into_iter().flatten().rev()
+    }
+}
+
+impl Ledger {
+    /// Records a restart of a node's program, if that forgets everything.
+    pub fn forget(&mut self, node: Node, at: Moment) {
+        let Some(memories) = &mut self.memories else { return };
+        memories.restarts.entry(node).or_default().push((at, self.messages.len()));
+
+        // A log marks where its node's broadcasts begin a new order.
+        let has_broadcast = self.end_of_stream(node).after > self.end_of_stream(node).first;
+        if has_broadcast && !self.logs.declares_at(BROADCAST, node) {
+            self.begin_sequence(node, at);
+        }
+    }
+
+    /// Whether a node's delivery of a message still binds the others at this line.
+    pub fn binds_others(&self, node: Node, id: Id, line: u64) -> bool {
+        self.memories.as_ref().is_none_or(|memories| memories.has(node, id, line))
+    }
+
+    /// Whether a message has died with its sender by this line. That of a publisher is in the system's hands instead.
+    pub fn is_forgotten(&self, id: Id, line: u64) -> bool {
+        let sender = self.messages.get(id).sender;
+        self.memories
+            .as_ref()
+            .is_some_and(|memories| self.is_receiver(sender) && memories.has_forgotten_send(sender, id, line))
+    }
+}

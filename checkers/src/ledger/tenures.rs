@@ -1,0 +1,210 @@
+//! Who led when, who did a leader's work, and who followed whom. The times are those at which the lines arrived.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::Ledger;
+use super::faults::Moment;
+use super::reports::{NodeReport, ReportContent};
+use crate::guarantees::{Guarantees, LEADER_OVERLAP_DEFAULT_US};
+use crate::op::Node;
+
+#[derive(Default)]
+pub struct Tenures {
+    pub all: Vec<Tenure>,
+    pub shifts: Vec<Shift>,
+    pub followings: Vec<Following>,
+    /// By node and group: what has not ended.
+    open: BTreeMap<Node, BTreeMap<Option<String>, Open>>,
+    /// The times in which a daemon was starting without its node, until its next report. Nothing shows when it is ready.
+    restarts: Vec<Range<u64>>,
+    /// By node: the position in `restarts` of the time that has not ended.
+    restarting: BTreeMap<Node, usize>,
+}
+
+/// The time from a node's claim until it steps down, follows another, enters a later term or exits.
+pub struct Tenure {
+    pub node: Node,
+    pub group: Option<String>,
+    pub term: Option<u64>,
+    pub began: Moment,
+    pub last_claim: Moment,
+    pub ended: Option<Moment>,
+    /// Whether it ended with its program, whose last lines may be lost.
+    pub is_cut: bool,
+}
+
+/// A node's work as a leader, from one election until its next one or its exit. Stepping down doesn't end it.
+pub struct Shift {
+    pub node: Node,
+    pub group: Option<String>,
+    pub works: Vec<Moment>,
+}
+
+/// The time in which a node accepts another one as its leader.
+pub struct Following {
+    pub node: Node,
+    pub group: Option<String>,
+    /// `None` if it knows of no leader.
+    pub leader: Option<Node>,
+    pub term: Option<u64>,
+    pub began: Moment,
+    pub ended: Option<Moment>,
+}
+
+/// Positions in the lists of [`Tenures`].
+#[derive(Default)]
+struct Open {
+    tenure: Option<usize>,
+    shift: Option<usize>,
+    following: Option<usize>,
+}
+
+impl Ledger {
+    /// How long two nodes may both lead, in ns.
+    pub fn leader_overlap_ns(&self) -> u64 {
+        self.guarantees.as_ref().map_or(LEADER_OVERLAP_DEFAULT_US * 1_000, Guarantees::leader_overlap_ns)
+    }
+
+    /// Follows the tenures through a report.
+    pub fn record_tenure(&mut self, report: &NodeReport) {
+        let NodeReport { node, at, .. } = *report;
+        let bound_ns = self.leader_overlap_ns();
+        let last_term = self.last_term_ended(report);
+        let tenures = &mut self.tenures;
+        if let Some(position) = tenures.restarting.remove(&node) {
+            tenures.restarts[position].end = at.time;
+        }
+
+        if let Some(last_term) = last_term {
+            tenures.end_term(report, last_term);
+        }
+        match report.what {
+            ReportContent::Leads(term) => tenures.claim(report, Some(term), bound_ns),
+            ReportContent::Claims { term } => tenures.claim(report, term, bound_ns),
+            ReportContent::Works => tenures.work(report),
+            ReportContent::Follows(term, leader) if last_term.is_some() => {
+                tenures.follow(report, Some(leader), Some(term));
+            }
+            ReportContent::Exited(..) => tenures.end_life(node, at),
+            ReportContent::ProcessExited { steps_down: false, .. } => tenures.await_restart(node, at),
+            ReportContent::ProcessExited { .. } | ReportContent::LeaderCut => {
+                tenures.end_life(node, at);
+                tenures.await_restart(node, at);
+            }
+            _ => {}
+        }
+    }
+
+    /// The last term whose claim this report of a running node ends. Stepping down without a term ends all.
+    pub fn last_term_ended(&self, report: &NodeReport) -> Option<u64> {
+        match report.what {
+            ReportContent::StepsDown(term) => Some(term.unwrap_or(u64::MAX)),
+            // A node that follows itself keeps its claim. Leaders are identified by the first node that had their name.
+            ReportContent::Follows(term, leader) if leader != self.members.first(report.node) => Some(term),
+            ReportContent::Term(term) | ReportContent::Voted(term, _) => term.checked_sub(1),
+            _ => None,
+        }
+    }
+}
+
+impl Tenures {
+    /// Whether a daemon may still have been starting at this time.
+    pub fn has_restart_at(&self, time_ns: u64) -> bool {
+        self.restarts.iter().any(|times| times.contains(&time_ns))
+    }
+
+    /// Records whom the reporting node follows from now on.
+    pub fn follow(&mut self, report: &NodeReport, leader: Option<Node>, term: Option<u64>) {
+        let NodeReport { node, at, .. } = *report;
+        let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
+        if let Some(position) = open.following {
+            let previous = &mut self.followings[position];
+            if (previous.leader, previous.term) == (leader, term) {
+                return;
+            }
+            previous.ended = Some(at);
+        }
+        open.following = Some(self.followings.len());
+        self.followings.push(Following { node, group: report.group.clone(), leader, term, began: at, ended: None });
+    }
+
+    /// Ends all that a node's program had begun.
+    pub fn end_life(&mut self, node: Node, at: Moment) {
+        for open in self.open.remove(&node).unwrap_or_default().into_values() {
+            if let Some(position) = open.tenure {
+                self.all[position].ended = Some(at);
+                self.all[position].is_cut = true;
+            }
+            if let Some(position) = open.following {
+                self.followings[position].ended = Some(at);
+            }
+        }
+    }
+
+    fn await_restart(&mut self, node: Node, at: Moment) {
+        self.restarting.insert(node, self.restarts.len());
+        self.restarts.push(at.time..u64::MAX);
+    }
+
+    fn claim(&mut self, report: &NodeReport, term: Option<u64>, bound_ns: u64) {
+        let NodeReport { node, at, .. } = *report;
+        let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
+        if let Some(position) = open.following.take() {
+            self.followings[position].ended = Some(at);
+        }
+
+        let Some(position) = open.tenure else {
+            open.tenure = Some(self.all.len());
+            open.shift = None;
+            let group = report.group.clone();
+            return self.all.push(Tenure { node, group, term, began: at, last_claim: at, ended: None, is_cut: false });
+        };
+
+        // An idle leader need not log that it was deposed. Without terms, only its silence shows a new election.
+        let tenure = &mut self.all[position];
+        let last_work = open.shift.and_then(|position| self.shifts[position].works.last());
+        let last_sign_ns = last_work.map_or(0, |work| work.time).max(tenure.last_claim.time);
+        let was_silent = last_sign_ns.saturating_add(bound_ns) < at.time;
+        if tenure.term != term || term.is_none() && was_silent {
+            open.shift = None;
+        }
+        tenure.term = term;
+        tenure.last_claim = at;
+    }
+
+    fn work(&mut self, report: &NodeReport) {
+        let node = report.node;
+        let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
+        let position = *open.shift.get_or_insert(self.shifts.len());
+        if position == self.shifts.len() {
+            self.shifts.push(Shift { node, group: report.group.clone(), works: Vec::new() });
+        }
+        self.shifts[position].works.push(report.at);
+    }
+
+    /// Ends what the reporting node did in this term or an earlier one.
+    fn end_term(&mut self, report: &NodeReport, last_term: u64) {
+        let Some(open) = self.open.get_mut(&report.node).and_then(|groups| groups.get_mut(&report.group)) else {
+            return;
+        };
+        let is_over = |term: Option<u64>| term.is_none_or(|term| term <= last_term);
+        if let Some(position) = open.tenure.take_if(|position| is_over(self.all[*position].term)) {
+            self.all[position].ended = Some(report.at);
+        }
+
+        // A node may log that it steps down after it has named its new leader.
+        let enters_term = matches!(report.what, ReportContent::Term(_) | ReportContent::Voted(..));
+        let is_outdated = |following: &Following| enters_term && following.term.is_some_and(|term| term <= last_term);
+        if let Some(position) = open.following.take_if(|position| is_outdated(&self.followings[*position])) {
+            self.followings[position].ended = Some(report.at);
+        }
+    }
+}
+
+impl Tenure {
+    /// `u64::MAX` if it has not ended.
+    pub fn ended_ns(&self) -> u64 {
+        self.ended.map_or(u64::MAX, |at| at.time)
+    }
+}

@@ -1,0 +1,178 @@
+//! Order and duplicates at a consumer group, and at a consumer whose log only has offsets.
+//!
+//! The members of a consumer group count as one [`Receiver`]. It may get a message again, as after a rebalance, so only the
+//! first delivery counts for FIFO order. An offset is the position of a message in its partition, so it shows that order
+//! without the sender's log.
+
+mod duplicates;
+mod skips;
+mod swaps;
+
+use crate::ledger::Ledger;
+use crate::ledger::applied::{Step, StepKind};
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::absence::Absence;
+use crate::ledger::messages::Id;
+use crate::logs::Flushing;
+use crate::op::{Message, Node};
+use crate::proof::Point;
+use crate::property::{Ending, Finding, listed};
+
+pub use skips::GAPS_HINT;
+
+const FIFO_ORDER: &str = "fifo-order";
+
+/// A consumer group, or a node by itself.
+struct Receiver {
+    members: Vec<Node>,
+    /// In the order of their lines.
+    deliveries: Vec<Handling>,
+}
+
+/// One delivery.
+#[derive(Clone, Copy)]
+struct Handling {
+    node: Node,
+    item: Item,
+    at: Moment,
+}
+
+/// What a delivery names.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Item {
+    Message(Id),
+    Offset(u64),
+}
+
+/// Whether FIFO order is judged by offsets, because no sender's order is known.
+pub fn judges_offsets(end: &Ending<'_>) -> bool {
+    end.promises.contains_key(FIFO_ORDER) && has_only_offsets(end)
+}
+
+fn has_only_offsets(end: &Ending<'_>) -> bool {
+    let ledger = end.ledger;
+    ledger.comparison.is_some()
+        && ledger.messages.len() <= ledger.logs.anonymous
+        && end.deliveries <= ledger.applied.entries
+}
+
+/// Adds what consumer groups and offsets show about a property. Its own checker gets no delivery of a member.
+pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
+    let ledger = end.ledger;
+    let groups = ledger.consumers.groups.iter();
+    match property {
+        FIFO_ORDER if judges_offsets(end) => {
+            let alone = ledger.applied.nodes.keys().filter(|node| !ledger.consumers.is_member(**node));
+            let all = groups.map(|group| group.members.clone()).chain(alone.map(|node| vec![*node]));
+            let receivers = Vec::from_iter(all.map(|members| Receiver::of_offsets(members, ledger)));
+
+            let step = skips::step(&receivers);
+            let each = receivers.iter().map(|it| swaps::judge(it, end).worst(skips::of_offsets(it, step, end)));
+            each.reduce(Finding::worst).unwrap_or(finding)
+        }
+        FIFO_ORDER => groups.fold(finding, |finding, group| {
+            let receiver = Receiver::new(group.members.clone(), &group.deliveries);
+            finding.worst(swaps::judge(&receiver, end)).worst(skips::of_messages(&receiver, end))
+        }),
+        "no-duplication" => groups.fold(finding, |finding, group| {
+            let members = group.members.clone();
+            let receiver = match has_only_offsets(end) {
+                true => Receiver::of_offsets(members, ledger),
+                false => Receiver::new(members, &group.deliveries),
+            };
+            finding.worst(duplicates::judge(&receiver, end))
+        }),
+        _ => finding,
+    }
+}
+
+impl Receiver {
+    fn new(members: Vec<Node>, deliveries: &[(Node, Id, Moment)]) -> Self {
+        let each = deliveries.iter().map(|&(node, id, at)| Handling { node, item: Item::Message(id), at });
+        Self::sorted(members, each.collect())
+    }
+
+    fn of_offsets(members: Vec<Node>, ledger: &Ledger) -> Self {
+        let mut deliveries = Vec::new();
+        for &node in &members {
+            let entries = steps_of(node, ledger).iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
+            deliveries.extend(entries.map(|step| Handling { node, item: Item::Offset(step.index), at: step.at }));
+        }
+        Self::sorted(members, deliveries)
+    }
+
+    fn sorted(members: Vec<Node>, mut deliveries: Vec<Handling>) -> Self {
+        deliveries.sort_by_key(|delivery| delivery.at.index);
+        Self { members, deliveries }
+    }
+
+    /// `none of a and b delivered`, or `never` for a node by itself.
+    fn nobody(&self, end: &Ending<'_>) -> String {
+        match self.members[..] {
+            [_] => "never".to_owned(),
+            _ => format!(
+                "none of {} delivered",
+                listed(self.members.iter().map(|node| end.name(*node).to_owned()).collect())
+            ),
+        }
+    }
+
+    /// Whether lost lines may have so many deliveries between two others; [`Absence::Proven`] if they can't.
+    fn lost_between(&self, earlier: Handling, later: Handling, count: u64, ledger: &Ledger) -> Absence {
+        let logs = &ledger.logs;
+        let each = self.members.iter().map(|&node| {
+            // The lines of different files have no order.
+            let from = if logs.summary.of_files && earlier.node != node { 0 } else { earlier.at.index };
+            let until = if logs.summary.of_files && later.node != node { u64::MAX } else { later.at.index };
+            if logs.gaps.stretch(node, from) != logs.gaps.stretch(node, until) || logs.gaps.is_anywhere(node) {
+                return Absence::InGap;
+            }
+
+            let Some(log) = logs.get(node) else { return Absence::Proven };
+            let cuts = Vec::from_iter(log.cuts.iter().filter(|line| (from..until).contains(line)));
+            let lacks_end = log.is_unflushed && later.node != node;
+            let in_hand: u64 = cuts.iter().map(|line| log.busy_threads.get(line).copied().unwrap_or(count)).sum();
+            match ledger.flushing(node) {
+                _ if cuts.is_empty() && !lacks_end => Absence::Proven,
+                Some(Flushing::Declared) if in_hand < count => Absence::Proven,
+                Some(Flushing::Undeclared) if in_hand < count => Absence::Implausible,
+                Some(Flushing::Buffered) => Absence::Buffered,
+                _ => Absence::LostLine,
+            }
+        });
+        each.min().unwrap_or(Absence::Proven)
+    }
+}
+
+fn steps_of(node: Node, ledger: &Ledger) -> &[Step] {
+    ledger.applied.nodes.get(&node).map_or(&[], Vec::as_slice)
+}
+
+impl Item {
+    /// `m7` or `offset 7`.
+    fn name(self, end: &Ending<'_>) -> String {
+        match self {
+            Self::Message(id) => end.message(id),
+            Self::Offset(offset) => format!("offset {offset}"),
+        }
+    }
+
+    /// The number by which the history names it, if it is a message.
+    fn number(self, ledger: &Ledger) -> Option<Message> {
+        match self {
+            Self::Message(id) => Some(ledger.messages.get(id).number),
+            Self::Offset(_) => None,
+        }
+    }
+}
+
+impl Handling {
+    /// This delivery as a step of a proof.
+    fn point(&self, fact: impl Into<String>, end: &Ending<'_>) -> Point {
+        let name = end.name(self.node);
+        match self.item.number(end.ledger) {
+            Some(number) => Point::delivery(self.at, name, number, fact),
+            None => Point::known(self.at, name, format!("delivers {}", self.item.name(end)), fact),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Finds the messages that a consumer group delivered more than once.
+
+use std::collections::BTreeMap;
+
+use super::{Handling, Item, Receiver};
+use crate::ledger::Ledger;
+use crate::proof::Proof;
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+
+pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+    let mut tally = Tally::new();
+    let mut logged_again = 0;
+    let mut latest: BTreeMap<Item, Handling> = BTreeMap::new();
+    for &second in &receiver.deliveries {
+        let Some(first) = latest.insert(second.item, second) else { continue };
+        if first.node == second.node && has_restarted(first, second, end.ledger) {
+            logged_again += 1;
+        } else {
+            tally.add(None, Rank::First, second.at.index, || proof(first, second, end));
+        }
+    }
+
+    let unknown = (logged_again > 0 && end.ledger.memories.is_none())
+        .then(|| format!("nodes reported deliveries again after a restart ({logged_again}), which may be duplicates"));
+    Finding::of_safety(tally, receiver.deliveries.len() as u64).or_unknown(unknown)
+}
+
+/// Whether the node of two deliveries may have restarted between them, and so may only have reported the first one again.
+fn has_restarted(first: Handling, second: Handling, ledger: &Ledger) -> bool {
+    let node = first.node;
+    let logs = &ledger.logs;
+    if logs.has_deliveries {
+        return logs.cuts_before(node, first.at.index) != logs.cuts_before(node, second.at.index);
+    }
+    first.at.index < ledger.nodes.get(node).started
+}
+
+fn proof(first: Handling, second: Handling, end: &Ending<'_>) -> Proof {
+    let item = second.item.name(end);
+    let sentence = if first.node == second.node {
+        format!("{} delivered {item} more than once", end.name(first.node))
+    } else {
+        let [lower, higher] = [first.node.min(second.node), first.node.max(second.node)].map(|node| end.name(node));
+        format!("{lower} and {higher} both delivered {item}, though they share their messages")
+    };
+    Proof {
+        sentence,
+        points: vec![first.point("the first delivery", end), second.point("the second delivery", end)],
+        nodes: vec![second.node, first.node],
+        messages: Vec::from_iter(second.item.number(end.ledger)),
+        shape: "duplicate",
+        consequence_of: None,
+    }
+}

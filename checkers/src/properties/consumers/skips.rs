@@ -1,0 +1,197 @@
+//! Finds the messages that a receiver never delivered, although it delivered later ones.
+
+use std::collections::BTreeMap;
+
+use super::{Handling, Item, Receiver, steps_of};
+use crate::ledger::applied::StepKind;
+use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::messages::Id;
+use crate::ledger::{Ledger, StreamPosition};
+use crate::messaging::Gaps;
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+
+/// Ends the sentence about a skip in numbers whose sender has no log.
+pub const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \"allowed\"` \
+                             or pass --fifo-gaps allowed)";
+
+/// Two offsets of a receiver that has none between them.
+struct Hole {
+    earlier: Handling,
+    later: Handling,
+    /// The first and the last offset that is missing.
+    missing: [u64; 2],
+    count: u64,
+}
+
+/// The messages that a consumer group has skipped. Within sessions, their own rule finds those.
+pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+    let ledger = end.ledger;
+    let mut finding = Finding::of_safety(Tally::new(), 0);
+    if !ledger.consumers.forbids_gaps || ledger.consumers.has_sessions() {
+        return finding;
+    }
+
+    let mut by_sender: BTreeMap<Node, Vec<(StreamPosition, Handling)>> = BTreeMap::new();
+    for &delivery in &receiver.deliveries {
+        if let Item::Message(id) = delivery.item
+            && let Some(place) = ledger.place(id)
+        {
+            by_sender.entry(place.sender).or_default().push((place, delivery));
+        }
+    }
+
+    let mut absences = Absences::default();
+    for (sender, mut delivered) in by_sender {
+        delivered.sort_by_key(|(place, _)| place.after);
+        let stream = ledger.stream(sender);
+        let mut previous = None;
+        for rank in (0..stream.len()).filter(|rank| !ledger.has_received(receiver.members[0], stream.at(*rank))) {
+            let Some(&(place, later)) = delivered.get(delivered.partition_point(|(place, _)| place.after <= rank))
+            else {
+                break;
+            };
+            let id = stream.at(rank);
+            if !ledger.precedes(rank, place) {
+                continue;
+            }
+            match ledger.absence(later.node, id) {
+                Absence::Proven => {
+                    let is_new = previous.replace(rank).is_none_or(|previous| previous + 1 < rank);
+                    finding.gaps.add_message(is_new);
+                    let kind = if is_new { Rank::First } else { Rank::Consequence };
+                    finding.tally.add(Some(sender), kind, later.at.index, || message_proof(receiver, id, later, end));
+                }
+                absence => absences.add(absence),
+            }
+        }
+    }
+    finding.with_absences(&absences, &ledger.logs)
+}
+
+/// The smallest distance between two offsets of these receivers. Offsets that are all so far apart skip nothing.
+pub(super) fn step(receivers: &[Receiver]) -> u64 {
+    let mut offsets = Vec::from_iter(receivers.iter().flat_map(|receiver| first_deliveries(receiver).into_keys()));
+    offsets.sort_unstable();
+    offsets.dedup();
+    offsets.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap_or(1)
+}
+
+/// The offsets that a receiver has skipped.
+pub(super) fn of_offsets(receiver: &Receiver, step: u64, end: &Ending<'_>) -> Finding {
+    let ledger = end.ledger;
+    let mut finding = Finding::of_safety(Tally::new(), 0);
+    if !ledger.consumers.forbids_gaps {
+        return finding;
+    }
+
+    let mut absences = Absences::default();
+    let mut between_sessions: u64 = 0;
+    for hole in holes(receiver, step, ledger) {
+        if ledger.consumers.has_sessions() && !hole.is_within_session(ledger) {
+            between_sessions = between_sessions.saturating_add(hole.count);
+            continue;
+        }
+        match receiver.lost_between(hole.earlier, hole.later, hole.count, ledger) {
+            Absence::Proven => {
+                finding.gaps.add(Gaps { count: 1, messages: hole.count });
+                finding.tally.add(None, Rank::First, hole.later.at.index, || hole.proof(receiver, end));
+            }
+            absence => absences.add(absence),
+        }
+    }
+
+    let note =
+        (between_sessions > 0).then(|| format!("offsets that a node missed between its sessions: {between_sessions}"));
+    finding.with_absences(&absences, &ledger.logs).noting([note])
+}
+
+fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, Handling> {
+    let mut firsts = BTreeMap::new();
+    for &delivery in &receiver.deliveries {
+        if let Item::Offset(offset) = delivery.item {
+            firsts.entry(offset).or_insert(delivery);
+        }
+    }
+    firsts
+}
+
+/// The holes that no snapshot covers.
+fn holes(receiver: &Receiver, step: u64, ledger: &Ledger) -> Vec<Hole> {
+    let steps = receiver.members.iter().flat_map(|node| steps_of(*node, ledger));
+    let covered = steps.filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index).max();
+
+    let firsts = first_deliveries(receiver);
+    let mut holes = Vec::new();
+    for ((&from, &earlier), (&to, &later)) in firsts.iter().zip(firsts.iter().skip(1)) {
+        let count = (to - from - 1) / step;
+        let missing = [from + step, from + count * step];
+        if count > 0 && covered < Some(missing[1]) {
+            holes.push(Hole { earlier, later, missing, count });
+        }
+    }
+    holes
+}
+
+impl Hole {
+    /// Whether the node of the later offset got there from a lower one, in one session.
+    fn is_within_session(&self, ledger: &Ledger) -> bool {
+        let Handling { node, at, .. } = self.later;
+        let steps = steps_of(node, ledger);
+        let before = &steps[..steps.partition_point(|step| step.at.index < at.index)];
+        let Some(previous) = before.iter().rfind(|step| step.kind != StepKind::State) else { return false };
+
+        matches!(previous.kind, StepKind::Entry(_))
+            && previous.index < self.missing[0]
+            && !ledger.consumers.has_session_between(node, previous.at.index, at.index)
+    }
+
+    fn proof(&self, receiver: &Receiver, end: &Ending<'_>) -> Proof {
+        let Self { earlier, later, missing: [first, last], .. } = *self;
+        let missing = if first == last { format!("offset {first}") } else { format!("the offsets {first} to {last}") };
+        let mut nodes = vec![later.node, earlier.node];
+        nodes.dedup();
+        Proof {
+            sentence: format!(
+                "{} delivered {}, but {} {missing}{GAPS_HINT}",
+                end.name(later.node),
+                later.item.name(end),
+                receiver.nobody(end)
+            ),
+            points: vec![
+                earlier.point(format!("offset {first} is next"), end),
+                later.point(format!("this skips {missing}"), end),
+            ],
+            nodes,
+            messages: Vec::new(),
+            shape: "gap",
+            consequence_of: None,
+        }
+    }
+}
+
+fn message_proof(receiver: &Receiver, id: Id, later: Handling, end: &Ending<'_>) -> Proof {
+    let entry = end.ledger.messages.get(id);
+    let missing = end.message(id);
+    let early = later.item.name(end);
+    let messages = Vec::from_iter(later.item.number(end.ledger).into_iter().chain([entry.number]));
+    Proof {
+        sentence: format!(
+            "{} delivered {early}, but {} {missing}, though {} sent {missing} first",
+            end.name(later.node),
+            receiver.nobody(end),
+            end.name(entry.sender)
+        ),
+        points: vec![
+            Point::find(OpRef::Broadcast(entry.number), format!("{missing} comes before {early}")),
+            Point::find(OpRef::Broadcast(messages[0]), format!("after {missing}")),
+            later.point(format!("no consumer has delivered {missing}"), end),
+        ],
+        nodes: vec![later.node, entry.sender],
+        messages,
+        shape: "gap",
+        consequence_of: None,
+    }
+}

@@ -1,0 +1,213 @@
+//! Finds the messages that a receiver first delivered after a later one of their sender.
+//!
+//! Each node's log has an order. That between the members of a consumer group comes from the arrival of their lines, so it
+//! needs a run's clock and logs that are not buffered.
+
+use std::collections::BTreeMap;
+
+use super::{Handling, Item, Receiver};
+use crate::ledger::Ledger;
+use crate::ledger::faults::Moment;
+use crate::ledger::logs::POLLING_NS;
+use crate::ledger::logs::absence::{Absence, Absences};
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding};
+use crate::tally::{Rank, Tally};
+
+/// How certain it is that a later message came before a delivery.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lateness {
+    InOrder,
+    /// The two lines arrived at almost the same time.
+    TooClose,
+    /// The host was busy, so they may have been read late.
+    BusyHost,
+    Proven,
+}
+
+/// A delivery, and the furthest one that came before it.
+#[derive(Clone, Copy)]
+struct Comparison {
+    lateness: Lateness,
+    late: Handling,
+    early: Handling,
+}
+
+/// By sender: the delivery that is furthest in its order, with the number of messages before that one. Offsets have no sender.
+#[derive(Default)]
+struct Watermarks(BTreeMap<Option<Node>, (u64, Handling)>);
+
+pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
+    let ledger = end.ledger;
+    let comparisons = compare(receiver, ledger);
+    let excerpt_begins = beginning_of_excerpt(receiver);
+
+    let mut finding = Finding::of_safety(Tally::new(), comparisons.len().saturating_sub(1) as u64);
+    let mut absences = Absences::default();
+    let mut too_close = 0;
+    for comparison in comparisons.values().filter(|it| excerpt_begins.is_none_or(|first| it.late.item > first)) {
+        match comparison.lateness {
+            Lateness::InOrder => {}
+            Lateness::TooClose => too_close += 1,
+            Lateness::BusyHost => {
+                finding =
+                    finding.or_unknown(Some(format!("{}, but the host was busy", comparison.proof(end).sentence)));
+            }
+            Lateness::Proven => match comparison.lost_delivery(receiver, &comparisons, ledger) {
+                Absence::Proven => {
+                    finding.tally.add(None, Rank::First, comparison.late.at.index, || comparison.proof(end))
+                }
+                absence => absences.add(absence),
+            },
+        }
+    }
+
+    let races =
+        (too_close > 0).then(|| format!("deliveries at different consumers were too close to be ordered: {too_close}"));
+    finding.with_absences(&absences, &ledger.logs).or_unproven(lacks_clock(receiver, end)).or_unproven(races)
+}
+
+/// Why the order between the members is unknown, if several have deliveries.
+fn lacks_clock(receiver: &Receiver, end: &Ending<'_>) -> Option<String> {
+    let first = receiver.deliveries.first()?.node;
+    receiver.deliveries.iter().find(|delivery| delivery.node != first)?;
+
+    if end.ledger.logs.summary.of_files {
+        return Some("log files have no common clock, so they don't show the order between consumers".to_owned());
+    }
+    let buffered = receiver.members.iter().find(|node| end.ledger.is_buffered(**node))?;
+    Some(format!("{} buffers its log, so nothing shows the order between consumers", end.name(*buffered)))
+}
+
+/// By item: its delivery that is least certain to be late. Any of them may have been the first.
+fn compare(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Comparison> {
+    let mut by_node: BTreeMap<Node, Watermarks> = BTreeMap::new();
+    // The deliveries of all members so far, and those among them whose lines came clearly earlier.
+    let mut arrived = Watermarks::default();
+    let mut clearly_arrived = Watermarks::default();
+    let mut pending = receiver.deliveries.iter().peekable();
+
+    let mut comparisons: BTreeMap<Item, Comparison> = BTreeMap::new();
+    for &late in &receiver.deliveries {
+        while let Some(earlier) = pending.next_if(|earlier| earlier.at.time.saturating_add(POLLING_NS) < late.at.time) {
+            clearly_arrived.raise(*earlier, ledger);
+        }
+
+        let own = by_node.entry(late.node).or_default();
+        let has_clock = !ledger.logs.summary.of_files && !ledger.is_buffered(late.node);
+        let (lateness, early) = if let Some(early) = own.ahead_of(late, ledger) {
+            (Lateness::Proven, early)
+        } else if let Some(early) = clearly_arrived.ahead_of(late, ledger).filter(|_| has_clock) {
+            let was_busy = ledger
+                .service
+                .late
+                .iter()
+                .any(|&(from, to)| from < early.at.time + POLLING_NS && late.at.time < to + POLLING_NS);
+            (if was_busy { Lateness::BusyHost } else { Lateness::Proven }, early)
+        } else if let Some(early) = arrived.ahead_of(late, ledger).filter(|_| has_clock) {
+            (Lateness::TooClose, early)
+        } else {
+            (Lateness::InOrder, late)
+        };
+
+        let comparison = Comparison { lateness, late, early };
+        let known = comparisons.entry(late.item).or_insert(comparison);
+        if lateness < known.lateness {
+            *known = comparison;
+        }
+        own.raise(late, ledger);
+        arrived.raise(late, ledger);
+    }
+    comparisons
+}
+
+/// The first offset of logs that begin in the middle, if the receiver went back before it and then repeated it.
+fn beginning_of_excerpt(receiver: &Receiver) -> Option<Item> {
+    let firsts = receiver.members.iter().filter_map(|node| receiver.deliveries.iter().find(|it| it.node == *node));
+    let first = firsts.map(|delivery| delivery.item).min().filter(|item| matches!(item, Item::Offset(_)))?;
+    receiver.deliveries.iter().filter(|delivery| delivery.item == first).nth(1).map(|_| first)
+}
+
+impl Watermarks {
+    fn raise(&mut self, delivery: Handling, ledger: &Ledger) {
+        let Some((sender, after)) = position(delivery.item, ledger) else { return };
+        let furthest = self.0.entry(sender).or_insert((after, delivery));
+        if after > furthest.0 {
+            *furthest = (after, delivery);
+        }
+    }
+
+    /// The furthest delivery, if it should have come after this one.
+    fn ahead_of(&self, late: Handling, ledger: &Ledger) -> Option<Handling> {
+        let (sender, _) = position(late.item, ledger)?;
+        let (_, early) = *self.0.get(&sender)?;
+        let is_ahead = match (late.item, early.item) {
+            (Item::Message(late), Item::Message(early)) => ledger.precedes(ledger.rank(late)?, ledger.place(early)?),
+            (late, early) => late < early,
+        };
+        is_ahead.then_some(early)
+    }
+}
+
+/// The sender of an item, and the number of messages before it.
+fn position(item: Item, ledger: &Ledger) -> Option<(Option<Node>, u64)> {
+    match item {
+        Item::Message(id) => ledger.place(id).map(|place| (Some(place.sender), place.after.into())),
+        Item::Offset(offset) => Some((None, offset)),
+    }
+}
+
+impl Comparison {
+    /// Whether the late delivery may repeat one that is in lost lines; [`Absence::Proven`] if it can't.
+    fn lost_delivery(&self, receiver: &Receiver, all: &BTreeMap<Item, Comparison>, ledger: &Ledger) -> Absence {
+        let Item::Message(id) = self.late.item else {
+            let Some((_, previous)) = all.range(..self.late.item).rfind(|(_, it)| it.lateness == Lateness::InOrder)
+            else {
+                let beginning = Handling { at: Moment { index: 0, time: 0 }, ..self.early };
+                return receiver.lost_between(beginning, self.early, 1, ledger);
+            };
+            return receiver.lost_between(previous.late, self.early, 1, ledger);
+        };
+
+        let logs = &ledger.logs;
+        let each = receiver.members.iter().map(|&node| match logs.lost.excuse(node, id) {
+            Some(excuse) if excuse.line < self.early.at.index || logs.summary.of_files && node != self.early.node => {
+                if excuse.is_plausible {
+                    Absence::LostLine
+                } else {
+                    Absence::Implausible
+                }
+            }
+            _ if !logs.gaps.covers(node, id) => Absence::InGap,
+            _ => Absence::Proven,
+        });
+        each.min().unwrap_or(Absence::Proven)
+    }
+
+    fn proof(&self, end: &Ending<'_>) -> Proof {
+        let Self { early, late, .. } = *self;
+        let [first, second] = [late, early].map(|delivery| delivery.item.name(end));
+        let mut sentence = if early.node == late.node {
+            format!("{} delivered {second} before {first}", end.name(late.node))
+        } else {
+            format!("{} delivered {second} before {} delivered {first}", end.name(early.node), end.name(late.node))
+        };
+
+        let mut points = Vec::new();
+        let mut nodes = vec![late.node, early.node];
+        let messages = Vec::from_iter([early, late].iter().filter_map(|delivery| delivery.item.number(end.ledger)));
+        if let (Item::Message(id), &[early_number, late_number]) = (late.item, &messages[..]) {
+            let sender = end.ledger.messages.get(id).sender;
+            sentence += &format!(", though {} sent {first} first", end.name(sender));
+            points.push(Point::find(OpRef::Broadcast(late_number), format!("{first} comes before {second}")));
+            points.push(Point::find(OpRef::Broadcast(early_number), format!("after {first}")));
+            nodes.push(sender);
+        }
+        points.push(early.point(format!("no consumer has delivered {first} yet"), end));
+        points.push(late.point("too late", end));
+
+        nodes.dedup();
+        Proof { sentence, points, nodes, messages, shape: "swap", consequence_of: None }
+    }
+}

@@ -1,0 +1,228 @@
+//! All follow the leader: in the end, every running node accepts the last leader of its group.
+//!
+//! This is the eventual agreement of a leader elector, seen from the followers' side: Cachin, Guerraoui and Rodrigues 2011,
+//! 2.6.5. Many nodes don't report whom they follow, so this is judged only if it is promised. If the run ends with a
+//! demand, agreement at any time of that will do, since the next election may have begun by its end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::final_leader::{HIDDEN, UNFLUSHED};
+use crate::ledger::faults::Moment;
+use crate::ledger::tenures::{Following, Tenure};
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding, Property};
+use crate::tally::{Rank, Tally};
+use crate::text::shortened;
+
+pub const NAME: &str = "all-follow-the-leader";
+
+struct AllFollowTheLeader;
+
+/// The tenures and followings of one group that last into the end of the run.
+#[derive(Default)]
+struct Election<'a> {
+    tenures: Vec<&'a Tenure>,
+    followings: Vec<&'a Following>,
+    /// The nodes that have ever led or followed in the group.
+    participants: BTreeSet<Node>,
+}
+
+/// A checker that all nodes follow the last leader.
+pub fn all_follow_the_leader() -> Box<dyn Property> {
+    Box::new(AllFollowTheLeader)
+}
+
+impl Property for AllFollowTheLeader {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let mut finding = Finding::of_safety(Tally::new(), 0);
+        if !end.promises.contains_key(NAME) {
+            return finding;
+        }
+
+        let lines = last_lines(end);
+        let elections = elections(*lines.start(), end);
+        for (group, election) in &elections {
+            let nodes = election.running_nodes(elections.len(), end);
+            if let Some(node) = nodes.iter().find(|node| end.ledger.is_buffered(**node)) {
+                let why = format!("{} buffers its log, so nothing shows whom it follows in the end", end.name(*node));
+                finding = finding.or_unproven(Some(why));
+                continue;
+            }
+
+            finding.exercised += nodes.len().saturating_sub(1) as u64;
+            if !election.changes(&lines).any(|line| election.agrees_at(line, &nodes, end)) {
+                finding = election.add_stragglers(*group, &nodes, &lines, finding, end);
+            }
+        }
+
+        let Finding { tally, exercised, unknown, unproven, .. } = finding;
+        end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unproven)
+    }
+}
+
+/// The lines of the demand, or else the last line before the final SIGTERM.
+fn last_lines(end: &Ending<'_>) -> RangeInclusive<u64> {
+    let logs = &end.ledger.logs;
+    let last = logs.stopped.unwrap_or(end.last.index);
+    logs.watch.as_ref().and_then(|watch| watch.demand).map_or(last, |demand| demand.began.index)..=last
+}
+
+/// The elections by group, as far as they last until this line.
+fn elections<'a>(line: u64, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Election<'a>> {
+    let tenures = &end.ledger.tenures;
+    let lasts = |ended: Option<Moment>| ended.is_none_or(|at| at.index > line);
+
+    let mut elections: BTreeMap<Option<&str>, Election<'_>> = BTreeMap::new();
+    for tenure in &tenures.all {
+        let election = elections.entry(tenure.group.as_deref()).or_default();
+        election.participants.insert(tenure.node);
+        if lasts(tenure.ended) {
+            election.tenures.push(tenure);
+        }
+    }
+    for following in &tenures.followings {
+        let election = elections.entry(following.group.as_deref()).or_default();
+        election.participants.insert(following.node);
+        if lasts(following.ended) {
+            election.followings.push(following);
+        }
+    }
+    elections
+}
+
+impl<'a> Election<'a> {
+    /// The correct nodes that have to know the leader. If there are several groups, a node need not be in each.
+    fn running_nodes(&self, groups: usize, end: &Ending<'_>) -> Vec<Node> {
+        let ledger = end.ledger;
+        let roles = BTreeSet::from_iter(self.participants.iter().map(|node| ledger.members.role(*node)));
+        let is_in_group =
+            |node: Node| self.participants.contains(&node) || groups == 1 && roles.contains(&ledger.members.role(node));
+        let is_running = |node: Node| !ledger.faulty(node) && ledger.nodes.get(node).down.is_none();
+        end.processes.iter().copied().filter(|node| is_in_group(*node) && is_running(*node)).collect()
+    }
+
+    /// The first and the last of these lines, and those at which a tenure or a following begins, or a tenure ends.
+    fn changes(&self, lines: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
+        let claims = self.tenures.iter().map(|tenure| tenure.began.index);
+        let beginnings = claims.chain(self.followings.iter().map(|following| following.began.index));
+        let ends = self.tenures.iter().filter_map(|tenure| Some(tenure.ended?.index - 1));
+        beginnings.chain(ends).filter(|line| lines.contains(line)).chain([*lines.start(), *lines.end()])
+    }
+
+    fn agrees_at(&self, line: u64, nodes: &[Node], end: &Ending<'_>) -> bool {
+        self.leader_at(line, nodes)
+            .is_some_and(|leader| nodes.iter().all(|node| self.accepts(*node, leader, line, end)))
+    }
+
+    /// Of these nodes, the leader with the highest term, or else with the latest election.
+    fn leader_at(&self, line: u64, nodes: &[Node]) -> Option<&'a Tenure> {
+        let leaders = self.tenures.iter().filter(|tenure| covers(tenure.began, tenure.ended, line));
+        leaders
+            .filter(|tenure| nodes.contains(&tenure.node))
+            .max_by_key(|tenure| (tenure.term, tenure.began.index))
+            .copied()
+    }
+
+    fn following_at(&self, node: Node, line: u64) -> Option<&'a Following> {
+        self.followings.iter().find(|it| it.node == node && covers(it.began, it.ended, line)).copied()
+    }
+
+    fn accepts(&self, node: Node, leader: &Tenure, line: u64, end: &Ending<'_>) -> bool {
+        let is_current = |following: &Following| {
+            let is_old = following.term.zip(leader.term).is_some_and(|(followed, led)| followed < led);
+            following.leader == Some(end.ledger.members.first(leader.node)) && !is_old
+        };
+        node == leader.node || self.following_at(node, line).is_some_and(is_current)
+    }
+
+    /// Adds the nodes that don't follow the leader that has had the most time for that, by its last one of these lines.
+    fn add_stragglers(
+        &self,
+        group: Option<&str>,
+        nodes: &[Node],
+        lines: &RangeInclusive<u64>,
+        mut finding: Finding,
+        end: &Ending<'_>,
+    ) -> Finding {
+        let last_lines =
+            self.tenures.iter().map(|tenure| tenure.ended.map_or(u64::MAX, |at| at.index - 1).min(*lines.end()));
+        let leaders = last_lines.filter_map(|line| Some((self.leader_at(line, nodes)?, line)));
+        let Some((leader, line)) = leaders.max_by_key(|(leader, _)| time_to_learn_ns(leader, end)) else {
+            return finding.or_unknown(Some("no node leads in the end, so there is none to follow"));
+        };
+
+        for &node in nodes.iter().filter(|node| !self.accepts(**node, leader, line, end)) {
+            let proof = straggler_proof(node, self.following_at(node, line), leader, group, end);
+            match doubt(node, leader, end) {
+                Some(why) => finding = finding.or_unknown(Some(format!("{}, but {why}", proof.sentence))),
+                None => finding.tally.add(None, Rank::First, end.last.index, || proof),
+            }
+        }
+        finding
+    }
+}
+
+/// How long a node has led since the heal, in ns.
+fn time_to_learn_ns(leader: &Tenure, end: &Ending<'_>) -> u64 {
+    let since_ns = leader.began.time.max(end.ledger.service.last_heal().map_or(0, |heal| heal.time));
+    leader.ended_ns().min(end.last.time).saturating_sub(since_ns)
+}
+
+fn covers(began: Moment, ended: Option<Moment>, line: u64) -> bool {
+    began.index <= line && ended.is_none_or(|ended| line < ended.index)
+}
+
+/// Why it proves nothing that a node does not follow this leader; `None` if it is a violation.
+fn doubt(node: Node, leader: &Tenure, end: &Ending<'_>) -> Option<String> {
+    let logs = &end.ledger.logs;
+    let is_recent = time_to_learn_ns(leader, end) / 1_000 < end.settle_us.unwrap_or(0) / 2;
+
+    let why = if logs.declares_at("leader", node) && !logs.declares_at("follows", node) {
+        "the log has no `follows` pattern"
+    } else if [node, leader.node].iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
+        UNFLUSHED
+    } else if logs.gaps.hides_role(node) || logs.gaps.hides_role(leader.node) {
+        HIDDEN
+    } else if is_recent {
+        "it had less than half of `settle` to learn that"
+    } else {
+        return logs.unknown_name("leader");
+    };
+    Some(why.to_owned())
+}
+
+fn straggler_proof(
+    node: Node,
+    following: Option<&Following>,
+    leader: &Tenure,
+    group: Option<&str>,
+    end: &Ending<'_>,
+) -> Proof {
+    let name = end.name(node);
+    let in_term = |term: Option<u64>| term.map_or(String::new(), |term| format!(" in term {term}"));
+    let view = match following.and_then(|following| Some((following.leader?, following.term))) {
+        Some((followed, term)) => format!("still follows {}{}", end.name(followed), in_term(term)),
+        None => "follows nobody".to_owned(),
+    };
+    let group = group.map_or(String::new(), |group| format!(" group {}", shortened(group)));
+
+    let mut steps = vec![(leader.began.index, "the last leader")];
+    steps.extend(following.map(|following| (following.began.index, "it never learns of another leader")));
+    steps.sort_unstable();
+    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact));
+    let last = end.last_point(format!("{name} must follow the leader now")).about(end.listed_nodes([node]));
+    Proof {
+        sentence: format!(
+            "{} leads{group}{} in the end, but {name} {view}",
+            end.name(leader.node),
+            in_term(leader.term)
+        ),
+        points: points.chain([last]).collect(),
+        nodes: vec![node, leader.node],
+        messages: Vec::new(),
+        shape: "straggler",
+        consequence_of: None,
+    }
+}

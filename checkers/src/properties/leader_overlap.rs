@@ -1,0 +1,303 @@
+//! One leader at a time: no two nodes of a group lead together for longer than a bound.
+//!
+//! This is what a lease promises (Gray and Cheriton 1989), and it needs no terms. Raft does not promise it, since a leader
+//! that is cut off keeps its claim. So it is judged only if it is promised.
+//!
+//! A node leads during its [`Tenure`]. If nodes report a leader's work, that decides instead, and a node leads from the
+//! first to the last work of a [`Shift`]. A node that is paused or stalled does not lead, and gets the whole bound once it
+//! resumes.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::final_leader::hides_steps_down;
+use crate::ledger::Ledger;
+use crate::ledger::faults::{Moment, RecordedFault};
+use crate::ledger::logs::LEADER;
+use crate::ledger::tenures::{Shift, Tenure};
+use crate::op::Node;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Close, Ending, Finding, Property};
+use crate::tally::{Rank, Tally};
+use crate::text::{seconds, shortened};
+
+pub const NAME: &str = "one-leader-at-a-time";
+const WORKS: &str = "works";
+const NO_CLOCK: &str = "log files have no common clock, so they don't show who led at the same time (let `temblor run` \
+                        start the nodes, or log terms and check one-leader-per-term)";
+
+struct OneLeaderAtATime;
+
+/// A time in which a node led and was running.
+#[derive(Clone)]
+struct Activity {
+    node: Node,
+    /// In ns.
+    times: Range<u64>,
+    /// Until when it led even if its log has lost lines, in ns.
+    certain_ns: u64,
+    /// The claim or work that shows that it led.
+    first: Moment,
+    /// Its last work, or the line that ends its tenure.
+    last: Option<Moment>,
+    is_work: bool,
+}
+
+/// Two activities at the same time. `second` began later.
+struct Overlap<'a> {
+    group: Option<&'a str>,
+    first: &'a Activity,
+    second: &'a Activity,
+}
+
+/// The times that show nothing about a system, in ns.
+struct Excuses {
+    bound_ns: u64,
+    /// By node, in order: when it was paused or stalled.
+    suspensions: BTreeMap<Node, Vec<Range<u64>>>,
+    late_host: Vec<Range<u64>>,
+    /// The faults of clocks that the system does not claim to survive, with the time to recover from each.
+    wrong_clocks: Vec<Range<u64>>,
+}
+
+/// A checker of one leader at a time.
+pub fn one_leader_at_a_time() -> Box<dyn Property> {
+    Box::new(OneLeaderAtATime)
+}
+
+impl Property for OneLeaderAtATime {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let ledger = end.ledger;
+        let mut finding = Finding::of_safety(Tally::new(), 0);
+        if !end.promises.contains_key(NAME) {
+            return finding;
+        }
+        if ledger.logs.summary.of_files {
+            return finding.or_unknown(Some(NO_CLOCK));
+        }
+
+        let excuses = Excuses::new(end);
+        for (group, activities) in activities_by_group(&excuses, end) {
+            // Each change of the leader could have been an overlap.
+            finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
+
+            let mut current: Vec<&Activity> = Vec::new();
+            for second in &activities {
+                current.retain(|first| first.times.end > second.times.start);
+                for first in current.iter().filter(|first| first.node != second.node) {
+                    finding = Overlap { group, first, second }.judge(&excuses, finding, end);
+                }
+                current.push(second);
+            }
+        }
+
+        let buffered =
+            end.processes.iter().find(|node| ledger.logs.declares_at(LEADER, **node) && ledger.is_buffered(**node));
+        let lacks_work = ledger.logs.declares(WORKS) && ledger.tenures.shifts.is_empty();
+        finding
+            .or_unproven(
+                buffered.map(|node| format!("{} buffers its log, so nothing shows when it led", end.name(*node))),
+            )
+            .or_unknown(lacks_work.then_some("no log line matched the `works` pattern"))
+            .or_doubt(ledger.logs.skipped(LEADER))
+            .or_doubt(ledger.logs.unordered(LEADER))
+    }
+}
+
+/// The activities of each group, in the order of their beginnings.
+fn activities_by_group<'a>(excuses: &Excuses, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Vec<Activity>> {
+    let ledger = end.ledger;
+    let mut groups: BTreeMap<Option<&str>, Vec<Activity>> = BTreeMap::new();
+    for shift in &ledger.tenures.shifts {
+        groups.entry(shift.group.as_deref()).or_default().extend(activities_of_shift(shift, excuses));
+    }
+
+    for tenure in ledger.tenures.all.iter().filter(|tenure| !ledger.logs.declares_at(WORKS, tenure.node)) {
+        let activities = groups.entry(tenure.group.as_deref()).or_default();
+        if activities.first().is_none_or(|activity| !activity.is_work) {
+            activities.extend(activities_of_tenure(tenure, excuses, end));
+        }
+    }
+
+    for activities in groups.values_mut() {
+        activities.sort_by_key(|activity| (activity.times.start, activity.first.index));
+    }
+    groups
+}
+
+/// The parts of a tenure between the suspensions of its node.
+fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &Ending<'_>) -> Vec<Activity> {
+    let node = tenure.node;
+    let ended_ns = tenure.ended_ns().min(end.last.time);
+    let certain_ns = if may_lack_end(tenure, end.ledger) { tenure.last_claim.time } else { ended_ns };
+    let activity =
+        |times| Activity { node, times, certain_ns, first: tenure.began, last: tenure.ended, is_work: false };
+
+    let mut activities = Vec::new();
+    let mut from_ns = tenure.began.time;
+    for suspension in excuses.suspensions_of(node, &(from_ns..ended_ns)) {
+        activities.push(Activity { last: None, ..activity(from_ns..suspension.start.max(from_ns)) });
+        from_ns = from_ns.max(suspension.end);
+    }
+    if from_ns <= ended_ns {
+        activities.push(activity(from_ns..ended_ns));
+    }
+    activities
+}
+
+/// Whether the line in which a leader stepped down may be lost.
+fn may_lack_end(tenure: &Tenure, ledger: &Ledger) -> bool {
+    let has_no_line = tenure.is_cut || tenure.ended.is_none();
+    let is_logged = ledger.logs.declares_at(LEADER, tenure.node);
+    is_logged && has_no_line && ledger.may_lack_lines_after(tenure.node, tenure.last_claim.index)
+}
+
+/// The parts of a shift between the suspensions of its node. Each ends with its last work.
+fn activities_of_shift(shift: &Shift, excuses: &Excuses) -> Vec<Activity> {
+    let mut activities: Vec<Activity> = Vec::new();
+    for &work in &shift.works {
+        let since_ns = activities.last().map_or(work.time, |activity| activity.times.end);
+        let suspensions = excuses.suspensions_of(shift.node, &(since_ns..work.time));
+        let resumed_ns = suspensions.map(|suspension| suspension.end.min(work.time)).max();
+
+        if activities.is_empty() || resumed_ns.is_some() {
+            let times = resumed_ns.unwrap_or(work.time)..work.time;
+            activities.push(Activity {
+                node: shift.node,
+                times,
+                certain_ns: u64::MAX,
+                first: work,
+                last: None,
+                is_work: true,
+            });
+        }
+        let activity = activities.last_mut().expect("there is one now");
+        activity.times.end = work.time;
+        activity.last = Some(work);
+    }
+    activities
+}
+
+impl Overlap<'_> {
+    /// Adds what this overlap shows.
+    fn judge(&self, excuses: &Excuses, mut finding: Finding, end: &Ending<'_>) -> Finding {
+        let ledger = end.ledger;
+        let nodes = [self.first.node, self.second.node];
+        let times = self.times();
+        let certain = times.start..times.end.min(self.first.certain_ns).min(self.second.certain_ns);
+        let is_too_long =
+            |times: &Range<u64>, excused: &[&[Range<u64>]]| length_without(times, excused) > excuses.bound_ns;
+        if !is_too_long(&times, &[]) || nodes.iter().any(|node| ledger.is_buffered(*node)) {
+            return finding;
+        }
+
+        let proof = self.proof(excuses.bound_ns, end);
+        let but = |why: &str| Some(format!("{}, but {why}", proof.sentence));
+        if !self.first.is_work && nodes.iter().any(|node| hides_steps_down(*node, ledger)) {
+            finding.or_unknown(but("the log has no `steps-down` pattern"))
+        } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
+            finding.or_unproven(but("a clock was wrong, which the system does not claim to survive"))
+        } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.late_host]) {
+            finding.or_unknown(but("the host was busy"))
+        } else if !is_too_long(&certain, &[&excuses.wrong_clocks, &excuses.late_host]) {
+            finding.or_unknown(but("a log may lack its last lines (if they are written at once, set `flushed = true`)"))
+        } else {
+            finding.tally.add(None, Rank::First, times.start, || proof);
+            finding
+        }
+    }
+
+    fn times(&self) -> Range<u64> {
+        self.second.times.start..self.first.times.end.min(self.second.times.end)
+    }
+
+    fn proof(&self, bound_ns: u64, end: &Ending<'_>) -> Proof {
+        let Self { group, first, second } = *self;
+        let times = self.times();
+        let verb = if first.is_work { "worked as leaders" } else { "led" };
+        let fact = |activity: &Activity| match activity.times.start > activity.first.time {
+            true => format!("it still leads when it resumes at {}", seconds(activity.times.start)),
+            false => "it leads from here on".to_owned(),
+        };
+        let mut steps = vec![(first.first, fact(first)), (second.first, fact(second))];
+
+        let ends_first = if first.times.end <= second.times.end { first } else { second };
+        let too_late = format!("both have led until here, but may only overlap for {}", seconds(bound_ns));
+        if first.is_work {
+            steps.extend([first.last, second.last].into_iter().flatten().map(|at| (at, "it still works".to_owned())));
+        } else {
+            steps.extend(ends_first.last.map(|at| (at, too_late.clone())));
+        }
+        steps.sort_by_key(|(at, _)| at.index);
+        steps.dedup_by_key(|(at, _)| at.index);
+
+        let mut points = Vec::from_iter(steps.into_iter().map(|(at, fact)| Point::find(OpRef::Line(at.index), fact)));
+        if !first.is_work && times.end == end.last.time && ends_first.last.is_none() {
+            points.push(end.last_point(too_late));
+        }
+
+        // The order of the two in the history is random, so the sentence names the lower node first.
+        let [lower, higher] = [first.node.min(second.node), first.node.max(second.node)].map(|node| end.name(node));
+        let group = group.map_or(String::new(), |group| format!(" in group {}", shortened(group)));
+        Proof {
+            sentence: format!("{lower} and {higher} both {verb}{group} for {}", seconds(times.end - times.start)),
+            points,
+            nodes: vec![first.node, second.node],
+            messages: Vec::new(),
+            shape: "split-brain",
+            consequence_of: None,
+        }
+    }
+}
+
+impl Excuses {
+    fn new(end: &Ending<'_>) -> Self {
+        let ledger = end.ledger;
+        let settle_ns = end.settle_us.map_or(u64::MAX, |us| us.saturating_mul(1_000));
+        let is_claimed = |fault: &RecordedFault| ledger.guarantees.iter().any(|of| of.survives.contains(&fault.f));
+
+        let mut suspensions: BTreeMap<Node, Vec<Range<u64>>> = BTreeMap::new();
+        let mut wrong_clocks = Vec::new();
+        for fault in ledger.faults.all_that_affect_time() {
+            let times = fault.began.time..fault.ended.map_or(u64::MAX, |at| at.time);
+            if fault.suspends() {
+                for node in fault.node.iter().chain(&fault.nodes) {
+                    suspensions.entry(*node).or_default().push(times.clone());
+                }
+            } else if fault.may_have_harmed() && !is_claimed(fault) {
+                // A lease that a wrong clock has cut short or prolonged may outlast the fault.
+                wrong_clocks.push(times.start..times.end.saturating_add(settle_ns));
+            }
+        }
+        for times in suspensions.values_mut() {
+            times.sort_by_key(|times| times.start);
+        }
+
+        let mut late_host = Vec::from_iter(ledger.service.late.iter().map(|&(from_ns, to_ns)| from_ns..to_ns));
+        if let Close::Late { .. } = end.close {
+            late_host.push(ledger.service.last_heal().map_or(0, |heal| heal.time)..u64::MAX);
+        }
+        Self { bound_ns: ledger.leader_overlap_ns(), suspensions, late_host, wrong_clocks }
+    }
+
+    /// The suspensions of a node that touch these times, in order.
+    fn suspensions_of(&self, node: Node, times: &Range<u64>) -> impl Iterator<Item = &Range<u64>> + use<'_> {
+        let Range { start, end } = *times;
+        let all = self.suspensions.get(&node).into_iter().flatten();
+        all.take_while(move |suspension| suspension.start < end).filter(move |suspension| start < suspension.end)
+    }
+}
+
+/// The length of some times, without the parts that are excused.
+fn length_without(times: &Range<u64>, excused: &[&[Range<u64>]]) -> u64 {
+    let mut excused = Vec::from_iter(excused.iter().copied().flatten().filter(|part| part.start < times.end));
+    excused.sort_by_key(|part| part.start);
+
+    let mut length = 0;
+    let mut from = times.start;
+    for part in excused {
+        length += part.start.saturating_sub(from);
+        from = from.max(part.end);
+    }
+    length + times.end.saturating_sub(from)
+}

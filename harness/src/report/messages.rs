@@ -1,0 +1,46 @@
+//! The lines of a summary about messages: the groups that a history has, and what its gaps amount to.
+
+use temblor_checkers::messaging::GroupCount;
+use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::verdict::Standing;
+
+use crate::host::text::{clipped, counted, wrap};
+
+/// The most groups to name, and the most characters of a name.
+const GROUPS_MAX: usize = 8;
+const NAME_WIDTH: usize = 40;
+
+/// The lines, each with its newline. Empty for a history without groups and gaps.
+pub(crate) fn text(typed: &TypedVerdict) -> String {
+    [groups(&typed.groups), gaps(typed)].into_iter().flatten().map(|line| wrap(&line, 2) + "\n").collect()
+}
+
+/// Lists the groups. Of many, the smallest are named, since a mistake in a pattern makes a small one.
+fn groups(groups: &[GroupCount]) -> Option<String> {
+    let has_sends = groups.iter().any(|group| group.sent > 0);
+    let mut shown = Vec::from_iter(groups);
+    if shown.len() > GROUPS_MAX {
+        shown.sort_by_key(|group| group.sent.min(group.delivered));
+        shown.truncate(GROUPS_MAX);
+    }
+
+    let each = shown.iter().map(|GroupCount { name, sent, delivered, .. }| {
+        let counts = if has_sends { format!("{sent}/{delivered}") } else { delivered.to_string() };
+        format!("{:?} {counts}", clipped(name, NAME_WIDTH))
+    });
+    let mut list = Vec::from_iter(each).join(", ");
+    if groups.len() > shown.len() {
+        list += &format!(" and {} more", groups.len() - shown.len());
+    }
+    let counts = if has_sends { "sent/delivered" } else { "delivered" };
+    (!groups.is_empty()).then(|| format!("groups ({counts}): {list}"))
+}
+
+/// Counts the gaps that violate a promised FIFO order. That property counts every delivery after a gap.
+fn gaps(typed: &TypedVerdict) -> Option<String> {
+    let fifo = typed.verdict.properties.iter().find(|property| property.property == "fifo-order")?;
+    (typed.gaps.count > 0 && fifo.standing == Standing::Promised && fifo.violations > 0).then(|| {
+        let lost = counted(typed.gaps.messages, "message", "messages");
+        format!("receivers skipped {lost} for good, in {}", counted(typed.gaps.count, "gap", "gaps"))
+    })
+}
