@@ -18,6 +18,7 @@ const RUNS: &[(&str, &str)] = &[
     ("corosync", ""),
     ("etcd", "-w watch"),
     ("etcd", "-w txn-list-append"),
+    ("kazoo", ""),
     // The second node gets its database by a state transfer.
     ("mariadb", "-w bank --nodes 2"),
     ("mongodb", "--nodes 1"),
@@ -42,6 +43,7 @@ pub fn needs(system: &str) -> Vec<Need> {
         "automerge" => &[Program("node"), Need::Automerge],
         "corosync" => &[Program("corosync")],
         "etcd" => &[Program("etcd")],
+        "kazoo" => &[Program("/usr/share/java/zookeeper.jar"), Program("java"), Driver("kazoo")],
         "mariadb" => &[Program("mariadbd"), Program("rsync"), Driver("pymysql")],
         "mongodb" => &[Need::MongoDb],
         "mosquitto" => &[Program("/usr/sbin/mosquitto"), Driver("paho")],
@@ -111,6 +113,7 @@ pub fn trials() -> Vec<Trial> {
             "mosquitto keeps the order of a topic unless its queue overflows",
             overflows,
         ),
+        Trial::needing(&needs("kazoo"), "kazoo has two leaders if one works on until its session is lost", cut_off),
         Trial::needing(&needs("nats-core"), "in core NATS a reply overtakes its cause", lacks_causal_order),
     ];
     RUNS.iter().map(run).chain(of_etcd).chain(of_groups).chain(more).chain(adapters).collect()
@@ -169,6 +172,20 @@ fn overflows() {
         temblor.write_plan(&format!("mosquitto {flags} --time-limit 4s"), &json!({ "faults": [kill] }));
         let variant = flags.trim_end_matches(" --settle 3s");
         assert_says(&ends(&temblor, &format!("run mosquitto {variant} --plan plan.json"), code), words);
+    }
+}
+
+fn cut_off() {
+    // One of the two cuts hits the leader, while a rival is connected.
+    let cut = |id: u64, nodes: [&str; 2]| {
+        let links = nodes.map(|node| [[node, "zookeeper1"], ["zookeeper1", node]]).concat();
+        json!({ "id": id, "when": { "at_us": id * 7_000_000 - 5_000_000 }, "for_us": 5_000_000, "fault": { "partition": { "cut": links } } })
+    };
+    let faults = [cut(1, ["app1", "app2"]), cut(2, ["app2", "app3"])];
+    for (variant, code, words) in [("", 0, "ok one-leader-at-a-time held"), ("--variant until-lost", 1, "both led")] {
+        let temblor = Temblor::new();
+        temblor.write_plan(&format!("kazoo {variant} --time-limit 14s --settle 5s"), &json!({ "faults": faults }));
+        assert_says(&ends(&temblor, &format!("run kazoo {variant} --plan plan.json"), code), words);
     }
 }
 

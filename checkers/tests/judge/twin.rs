@@ -15,6 +15,7 @@ mod durability;
 mod evidence;
 mod fifo_order;
 mod integrity;
+pub mod leaders_in_time;
 mod leadership;
 mod linearizable;
 mod locks;

@@ -208,7 +208,7 @@ fn a_buffered_log_may_end_between_two_leaders() {
 fn a_claim_ends_with_the_kill_of_its_daemon() {
     for (other, code) in [("true", 1), ("sleep 1; echo won 2", 0)] {
         let script = format!("if [ $1 = 2 ]; then {other}; elif mkdir old; then echo won 1; fi");
-        let temblor = election(&script, &format!("{FLUSHED}\n[ready]\ncommand = ['true']\nlimit = '2s'"));
+        let temblor = election(&script, FLUSHED);
         let mut fault = kill(1, "n1", 500);
         fault["on"] = json!("node.app");
         temblor.write_plan("my.toml --nodes 2 --time-limit 1", &json!({ "faults": [fault] }));

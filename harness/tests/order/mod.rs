@@ -1,10 +1,12 @@
 //! Order and leaders by every way in: a flawed program is red, its twin is OK, and a silent one is not OK.
 
+mod consumers;
 mod crashes;
 mod cuts;
 mod demands;
 mod files;
 mod forms;
+mod leases;
 mod logs;
 mod messaging;
 mod mosquitto;
@@ -34,7 +36,7 @@ const ROWS: [(&str, i32, [&str; 4]); 6] = [
 const TEXTS: &str = "broadcast = ['broadcast <id>'], deliver = ['deliver <id>'], leader = ['leader <term>']";
 
 pub fn trials() -> Vec<Trial> {
-    let mut trials: Vec<Trial> = replicated::trials().chain(demands::trials()).collect();
+    let mut trials: Vec<Trial> = replicated::trials().chain(demands::trials()).chain(leases::trials()).collect();
     for way in ["node", "adapter", "log", "script", "files"] {
         let needs =
             if ["node", "files"].contains(&way) { &[Need::PYTHON][..] } else { &[Need::PYTHON, Need::Machines] };

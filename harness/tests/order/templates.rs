@@ -1,4 +1,4 @@
-//! The output of `temblor new system` for a broadcast, a broker and an election works as it is.
+//! The output of `temblor new system` for a broadcast, a broker, a work queue, an election and a singleton works as it is.
 
 use serde_json::json;
 
@@ -65,6 +65,31 @@ fn the_template_for_a_broker_tells_a_restart_from_a_loss() {
         let fault = json!({ "id": 1, "when": { "at_us": 2_000_000 }, "for_us": 2_000_000, "fault": { fault: { "node": "sub1" } } });
         temblor.write_plan("my-test/my.toml --time-limit 5 --settle 2", &json!({ "faults": [fault] }));
         assert_says(&temblor.run_in_time("run my-test/my.toml --plan plan.json", code), text);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines, Need::Program("redis-server"))]
+fn the_template_for_a_work_queue_finds_a_lost_job() {
+    for (filter, code, text) in [("*", 0, "validity held"), ("*[!7]", 1, "VIOLATION of validity")] {
+        let temblor = Temblor::new();
+        let take = "job=$(redis-cli -h $SERVER BLPOP jobs 0 | tail -1)";
+        temblor.write("worker.sh", format!("while {take}; do case $job in {filter}) echo handled $job;; esac; done"));
+        temblor.run("new system my --work-queue -- sh worker.sh").expect(0);
+        assert_says(&temblor.run_in_time("run my-test/my.toml --nemesis none --time-limit 1 --settle 2", code), text);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines, Need::Program("redis-server"))]
+fn the_template_for_a_singleton_finds_two_active_copies() {
+    for (option, code, text) in [("NX", 0, "one-leader-at-a-time held"), ("", 1, "VIOLATION of one-leader-at-a-time")] {
+        let temblor = Temblor::new();
+        let lock = format!("redis-cli -h $SERVER SET lock 1 {option} | grep -q OK");
+        temblor
+            .write("app.sh", format!("if {lock}; then echo became active; else echo standing by; fi; exec sleep 99"));
+        temblor.run("new system my --singleton -- sh app.sh").expect(0);
+        assert_says(&temblor.run_in_time("run my-test/my.toml --nemesis none --time-limit 1 --settle 2", code), text);
     }
 }
 

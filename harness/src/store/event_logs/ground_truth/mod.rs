@@ -3,13 +3,18 @@
 //! Each case is a correct [`execution`], with at most one piece of [`damage`]. Its [`observation`] is what temblor would see of
 //! it, and goes through the real log reader and the judge. The [`oracle`] knows only the definitions of the properties: it tries
 //! everything that the lost lines could have held.
+//!
+//! [`consumer_groups`] and [`leases`] depend on time, so they simulate a server instead, with and without a flaw.
 
+mod consumer_groups;
 mod damage;
 mod execution;
+mod leases;
 mod observation;
 mod oracle;
 mod recording;
 mod setup;
+mod watched_run;
 
 use std::collections::BTreeMap;
 
