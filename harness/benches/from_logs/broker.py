@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """A broker and its clients, with at most one flaw: `broker.py server|publisher|subscriber|truth KEY=VALUE...`.
 
-`mode` is `live`, `durable` or `queue`. `sends` says how a publisher logs: `before` it sends and retries, `after` the
+`mode` is `live`, `durable`, `queue`, or `group` for a queue whose topics each have one consumer at a time.
+`sends` says how a publisher logs: `before` it sends and retries, `after` the
 acknowledgement, or with `outcomes`. `truth` exits with 1 if the journal shows a broken promise.
 
     drops       the server acknowledges its message number `at`, and discards it
@@ -11,6 +12,8 @@ acknowledgement, or with `outcomes`. `truth` exits with 1 if the journal shows a
     deaf        a subscriber never gets a message again once it has been restarted, or has lost its connection
     pretends    a publisher takes a failed send for a success
     blocks      a publisher hangs at its first failed send
+    late        the server confirms a live subscription a second before it takes effect
+    misroutes   a subscriber gets its message number `at` under the other topic
 """
 
 import itertools
@@ -42,6 +45,7 @@ POLL_S = 0.2
 LEASE_S = 1.0
 # How long `acks-first` keeps a message in memory.
 HOLD_S = 0.3
+LATE_S = 1.0
 # The messages of the last seconds may still be on their way.
 IN_FLIGHT_S = 2.0
 
@@ -52,6 +56,8 @@ class Server:
         self.messages: list[str] = []
         self.acknowledged: set[tuple[str, str]] = set()
         self.leases: dict[str, float] = {}
+        # By topic: its consumer, and until when that keeps it.
+        self.owners: dict[str, tuple[str, float]] = {}
         self.received = 0
         self.held: str | None = None
         self.store = Path("store")
@@ -93,12 +99,30 @@ class Server:
                 return message
         return None
 
+    def next_of_own_topics(self, name: str) -> str | None:
+        now = time.time()
+        for message in self.messages:
+            topic = channel_of(message)[1]
+            owner, until = self.owners.get(topic, (name, 0))
+            if ("workers", message) not in self.acknowledged and (owner == name or until < now):
+                self.owners[topic] = (name, now + LEASE_S)
+                return message
+        return None
+
     def new_handler(self) -> Callable[[list[str]], str]:
         first = len(self.messages) if MODE == "live" else 0
+        effective = time.time() + LATE_S * (FLAW == "late")
 
         def handle(request: list[str]) -> str:
-            consumer = "workers" if MODE == "queue" else request[1]
+            nonlocal first
+            consumer = "workers" if MODE in ("queue", "group") else request[1]
+            if request[0] == "next" and time.time() < effective:
+                time.sleep(POLL_S)
+                first = len(self.messages)
+                return ""
             with self.changed:
+                if request[0] == "next" and MODE == "group":
+                    return self.changed.wait_for(lambda: self.next_of_own_topics(request[1]), POLL_S) or ""
                 if request[0] == "next":
                     return self.changed.wait_for(lambda: self.next_message(consumer, first), POLL_S) or ""
                 if request[0] == "publish":
@@ -145,6 +169,7 @@ class Publisher:
     def send(self, message: str) -> None:
         style = SETTINGS["sends"]
         line = f"sending {message} to {channel_of(message)[1]}"
+        record("sends", message)
         if style != "after":
             self.log.line(line)
         while not self.attempt(message):
@@ -164,12 +189,22 @@ class Publisher:
             time.sleep(SEND_INTERVAL_S)
 
 
+def topic_of(message: str, count: int) -> str:
+    """The topic under which a subscriber gets a message, after so many."""
+    topic = channel_of(message)[1]
+    if FLAW != "misroutes" or count != int(SETTINGS["at"]):
+        return topic
+    record("misrouted")
+    return next(other for other in GROUPS if other != topic)
+
+
 def subscribe() -> None:
     log = Log()
     life = count_life()
     # One of the subscribers has the flaw. Of workers, all need it, since the others would take over.
     is_flawed = FLAW == "deaf" and (MODE == "queue" or NAME.endswith("1"))
     held: list[tuple[float, str]] = []
+    counter = itertools.count(1)
 
     for session in itertools.count(1):
         if is_flawed and (life > 1 or session > 1):
@@ -179,13 +214,14 @@ def subscribe() -> None:
             connection = Connection()
             connection.ask(f"hello {NAME}")
             log.line("subscribed")
+            record("subscribed", "-", f"{life}.{session}")
             while True:
                 messages = connection.ask(f"next {NAME}")
                 held += [(time.time() + HOLD_S * (FLAW == "acks-first"), message) for message in messages]
                 while held and held[0][0] <= time.time():
                     message = held.pop(0)[1]
                     record("handled", message, f"{life}.{session}")
-                    log.line(f"got {message} from {channel_of(message)[1]}")
+                    log.line(f"got {message} from {topic_of(message, next(counter))}")
                 for message in messages:
                     connection.ask(f"acknowledge {NAME} {message}")
         except OSError:
@@ -214,6 +250,21 @@ def has_hole(handled: list[Entry], lacking: set[str]) -> bool:
     )
 
 
+def lacks_beginning(journal: list[Entry], subscriber: str, lacking: set[str]) -> bool:
+    """Whether a session lacks a message that was sent well after its confirmation, and before one that it got."""
+    own = [entry for entry in journal if entry.node == subscriber]
+    confirmed = {entry.details[1]: entry.time for entry in own if entry.event == "subscribed"}
+    lost = [entry for entry in journal if entry.event == "sends" and entry.details[0] in lacking]
+    return any(
+        channel_of(send.details[0]) == channel_of(got.details[0])
+        and count_of(send.details[0]) < count_of(got.details[0])
+        and confirmed.get(got.details[1], send.time) + LATE_S / 2 < send.time
+        for send in lost
+        for got in own
+        if got.event == "handled"
+    )
+
+
 def is_broken() -> bool:
     journal = read_journal()
     sent = {entry.details[0] for entry in journal if entry.event == "sent" and entry.time < journal[-1].time - IN_FLIGHT_S}
@@ -223,13 +274,17 @@ def is_broken() -> bool:
         return True
     if MODE == "live" and any(entry.event == "deaf" for entry in journal):
         return True
-    if MODE == "queue":
-        return not sent <= {entry.details[0] for entry in handled}
+    if any(entry.event == "misrouted" for entry in journal):
+        return True
+    if MODE in ("queue", "group"):
+        return not sent <= {entry.details[0] for entry in handled} or MODE == "group" and has_swap(handled, sent)
 
     for subscriber in ("sub1", "sub2"):
         own = [entry for entry in handled if entry.node == subscriber]
         lacking = sent - {entry.details[0] for entry in own}
         if has_swap(own, sent) or (has_hole(own, lacking) if MODE == "live" else lacking):
+            return True
+        if lacks_beginning(journal, subscriber, lacking):
             return True
     return False
 

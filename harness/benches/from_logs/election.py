@@ -2,12 +2,13 @@
 """An election by a lease, with at most one flaw: `election.py server|candidate|truth KEY=VALUE...`.
 
 A correct leader hands over every few seconds, so a run may end between two leaders. `truth` exits with 1 if the journal
-shows a broken promise.
+shows a broken promise. With `mode=lease`, those are one leader at a time, and that all follow it.
 
-    forgets  the server keeps the term only in memory
-    stuck    the server never takes a lease back that was not released
-    clings   a leader that has lost its lease goes on leading
-    retires  a candidate never asks again once it has led
+    forgets    the server keeps the term only in memory
+    stuck      the server never takes a lease back that was not released
+    clings     a leader that has lost its lease goes on leading
+    retires    a candidate never asks again once it has led
+    straggles  one candidate never leads, and never follows another leader than its first
 """
 
 import sys
@@ -16,7 +17,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from common import FLAW, JOURNAL, NAME, Connection, Log, count_life, read_journal, record, serve
+from common import FLAW, JOURNAL, NAME, SETTINGS, Connection, Log, count_life, read_journal, record, serve
 
 LEASE_S = 1.0
 ROUND_S = 0.05
@@ -25,6 +26,9 @@ TENURE_S = 3.0
 VACANCY_S = 0.5
 # A state that lasts this long at the end is no election under way.
 FINAL_S = 2.5
+# A leader that has not worked for so long was paused, and two that work together for so long break the lease.
+IDLE_S = 0.8
+OVERLAP_S = 1.5
 
 
 class Server:
@@ -37,9 +41,13 @@ class Server:
         self.free_at = time.time() + LEASE_S
 
     def handle(self, request: list[str]) -> str:
-        """Answers `acquire NAME` and `renew NAME TERM` with the term, or with nothing. `release` is like `renew`."""
+        """Answers `acquire NAME` and `renew NAME TERM` with the term, or with nothing. `release` is like `renew`.
+
+        `who` gets the holder."""
         with self.lock:
             now = time.time()
+            if request[0] == "who":
+                return self.holder if now < self.free_at else ""
             if request[0] == "acquire":
                 if now < self.free_at or FLAW == "stuck" and self.holder:
                     return ""
@@ -64,6 +72,8 @@ class Candidate:
     def __init__(self) -> None:
         self.log = Log()
         self.connection: Connection | None = None
+        self.followed: list[str] = []
+        self.straggles = FLAW == "straggles" and NAME.endswith("1")
 
     def ask(self, request: str) -> list[str]:
         self.log.line("asking the server")
@@ -77,14 +87,31 @@ class Candidate:
             self.connection = None
             return []
 
+    def work(self, term: str) -> bool:
+        """Does a piece of work, and returns whether the lease was renewed."""
+        if SETTINGS["mode"] == "lease":
+            record("works", term)
+            self.log.line("working")
+        return bool(self.ask(f"renew {NAME} {term}"))
+
+    def follow(self) -> None:
+        holder = self.ask("who")
+        if holder and holder not in (self.followed, [NAME]):
+            if self.straggles and self.followed:
+                record("straggles")
+                return
+            self.followed = holder
+            self.log.line(f"following {holder[0]}")
+
     def lead(self, term: str) -> None:
+        self.followed = []
         record("leads", term)
         self.log.line(f"leading in term {term}")
         until = time.time() + TENURE_S
         while time.time() < until:
-            if not self.ask(f"renew {NAME} {term}"):
+            if not self.work(term):
                 while FLAW == "clings":
-                    self.ask(f"renew {NAME} {term}")
+                    self.work(term)
                 break
 
         record("resigns")
@@ -95,9 +122,29 @@ class Candidate:
         record("starts", count_life())
         has_retired = False
         while True:
-            if term := self.ask(f"{'renew' if has_retired else 'acquire'} {NAME}"):
+            if SETTINGS["mode"] == "lease":
+                self.follow()
+            if term := self.ask(f"{'renew' if has_retired or self.straggles else 'acquire'} {NAME}"):
                 self.lead(term[0])
                 has_retired = FLAW == "retires"
+
+
+def breaks_lease() -> bool:
+    journal = read_journal()
+    # By node: the first and the last work of its current series.
+    series: dict[str, tuple[float, float]] = {}
+    for entry in journal:
+        if entry.event == "works":
+            first, last = series.get(entry.node, (0, 0))
+            first = first if entry.time - last < IDLE_S else entry.time
+            series[entry.node] = (first, entry.time)
+            if any(end - max(first, begin) > OVERLAP_S for node, (begin, end) in series.items() if node != entry.node):
+                return True
+
+    # A straggler is right whenever its first leader leads again.
+    final = JOURNAL.with_name("alive").stat().st_mtime - FINAL_S
+    leaders = {entry.node for entry in journal if entry.event == "works" and entry.time > final}
+    return len(leaders) == 1 and any(entry.event == "straggles" and entry.time > final + FINAL_S / 2 for entry in journal)
 
 
 def is_broken() -> bool:
@@ -117,4 +164,4 @@ if sys.argv[1] == "server":
 elif sys.argv[1] == "candidate":
     Candidate().run()
 else:
-    sys.exit(is_broken())
+    sys.exit(breaks_lease() if SETTINGS["mode"] == "lease" else is_broken())

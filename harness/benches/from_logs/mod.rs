@@ -1,8 +1,8 @@
 //! Compares verdicts from clients' logs with what really happened:
 //! `cargo bench --workspace --bench ground_truth -- logs [RUNS] [FIRST_SEED]`.
 //!
-//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py`, in its three modes,
-//! and `election.py`. They keep a journal beside their logs, from which they tell whether a promise was broken.
+//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py`, in its four modes,
+//! and `election.py`, in its two. They keep a journal beside their logs, from which they tell whether a promise was broken.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,12 +21,15 @@ const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/from_logs");
 /// The time that a demand should add to a correct run at most.
 const SLOW_S: f64 = 2.0;
 /// The systems, each with its flaws.
-const SYSTEMS: [(&str, &[&str]); 4] = [
-    ("live", &["drops", "swaps", "deaf", "pretends", "blocks"]),
-    ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks"]),
+const SYSTEMS: [(&str, &[&str]); 6] = [
+    ("live", &["drops", "swaps", "deaf", "pretends", "blocks", "late"]),
+    ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks", "misroutes"]),
     ("queue", &["drops", "forgets", "acks-first", "deaf", "pretends", "blocks"]),
     ("election", &["forgets", "stuck", "clings", "retires"]),
+    ("group", &["drops", "swaps", "acks-first"]),
+    ("lease", &["clings", "straggles"]),
 ];
+const LEASE_PROMISES: &str = "'one-leader-at-a-time', 'all-follow-the-leader'";
 const LOGGINGS: [Logging; 6] = [
     Logging { name: "flushed, declared", writes: "at-once", key: "flushed = true" },
     Logging { name: "flushed, no key", writes: "at-once", key: "" },
@@ -103,7 +106,7 @@ impl Case {
     /// Runs the case and counts its verdict. Keeps its files if there is none, or if it is wrong.
     fn measure(&self, results: &Mutex<Results>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let description = if self.system == "election" { self.describe_election() } else { self.describe_broker() };
+        let description = if self.is_election() { self.describe_election() } else { self.describe_broker() };
         fs::write(folder.path().join("system.toml"), description)?;
         let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
         let (code, output) = temblor(&run, folder.path())?;
@@ -139,8 +142,12 @@ impl Case {
         Ok(())
     }
 
+    fn is_election(&self) -> bool {
+        ["election", "lease"].contains(&self.system)
+    }
+
     fn program(&self) -> String {
-        format!("{HERE}/{}.py", if self.system == "election" { "election" } else { "broker" })
+        format!("{HERE}/{}.py", if self.is_election() { "election" } else { "broker" })
     }
 
     /// The beginning of a role's process.
@@ -180,9 +187,10 @@ impl Case {
         let promises = match self.system {
             "live" => "subscriptions = 'from-now'\npromises.logs = ['fifo-order', 'no-creation']",
             "durable" => "promises.logs = ['validity', 'agreement', 'fifo-order', 'no-creation']",
+            "group" => "consumer-groups = ['sub']\npromises.logs = ['validity', 'fifo-order', 'no-creation']",
             _ => "promises.logs = ['validity', 'no-creation']",
         };
-        let session = if self.system == "live" { "session = ['subscribed']" } else { "" };
+        let session = if self.system == "live" { "subscribed = ['subscribed']" } else { "" };
         let outcomes = match self.sends() {
             "outcomes" => "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']",
             _ => "",
@@ -199,15 +207,18 @@ impl Case {
     }
 
     fn describe_election(&self) -> String {
+        let (promises, patterns) = match (self.system, mix(self.seed, &[7]) % 2) {
+            ("election", _) => ("'one-leader-per-term', 'eventual-leadership', 'one-leader-in-the-end'", ""),
+            (_, 0) => (LEASE_PROMISES, "follows = ['following <node>']"),
+            _ => (LEASE_PROMISES, "follows = ['following <node>']\nworks = ['working']"),
+        };
         let clients = format!(
-            "[role.app]\nnodes = 3\nafter = 'server'\n{}\nleader = ['leading in term <term>']\nsteps-down = ['stepping down']\n{}\n",
+            "[role.app]\nnodes = 3\nafter = 'server'\n{}\nleader = ['leading in term <term>']\nsteps-down = ['stepping down']\n\
+             {patterns}\n{}\n",
             self.process("app", "candidate"),
             self.logging.key
         );
-        self.describe(
-            "promises.logs = ['one-leader-per-term', 'eventual-leadership', 'one-leader-in-the-end']",
-            &clients,
-        )
+        self.describe(&format!("promises.logs = [{promises}]"), &clients)
     }
 }
 
