@@ -16,7 +16,7 @@ use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::shortened;
 
-pub const NAME: &str = "all-follow-the-leader";
+const NAME: &str = "all-follow-the-leader";
 
 struct AllFollowTheLeader;
 

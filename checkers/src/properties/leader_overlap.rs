@@ -21,7 +21,7 @@ use crate::property::{Close, Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::{seconds, shortened};
 
-pub const NAME: &str = "one-leader-at-a-time";
+const NAME: &str = "one-leader-at-a-time";
 const WORKS: &str = "works";
 const NO_CLOCK: &str = "log files have no common clock, so they don't show who led at the same time (let `temblor run` \
                         start the nodes, or log terms and check one-leader-per-term)";

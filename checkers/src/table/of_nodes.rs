@@ -154,7 +154,7 @@ pub(super) const OF_NODES: &[Checker] = &[
         start: |_| final_leader::one_leader_in_the_end(),
     },
     Checker {
-        name: leader_overlap::NAME,
+        name: "one-leader-at-a-time",
         kind: PropertyKind::Safety,
         feed: Feed::Leaders,
         definition: "no two running nodes lead, or do a leader's work, together for longer than a bound",
@@ -163,7 +163,7 @@ pub(super) const OF_NODES: &[Checker] = &[
         start: |_| leader_overlap::one_leader_at_a_time(),
     },
     Checker {
-        name: followers::NAME,
+        name: "all-follow-the-leader",
         kind: PropertyKind::Liveness,
         feed: Feed::Leaders,
         definition: "in the end, every running node follows the last leader",

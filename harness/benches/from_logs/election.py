@@ -17,7 +17,18 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from common import FLAW, JOURNAL, NAME, SETTINGS, Connection, Log, count_life, read_journal, record, serve
+from common import (
+    FLAW,
+    JOURNAL,
+    NAME,
+    SETTINGS,
+    Connection,
+    Log,
+    count_life,
+    read_journal,
+    record,
+    serve,
+)
 
 LEASE_S = 1.0
 ROUND_S = 0.05

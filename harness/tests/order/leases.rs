@@ -151,7 +151,7 @@ fn an_adapter_reports_leaders_without_terms_and_their_work() {
                 "import sys, threading, time\nfrom adapter import observer, serve\n\
                  def work():\n    while True: observer.works(); time.sleep(0.2)\n\
                  def live():\n    time.sleep(0.5)\n    if sys.argv[1] == '1': observer.leader(); work()\n    {second}\n\
-                 serve(lambda _: not threading.Thread(target=live, daemon=True).start(), {{'echo': lambda echo: {{'echo': echo}}}}, reports=['leader'])\n"
+                 serve(lambda _: not threading.Thread(target=live, daemon=True).start(), {{'echo echo': lambda echo: {{'echo': echo}}}}, reports=['leader'])\n"
             ),
         );
         let adapter = "[adapter]\ncommand = ['python3', '{here}/app.py', '{number}']\nasks = ['echo']";

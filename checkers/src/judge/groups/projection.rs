@@ -124,6 +124,7 @@ impl Projection<'_> {
         for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
             if self.name.is_some_and(|group| self.rerouted_to.contains(&(group, node))) {
                 judge.ledger.nodes.get_mut(node).owes_from = Some(usize::MAX);
+                judge.ledger.nodes.leave(node);
             }
         }
         judge
