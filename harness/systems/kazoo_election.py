@@ -7,10 +7,10 @@ A leader hands over after a while, so that faults also meet elections.
 import sys
 import threading
 
-from kazoo.client import KazooClient
-from kazoo.exceptions import KazooException
-from kazoo.handlers.threading import KazooTimeoutError
-from kazoo.protocol.states import KazooState
+from kazoo.client import KazooClient  # type: ignore[import-not-found]
+from kazoo.exceptions import KazooException  # type: ignore[import-not-found]
+from kazoo.handlers.threading import KazooTimeoutError  # type: ignore[import-not-found]
+from kazoo.protocol.states import KazooState  # type: ignore[import-not-found]
 
 # kazoo gives a connection up after two thirds of this time, before the server can end the session.
 SESSION_S = 2.0

@@ -17,6 +17,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::members::Members;
 use crate::ledger::nodes::{Comeback, ExitCause};
 use crate::ledger::replicated_log::Entry;
+use crate::ledger::tenures::Following;
 use crate::logs;
 use crate::messaging::SESSION;
 use crate::op::{Names, Node, Other};
@@ -74,15 +75,18 @@ impl Judge {
         };
 
         if let Some(what) = what {
-            let report = NodeReport { node, at: self.last, what, group: election_group(other) };
-            self.notify_checkers(&report);
+            self.notify_checkers(&NodeReport { node, at: self.last, what, group: election_group(other) });
+        }
 
-            // A node that follows another without a term steps down, and names that leader.
-            if let (ReportContent::StepsDown(term), Some(leader)) = (&report.what, other.value.get("leader")) {
-                let leader = leader.as_str().and_then(|name| names.find(name));
-                let leader = leader.map(|leader| self.ledger.members.first(leader));
-                self.ledger.tenures.follow(&report, leader, *term);
-            }
+        // Without a term, a node names its leader as it steps down, or follows itself.
+        let term = other.value["term"].as_u64();
+        if (other.f == "steps-down" || other.f == "follows" && term.is_none())
+            && let Some(leader) = other.value.get("leader")
+        {
+            let leader = leader.as_str().and_then(|name| names.find(name));
+            let leader = leader.map(|leader| self.ledger.members.first(leader));
+            let group = election_group(other);
+            self.ledger.tenures.follow(Following { node, group, leader, term, began: self.last, ended: None });
         }
     }
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::Ledger;
 use super::faults::Moment;
+use super::logs::POLLING_NS;
 use super::reports::{NodeReport, ReportContent};
 use crate::guarantees::{Guarantees, LEADER_OVERLAP_DEFAULT_US};
 use crate::op::Node;
@@ -20,6 +21,8 @@ pub struct Tenures {
     restarts: Vec<Range<u64>>,
     /// By node: the position in `restarts` of the time that has not ended.
     restarting: BTreeMap<Node, usize>,
+    /// Whether any node has reported that it steps down.
+    has_step_down: bool,
 }
 
 /// The time from a node's claim until it steps down, follows another, enters a later term or exits.
@@ -39,6 +42,8 @@ pub struct Shift {
     pub node: Node,
     pub group: Option<String>,
     pub works: Vec<Moment>,
+    /// Whether it ended only because the node claimed to lead again after a silence, without stepping down.
+    pub is_end_assumed: bool,
 }
 
 /// The time in which a node accepts another one as its leader.
@@ -69,7 +74,10 @@ impl Ledger {
     /// Follows the tenures through a report.
     pub fn record_tenure(&mut self, report: &NodeReport) {
         let NodeReport { node, at, .. } = *report;
-        let bound_ns = self.leader_overlap_ns();
+        self.tenures.has_step_down |= matches!(report.what, ReportContent::StepsDown(_));
+        // If nodes don't report that they step down, a claim after a long silence may be a new election.
+        let shows_ends = self.tenures.has_step_down || self.logs.declares_at("steps-down", node);
+        let silence_ns = if shows_ends { u64::MAX } else { self.leader_overlap_ns() };
         let last_term = self.last_term_ended(report);
         let tenures = &mut self.tenures;
         if let Some(position) = tenures.restarting.remove(&node) {
@@ -80,11 +88,19 @@ impl Ledger {
             tenures.end_term(report, last_term);
         }
         match report.what {
-            ReportContent::Leads(term) => tenures.claim(report, Some(term), bound_ns),
-            ReportContent::Claims { term } => tenures.claim(report, term, bound_ns),
+            ReportContent::Leads(term) => tenures.claim(report, Some(term), silence_ns),
+            ReportContent::Claims { term } => tenures.claim(report, term, silence_ns),
             ReportContent::Works => tenures.work(report),
-            ReportContent::Follows(term, leader) if last_term.is_some() => {
-                tenures.follow(report, Some(leader), Some(term));
+            ReportContent::Follows(term, leader) => {
+                let group = report.group.clone();
+                tenures.follow(Following {
+                    node,
+                    group,
+                    leader: Some(leader),
+                    term: Some(term),
+                    began: at,
+                    ended: None,
+                });
             }
             ReportContent::Exited(..) => tenures.end_life(node, at),
             ReportContent::ProcessExited { steps_down: false, .. } => tenures.await_restart(node, at),
@@ -114,19 +130,18 @@ impl Tenures {
         self.restarts.iter().any(|times| times.contains(&time_ns))
     }
 
-    /// Records whom the reporting node follows from now on.
-    pub fn follow(&mut self, report: &NodeReport, leader: Option<Node>, term: Option<u64>) {
-        let NodeReport { node, at, .. } = *report;
-        let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
+    /// Records whom a node follows from now on.
+    pub fn follow(&mut self, following: Following) {
+        let open = self.open.entry(following.node).or_default().entry(following.group.clone()).or_default();
         if let Some(position) = open.following {
             let previous = &mut self.followings[position];
-            if (previous.leader, previous.term) == (leader, term) {
+            if (previous.leader, previous.term) == (following.leader, following.term) {
                 return;
             }
-            previous.ended = Some(at);
+            previous.ended = Some(following.began);
         }
         open.following = Some(self.followings.len());
-        self.followings.push(Following { node, group: report.group.clone(), leader, term, began: at, ended: None });
+        self.followings.push(following);
     }
 
     /// Ends all that a node's program had begun.
@@ -147,7 +162,7 @@ impl Tenures {
         self.restarts.push(at.time..u64::MAX);
     }
 
-    fn claim(&mut self, report: &NodeReport, term: Option<u64>, bound_ns: u64) {
+    fn claim(&mut self, report: &NodeReport, term: Option<u64>, silence_ns: u64) {
         let NodeReport { node, at, .. } = *report;
         let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
         if let Some(position) = open.following.take() {
@@ -156,18 +171,22 @@ impl Tenures {
 
         let Some(position) = open.tenure else {
             open.tenure = Some(self.all.len());
-            open.shift = None;
+            // The first work of this tenure may have arrived just before its claim.
+            if let Some(position) = open.shift.take() {
+                let works = &mut self.shifts[position].works;
+                works.truncate(works.partition_point(|work| work.time.saturating_add(POLLING_NS) < at.time));
+            }
             let group = report.group.clone();
             return self.all.push(Tenure { node, group, term, began: at, last_claim: at, ended: None, is_cut: false });
         };
 
-        // An idle leader need not log that it was deposed. Without terms, only its silence shows a new election.
         let tenure = &mut self.all[position];
-        let last_work = open.shift.and_then(|position| self.shifts[position].works.last());
-        let last_sign_ns = last_work.map_or(0, |work| work.time).max(tenure.last_claim.time);
-        let was_silent = last_sign_ns.saturating_add(bound_ns) < at.time;
-        if tenure.term != term || term.is_none() && was_silent {
-            open.shift = None;
+        if let Some(shift) = open.shift.map(|position| &mut self.shifts[position]) {
+            let last_sign_ns = shift.works.last().map_or(0, |work| work.time).max(tenure.last_claim.time);
+            shift.is_end_assumed = term.is_none() && last_sign_ns.saturating_add(silence_ns) < at.time;
+            if shift.is_end_assumed || tenure.term != term {
+                open.shift = None;
+            }
         }
         tenure.term = term;
         tenure.last_claim = at;
@@ -178,7 +197,7 @@ impl Tenures {
         let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
         let position = *open.shift.get_or_insert(self.shifts.len());
         if position == self.shifts.len() {
-            self.shifts.push(Shift { node, group: report.group.clone(), works: Vec::new() });
+            self.shifts.push(Shift { node, group: report.group.clone(), works: Vec::new(), is_end_assumed: false });
         }
         self.shifts[position].works.push(report.at);
     }

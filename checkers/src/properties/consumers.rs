@@ -9,7 +9,7 @@ mod skips;
 mod swaps;
 
 use crate::ledger::Ledger;
-use crate::ledger::applied::{Step, StepKind};
+use crate::ledger::applied::{Content, Step, StepKind};
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::Absence;
 use crate::ledger::messages::Id;
@@ -74,7 +74,7 @@ pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
             let receiver = Receiver::new(group.members.clone(), &group.deliveries);
             finding.worst(swaps::judge(&receiver, end)).worst(skips::of_messages(&receiver, end))
         }),
-        "no-duplication" => groups.fold(finding, |finding, group| {
+        "no-duplication" => groups.fold(finding.or_unproven(assumed_replay(end)), |finding, group| {
             let members = group.members.clone();
             let receiver = match has_only_offsets(end) {
                 true => Receiver::of_offsets(members, ledger),
@@ -84,6 +84,15 @@ pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
         }),
         _ => finding,
     }
+}
+
+/// Why repeated offsets at a node by itself may be duplicates. A replica that replays its log looks the same.
+fn assumed_replay(end: &Ending<'_>) -> Option<String> {
+    let batches = &end.ledger.comparison.as_ref()?.batches;
+    let has_replay =
+        batches.assumed_restarts > 0 && batches.entries.iter().all(|entry| entry.content == Content::Nothing);
+    (has_replay && end.ledger.consumers.groups.is_empty())
+        .then(|| "a node went back to an earlier offset (if it is a consumer, declare its consumer group)".to_owned())
 }
 
 impl Receiver {
@@ -104,6 +113,19 @@ impl Receiver {
     fn sorted(members: Vec<Node>, mut deliveries: Vec<Handling>) -> Self {
         deliveries.sort_by_key(|delivery| delivery.at.index);
         Self { members, deliveries }
+    }
+
+    /// The first offset of logs that may begin in the middle. Lower ones may be repeats, unless a node jumps from those
+    /// past it.
+    fn beginning_of_excerpt(&self, ledger: &Ledger) -> Option<Item> {
+        if !ledger.logs.summary.of_files && !ledger.consumers.has_sessions() {
+            return None;
+        }
+        let of_node = |node: Node| self.deliveries.iter().filter(move |it| it.node == node).map(|it| it.item);
+        let first = self.members.iter().filter_map(|node| of_node(*node).next()).min()?;
+
+        let mut steps = self.members.iter().flat_map(|node| of_node(*node).zip(of_node(*node).skip(1)));
+        (matches!(first, Item::Offset(_)) && !steps.any(|(from, to)| from < first && first < to)).then_some(first)
     }
 
     /// `none of a and b delivered`, or `never` for a node by itself.

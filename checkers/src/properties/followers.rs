@@ -17,6 +17,7 @@ use crate::tally::{Rank, Tally};
 use crate::text::shortened;
 
 const NAME: &str = "all-follow-the-leader";
+const FOLLOWS: &str = "follows";
 
 struct AllFollowTheLeader;
 
@@ -57,6 +58,12 @@ impl Property for AllFollowTheLeader {
             }
         }
 
+        let mut followers = end.processes.iter().filter(|node| end.ledger.logs.declares_at(FOLLOWS, **node));
+        let outsider = followers
+            .find(|node| is_running(**node, end) && elections.values().all(|it| !it.participants.contains(node)));
+        let finding =
+            finding.or_unproven(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
+
         let Finding { tally, exercised, unknown, unproven, .. } = finding;
         end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unproven)
     }
@@ -82,8 +89,10 @@ fn elections<'a>(line: u64, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Elect
             election.tenures.push(tenure);
         }
     }
+    // The nodes of a role that elects nobody, such as proxies, follow the only leader that there is.
+    let only_group = elections.keys().next().copied().filter(|_| elections.len() == 1);
     for following in &tenures.followings {
-        let election = elections.entry(following.group.as_deref()).or_default();
+        let election = elections.entry(only_group.unwrap_or(following.group.as_deref())).or_default();
         election.participants.insert(following.node);
         if lasts(following.ended) {
             election.followings.push(following);
@@ -97,10 +106,11 @@ impl<'a> Election<'a> {
     fn running_nodes(&self, groups: usize, end: &Ending<'_>) -> Vec<Node> {
         let ledger = end.ledger;
         let roles = BTreeSet::from_iter(self.participants.iter().map(|node| ledger.members.role(*node)));
-        let is_in_group =
-            |node: Node| self.participants.contains(&node) || groups == 1 && roles.contains(&ledger.members.role(node));
-        let is_running = |node: Node| !ledger.faulty(node) && ledger.nodes.get(node).down.is_none();
-        end.processes.iter().copied().filter(|node| is_in_group(*node) && is_running(*node)).collect()
+        let is_in_group = |node: Node| {
+            let is_expected = roles.contains(&ledger.members.role(node)) || ledger.logs.declares_at(FOLLOWS, node);
+            self.participants.contains(&node) || groups == 1 && is_expected
+        };
+        end.processes.iter().copied().filter(|node| is_in_group(*node) && is_running(*node, end)).collect()
     }
 
     /// The first and the last of these lines, and those at which a tenure or a following begins, or a tenure ends.
@@ -170,6 +180,10 @@ fn time_to_learn_ns(leader: &Tenure, end: &Ending<'_>) -> u64 {
     leader.ended_ns().min(end.last.time).saturating_sub(since_ns)
 }
 
+fn is_running(node: Node, end: &Ending<'_>) -> bool {
+    !end.ledger.faulty(node) && end.ledger.nodes.get(node).down.is_none()
+}
+
 fn covers(began: Moment, ended: Option<Moment>, line: u64) -> bool {
     began.index <= line && ended.is_none_or(|ended| line < ended.index)
 }
@@ -179,7 +193,7 @@ fn doubt(node: Node, leader: &Tenure, end: &Ending<'_>) -> Option<String> {
     let logs = &end.ledger.logs;
     let is_recent = time_to_learn_ns(leader, end) / 1_000 < end.settle_us.unwrap_or(0) / 2;
 
-    let why = if logs.declares_at("leader", node) && !logs.declares_at("follows", node) {
+    let why = if logs.declares_at("leader", node) && !logs.declares_at(FOLLOWS, node) {
         "the log has no `follows` pattern"
     } else if [node, leader.node].iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
         UNFLUSHED

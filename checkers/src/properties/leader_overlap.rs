@@ -38,9 +38,16 @@ struct Activity {
     certain_ns: u64,
     /// The claim or work that shows that it led.
     first: Moment,
-    /// Its last work, or the line that ends its tenure.
+    /// The line that ends its tenure.
     last: Option<Moment>,
-    is_work: bool,
+    /// Empty for a tenure.
+    works: Vec<Moment>,
+}
+
+impl Activity {
+    fn is_work(&self) -> bool {
+        !self.works.is_empty()
+    }
 }
 
 /// Two activities at the same time. `second` began later.
@@ -78,8 +85,10 @@ impl Property for OneLeaderAtATime {
 
         let excuses = Excuses::new(end);
         for (group, activities) in activities_by_group(&excuses, end) {
-            // Each change of the leader could have been an overlap.
-            finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
+            // Each change of the leader could have been an overlap, unless all work is shorter than the bound.
+            if activities.iter().any(|it| !it.is_work() || it.times.end - it.times.start > excuses.bound_ns) {
+                finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
+            }
 
             let mut current: Vec<&Activity> = Vec::new();
             for second in &activities {
@@ -98,10 +107,19 @@ impl Property for OneLeaderAtATime {
             .or_unproven(
                 buffered.map(|node| format!("{} buffers its log, so nothing shows when it led", end.name(*node))),
             )
+            .or_unproven(assumed_election(end))
             .or_unknown(lacks_work.then_some("no log line matched the `works` pattern"))
             .or_doubt(ledger.logs.skipped(LEADER))
             .or_doubt(ledger.logs.unordered(LEADER))
     }
+}
+
+/// Why shifts may have been split wrongly: a node claimed to lead again after another had worked, and never stepped down.
+fn assumed_election(end: &Ending<'_>) -> Option<String> {
+    let shifts = &end.ledger.tenures.shifts;
+    let has_rival = |pair: &&[Shift]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
+    let shift = &shifts.windows(2).filter(has_rival).find(|pair| pair[0].is_end_assumed)?[0];
+    Some(format!("{} claimed to lead again, and nothing shows whether it had stepped down", end.name(shift.node)))
 }
 
 /// The activities of each group, in the order of their beginnings.
@@ -114,7 +132,7 @@ fn activities_by_group<'a>(excuses: &Excuses, end: &Ending<'a>) -> BTreeMap<Opti
 
     for tenure in ledger.tenures.all.iter().filter(|tenure| !ledger.logs.declares_at(WORKS, tenure.node)) {
         let activities = groups.entry(tenure.group.as_deref()).or_default();
-        if activities.first().is_none_or(|activity| !activity.is_work) {
+        if activities.first().is_none_or(|activity| !activity.is_work()) {
             activities.extend(activities_of_tenure(tenure, excuses, end));
         }
     }
@@ -131,7 +149,7 @@ fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &Ending<'_>) ->
     let ended_ns = tenure.ended_ns().min(end.last.time);
     let certain_ns = if may_lack_end(tenure, end.ledger) { tenure.last_claim.time } else { ended_ns };
     let activity =
-        |times| Activity { node, times, certain_ns, first: tenure.began, last: tenure.ended, is_work: false };
+        |times| Activity { node, times, certain_ns, first: tenure.began, last: tenure.ended, works: Vec::new() };
 
     let mut activities = Vec::new();
     let mut from_ns = tenure.began.time;
@@ -168,12 +186,12 @@ fn activities_of_shift(shift: &Shift, excuses: &Excuses) -> Vec<Activity> {
                 certain_ns: u64::MAX,
                 first: work,
                 last: None,
-                is_work: true,
+                works: Vec::new(),
             });
         }
         let activity = activities.last_mut().expect("there is one now");
         activity.times.end = work.time;
-        activity.last = Some(work);
+        activity.works.push(work);
     }
     activities
 }
@@ -193,7 +211,7 @@ impl Overlap<'_> {
 
         let proof = self.proof(excuses.bound_ns, end);
         let but = |why: &str| Some(format!("{}, but {why}", proof.sentence));
-        if !self.first.is_work && nodes.iter().any(|node| hides_steps_down(*node, ledger)) {
+        if !self.first.is_work() && nodes.iter().any(|node| hides_steps_down(*node, ledger)) {
             finding.or_unknown(but("the log has no `steps-down` pattern"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
             finding.or_unproven(but("a clock was wrong, which the system does not claim to survive"))
@@ -214,7 +232,7 @@ impl Overlap<'_> {
     fn proof(&self, bound_ns: u64, end: &Ending<'_>) -> Proof {
         let Self { group, first, second } = *self;
         let times = self.times();
-        let verb = if first.is_work { "worked as leaders" } else { "led" };
+        let verb = if first.is_work() { "worked as leaders" } else { "led" };
         let fact = |activity: &Activity| match activity.times.start > activity.first.time {
             true => format!("it still leads when it resumes at {}", seconds(activity.times.start)),
             false => "it leads from here on".to_owned(),
@@ -223,8 +241,12 @@ impl Overlap<'_> {
 
         let ends_first = if first.times.end <= second.times.end { first } else { second };
         let too_late = format!("both have led until here, but may only overlap for {}", seconds(bound_ns));
-        if first.is_work {
-            steps.extend([first.last, second.last].into_iter().flatten().map(|at| (at, "it still works".to_owned())));
+        if first.is_work() {
+            // The witness ends as soon as the bound is exceeded, so that later faults are no suspects.
+            let late_work = |activity: &Activity| {
+                activity.works.iter().copied().find(|work| work.time.saturating_sub(times.start) > bound_ns)
+            };
+            steps.extend([first, second].into_iter().filter_map(late_work).map(|at| (at, "it still works".to_owned())));
         } else {
             steps.extend(ends_first.last.map(|at| (at, too_late.clone())));
         }
@@ -232,7 +254,7 @@ impl Overlap<'_> {
         steps.dedup_by_key(|(at, _)| at.index);
 
         let mut points = Vec::from_iter(steps.into_iter().map(|(at, fact)| Point::find(OpRef::Line(at.index), fact)));
-        if !first.is_work && times.end == end.last.time && ends_first.last.is_none() {
+        if !first.is_work() && times.end == end.last.time && ends_first.last.is_none() {
             points.push(end.last_point(too_late));
         }
 

@@ -160,7 +160,8 @@ fn an_idle_leader_may_be_elected_again_without_stepping_down() {
             history.node(1, "leader", json!({}));
         }
         history.node(1, "works", json!({}));
-        assert_eq!(history.judge().judgement, expected);
+        let property = history.judge();
+        assert_eq!((property.judgement, property.unproven().is_some()), (expected, claims_again));
     }
 }
 
@@ -176,4 +177,14 @@ fn a_follower_of_an_old_term_is_a_straggler_once_it_has_had_time() {
         history.now_ms = end_ms;
         assert_eq!(history.judge().judgement, expected);
     }
+}
+
+#[test]
+fn the_witness_of_work_ends_when_the_bound_is_exceeded() {
+    let story = Vec::from_iter((0..40).map(|tick| (tick % 2, Act::Works)));
+    let found = history(NAMES[0], &story, &json!({})).judge();
+    let last_line = found.witnesses[0].steps.iter().map(|step| step.index).max();
+
+    let shorter = history(NAMES[0], &story[..8].to_vec(), &json!({})).judge();
+    assert_eq!(last_line, shorter.witnesses[0].steps.iter().map(|step| step.index).max());
 }

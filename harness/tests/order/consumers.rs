@@ -35,6 +35,11 @@ const CASES: &[(&str, &[&str], i32, &str)] = &[
     ("x@0,x@2,x@4,", &[OFFSETS], 0, PLAIN_OK),
     ("x@1,x@3,x@2,", &[OFFSETS, "--fifo-gaps allowed"], 1, "offset 3 before offset 2"),
     ("x@5,x@6,x@3,x@4,x@5,x@6,x@7,", &[OFFSETS], 0, PLAIN_OK),
+    ("x@50,x@51,x@52,x@0,x@1,", &[OFFSETS], 0, PLAIN_OK),
+    ("x@2,x@1,x@3,x@2,x@4,", &[OFFSETS], 1, "offset 2 before offset 1"),
+    ("x@1,x@900,", &[OFFSETS], 0, "not proven"),
+    ("x@1,x@2,x@3,x@2,", &[OFFSETS, "--require no-duplication"], 0, "not proven"),
+    ("x@1,x@2,x@3,", &[OFFSETS, "--redelivery in-order"], 0, "not proven"),
     ("x@1,x@2,up,x@5,", &[OFFSETS, "--text start=up"], 0, "not proven"),
     // A partition moves, and comes back.
     ("x@1,x@2,move x,x@5,x@6,|move x,x@3,x@4,", &[OFFSETS, MOVES], 0, PLAIN_OK),
@@ -85,6 +90,13 @@ fn each_set_of_logs_has_its_verdict() {
         assert_eq!(ended.code, Some(*code), "{logs} {flags:?}: {}", ended.said());
         assert_says(&ended, text);
     }
+}
+
+#[apply(trial!)]
+fn a_list_of_groups_that_is_cut_short_counts_for_all() {
+    let temblor = write("b 1 a,b 2 a,b 3 a,b 4 c,");
+    temblor.write("p2.txt", "d 1 a\ns ['c', 'a']\nd 3 a\n");
+    assert_says(&temblor.shell(&format!("temblor check p*.txt {TOPICS} {SESSIONS}")).expect(0), "matches no group");
 }
 
 #[apply(trial!)]

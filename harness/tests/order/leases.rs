@@ -69,6 +69,27 @@ const ROWS: &[Row] = &[
         text: "both worked as leaders",
         ..OVERLAP
     },
+    Row {
+        name: "two leaders that renew their claims slowly",
+        keys: WORKS,
+        scripts: ["for _ in 1 2 3; do echo won; echo job; sleep 1.2; done"; 2],
+        text: "both worked as leaders",
+        ..OVERLAP
+    },
+    Row {
+        name: "work just before its claim",
+        keys: WORKS,
+        scripts: ["echo won; echo job; echo resigned; sleep 3; printf 'job\\nwon\\n'", "sleep 0.5; echo won; jobs"],
+        text: "OK: every",
+        ..HANDOVER
+    },
+    Row {
+        name: "a node that takes itself for the leader",
+        promise: ALL,
+        scripts: ["echo won", "echo following n1; echo following n2"],
+        text: "n2 still follows n2",
+        ..OVERLAP
+    },
     Row { name: "work that is never logged", keys: WORKS, code: 3, text: "`works` pattern", ..HANDOVER },
     Row {
         name: "a follower",
@@ -116,6 +137,24 @@ impl Row {
 fn log_files_cannot_show_an_overlap() {
     let ended = write("won,|won,").shell(&format!("temblor check p*.txt --text leader=won --require {ONE}"));
     assert_says(&ended.expect(3), "log files have no common clock");
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn the_nodes_of_another_role_may_follow_the_leader() {
+    for (line, code, text) in
+        [("following db1", 0, "all-follow-the-leader held (1 check)"), ("idle", 1, "proxy1 follows nobody")]
+    {
+        let temblor = Temblor::new();
+        let role = |name: &str, line: &str, pattern: &str| {
+            format!(
+                "[role.{name}]\nprocess = [{{ name = '{name}', command = ['sh', '-c', 'echo {line}; exec sleep 99'], {pattern}, flushed = true }}]\n"
+            )
+        };
+        let roles = role("db", "won", "leader = ['won']") + &role("proxy", line, "follows = ['following <node>']");
+        describe(&temblor, &format!("promises.logs = ['{ALL}']\n{roles}"));
+        assert_says(&temblor.run_in_time("run my.toml --nemesis none --time-limit 0.5", code), text);
+    }
 }
 
 #[apply(trial!)]

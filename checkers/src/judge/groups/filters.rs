@@ -58,13 +58,15 @@ impl<'a> SessionFilters<'a> {
             Self { by_group: BTreeMap::new(), unmatched: Vec::new(), unused: None, wildcards, all: all.clone() };
         for filter in all {
             let mut groups = BTreeSet::from_iter(recording.matching(filter, wildcards));
-            if groups.is_empty() {
+            // `<group>` takes one word, so it cuts a list with spaces short.
+            let is_cut = groups.is_empty() && filter.ends_with(',');
+            if groups.is_empty() && !is_cut {
                 groups.extend(listed_filters(filter).flat_map(|part| recording.matching(part, wildcards)));
             }
             let meant = Vec::from_iter(groups.iter().filter_map(|name| aliases.get(name)).flatten().copied());
             groups.extend(meant);
 
-            if groups.is_empty() && (wildcards.is_foreign(filter) || recording.may_spell_group(filter)) {
+            if groups.is_empty() && (is_cut || wildcards.is_foreign(filter) || recording.may_spell_group(filter)) {
                 filters.unmatched.push(filter);
             } else if groups.is_empty() {
                 filters.unused.get_or_insert(filter);

@@ -14,6 +14,7 @@ use crate::ledger::logs::BROADCAST;
 use crate::messaging::{Group, Messaging, Redelivery, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::options::{FifoGaps, Options};
+use crate::properties::consumers;
 use crate::property::{Finding, Severity};
 use crate::table::{CHECKERS, Checker, Feed, PropertyKind};
 use crate::tally::Tally;
@@ -80,6 +81,14 @@ impl Projection<'_> {
                 let is_violated = known.severity() == Severity::Proven;
                 findings.insert(property, if is_violated { known } else { known.worst(of_lives) });
             }
+        }
+
+        if self.messaging.redelivery == Redelivery::InOrder
+            && judge.with_evidence(self.processes, self.names, |evidence| consumers::judges_offsets(evidence.end))
+            && let Some(finding) = findings.remove("fifo-order")
+        {
+            let why = "offsets alone don't tell a redelivery out of order from a return to the last commit";
+            findings.insert("fifo-order", finding.or_unproven(Some(why.to_owned())));
         }
 
         self.drop_what_is_not_owed(&mut findings, &judge);

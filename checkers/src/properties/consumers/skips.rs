@@ -105,7 +105,11 @@ pub(super) fn of_offsets(receiver: &Receiver, step: u64, end: &Ending<'_>) -> Fi
 
     let note =
         (between_sessions > 0).then(|| format!("offsets that a node missed between its sessions: {between_sessions}"));
-    finding.with_absences(&absences, &ledger.logs).noting([note])
+    let spacing = (step > 1).then(|| format!("its offsets count in steps of {step}"));
+    let has_one_step = step > 1 && first_deliveries(receiver).len() == 2;
+    let unproven =
+        has_one_step.then(|| format!("two offsets that are {step} apart don't show whether any were skipped"));
+    finding.with_absences(&absences, &ledger.logs).or_unproven(unproven).noting([note, spacing])
 }
 
 fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, Handling> {
@@ -123,7 +127,10 @@ fn holes(receiver: &Receiver, step: u64, ledger: &Ledger) -> Vec<Hole> {
     let steps = receiver.members.iter().flat_map(|node| steps_of(*node, ledger));
     let covered = steps.filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index).max();
 
-    let firsts = first_deliveries(receiver);
+    let mut firsts = first_deliveries(receiver);
+    if let Some(Item::Offset(first)) = receiver.beginning_of_excerpt(ledger) {
+        firsts = firsts.split_off(&first);
+    }
     let mut holes = Vec::new();
     for ((&from, &earlier), (&to, &later)) in firsts.iter().zip(firsts.iter().skip(1)) {
         let count = (to - from - 1) / step;

@@ -41,7 +41,7 @@ struct Watermarks(BTreeMap<Option<Node>, (u64, Handling)>);
 pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let comparisons = compare(receiver, ledger);
-    let excerpt_begins = beginning_of_excerpt(receiver);
+    let excerpt_begins = receiver.beginning_of_excerpt(ledger);
 
     let mut finding = Finding::of_safety(Tally::new(), comparisons.len().saturating_sub(1) as u64);
     let mut absences = Absences::default();
@@ -120,13 +120,6 @@ fn compare(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Comparison> {
         arrived.raise(late, ledger);
     }
     comparisons
-}
-
-/// The first offset of logs that begin in the middle, if the receiver went back before it and then repeated it.
-fn beginning_of_excerpt(receiver: &Receiver) -> Option<Item> {
-    let firsts = receiver.members.iter().filter_map(|node| receiver.deliveries.iter().find(|it| it.node == *node));
-    let first = firsts.map(|delivery| delivery.item).min().filter(|item| matches!(item, Item::Offset(_)))?;
-    receiver.deliveries.iter().filter(|delivery| delivery.item == first).nth(1).map(|_| first)
 }
 
 impl Watermarks {

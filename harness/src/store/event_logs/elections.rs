@@ -36,6 +36,10 @@ impl EventLogs {
                 value["leader"] = other.map(|other| self.nodes[other].name.clone()).into();
                 Some(Op::other(Key::StepsDown.name(), value))
             }
+            (Key::Follows, None) => {
+                value["leader"] = self.nodes[node].name.clone().into();
+                Some(Op::other(Key::Follows.name(), value))
+            }
             _ => None,
         }
     }
