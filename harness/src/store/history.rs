@@ -365,7 +365,7 @@ impl History {
         }
 
         let mut reader = Reader::new(self.bytes()?);
-        reader.next().with_context(|| self.failed())?;
+        let first = reader.next().with_context(|| self.failed())?.map(|op| op.without_index().event);
         // The header is enough if the verdict shows that no node has changed.
         let judged = self.latest_verdict();
         let roster = match reader.header() {
@@ -373,7 +373,7 @@ impl History {
             Some(header) => Roster::read(header, self.bytes()?).with_context(|| self.failed())?,
             None => Roster::default(),
         };
-        Ok(self.roster.get_or_init(|| roster))
+        Ok(self.roster.get_or_init(|| roster.with_publishers(first.as_ref())))
     }
 
     /// The names of the nodes, in the order of the header.

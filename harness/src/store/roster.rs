@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use memchr::memmem::Finder;
 use temblor_checkers::faults::FaultKind;
 use temblor_checkers::header::Header;
-use temblor_checkers::op::Kind;
+use temblor_checkers::op::{Event, Kind};
 
 use super::export::moments::Op;
 use crate::host::sort::SortCold;
@@ -28,6 +28,8 @@ pub(crate) struct RosterEntry {
     pub(crate) role: Option<(usize, String)>,
     /// Whether its role gets no requests.
     pub(crate) is_backend: bool,
+    /// Whether other nodes have a log pattern for deliveries, and this one has none.
+    pub(crate) only_sends: bool,
     /// When it was no member.
     pub(crate) absences: Vec<Period>,
     /// When it began to join, ns.
@@ -72,6 +74,18 @@ impl Roster {
             line.clear();
         }
         Ok(roster)
+    }
+
+    /// Records which nodes only send, from the first op of the history.
+    pub(crate) fn with_publishers(mut self, first: Option<&Event>) -> Self {
+        if let Some(Event::Other(header)) = first
+            && let Some(receivers) = header.value["guarantees"]["logs"]["deliver"].as_array()
+        {
+            for entry in &mut self.nodes {
+                entry.only_sends = receivers.iter().all(|name| *name != entry.name);
+            }
+        }
+        self
     }
 
     /// Whether a node's role gets no requests.

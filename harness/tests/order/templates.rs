@@ -74,9 +74,14 @@ fn the_template_for_a_work_queue_finds_a_lost_job() {
     for (filter, code, text) in [("*", 0, "validity held"), ("*[!7]", 1, "VIOLATION of validity")] {
         let temblor = Temblor::new();
         let take = "job=$(redis-cli -h $SERVER BLPOP jobs 0 | tail -1)";
-        temblor.write("worker.sh", format!("while {take}; do case $job in {filter}) echo handled $job;; esac; done"));
+        // The worker is written after the description, as by a user who first looks at which lines to log.
         temblor.run("new system my --work-queue -- sh worker.sh").expect(0);
+        temblor.write("worker.sh", format!("while {take}; do case $job in {filter}) echo handled $job;; esac; done"));
         assert_says(&temblor.run_in_time("run my-test/my.toml --nemesis none --time-limit 1 --settle 2", code), text);
+
+        if code == 1 {
+            assert_says(&temblor.run("explain results/latest"), "missing at worker1, worker2 (2 nodes)");
+        }
     }
 }
 

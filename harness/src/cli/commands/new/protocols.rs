@@ -72,7 +72,14 @@ pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs
              \x20 {description}   the port, the subscriber, and what the broker promises\n\
              \x20 {publisher}   how a message is published"
         )
-    } else if matches!(protocol, Protocol::WorkQueue | Protocol::Singleton) {
+    } else if protocol == Protocol::WorkQueue {
+        let producer = argument(&folder.join(WORK_QUEUE[1].0));
+        format!(
+            "These two files are a working example for a list in Redis. Put in your queue:\n\
+             \x20 {description}   the server, and the line that a worker logs for each job\n\
+             \x20 {producer}   how a job is enqueued; use your library if it has its own format"
+        )
+    } else if protocol == Protocol::Singleton {
         format!(
             "{description} starts Redis as the server. Put in yours, and edit the patterns to match your log lines."
         )

@@ -357,13 +357,19 @@ pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, 
     }
 
     // An interpreter's first operand is its script: `python3 -u server.py`, `java -jar server.jar`.
-    let script =
-        command.iter_mut().skip(1).find(|word| !word.starts_with('-')).filter(|word| Path::new(word).is_file());
-    if let Some(script) = script {
+    let operand = command.iter_mut().skip(1).find(|word| !word.starts_with('-'));
+    if let Some(script) = operand.filter(|word| is_script(word)) {
         *script = placed_in(folder, script)?;
         programs.push(script.clone());
     }
     Ok((command, programs))
+}
+
+/// Whether a word names a file, or a script that the user has yet to write.
+fn is_script(word: &str) -> bool {
+    const ENDINGS: [&str; 9] = [".py", ".js", ".mjs", ".ts", ".rb", ".pl", ".php", ".sh", ".jar"];
+    let is_plain = !word.contains(['{', ' ', ':']);
+    Path::new(word).is_file() || is_plain && ENDINGS.iter().any(|ending| word.ends_with(ending))
 }
 
 /// Rewrites a path from the command line for a description in `folder`. An absolute one stays as it is.

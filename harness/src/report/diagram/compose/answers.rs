@@ -105,11 +105,12 @@ impl Draft<'_> {
         holders
     }
 
-    /// Whether a node should deliver the messages. Backends, such as brokers, and nodes outside their topic need not.
+    /// Whether a node should deliver the messages. Brokers, publishers and nodes outside their topic need not.
     fn owes_delivery(&self, node: usize) -> bool {
         let name = &self.evidence.nodes[node];
         // `group` is the topic of the witness's messages, and its `outsiders` don't subscribe to it.
         !self.roster.is_backend(node)
+            && self.roster.nodes.get(node).is_none_or(|entry| !entry.only_sends)
             && self.evidence.steps.details().group.as_ref().is_none_or(|group| !group.outsiders.contains(name))
     }
 
