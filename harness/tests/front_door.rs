@@ -118,7 +118,7 @@ fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
     for (system, description) in temblor::systems::daemons::bundled() {
         temblor.run(&format!("new system mine --like {system} --folder {system}")).expect(0);
         let named = description.split("{here}/").skip(1).filter_map(|rest| rest.split(['"', '\'', ' ']).next());
-        let library = description.contains(".py").then_some("adapter.py");
+        let library = (description.contains(".py") && description.contains("adapter")).then_some("adapter.py");
         for file in named.chain(library).chain(["campaign.toml"]) {
             assert!(temblor.file(&format!("{system}/{file}")).is_file(), "{system} lacks {file}");
         }

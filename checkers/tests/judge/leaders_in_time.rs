@@ -185,6 +185,6 @@ fn the_witness_of_work_ends_when_the_bound_is_exceeded() {
     let found = history(NAMES[0], &story, &json!({})).judge();
     let last_line = found.witnesses[0].steps.iter().map(|step| step.index).max();
 
-    let shorter = history(NAMES[0], &story[..8].to_vec(), &json!({})).judge();
+    let shorter = history(NAMES[0], &story[..8], &json!({})).judge();
     assert_eq!(last_line, shorter.witnesses[0].steps.iter().map(|step| step.index).max());
 }

@@ -38,7 +38,7 @@ from common import (
 )
 
 MODE = SETTINGS["mode"]
-GROUPS = ["orders", "news"]
+GROUPS = ["shop/orders", "shop/news"]
 SEND_INTERVAL_S = 0.04
 POLL_S = 0.2
 # How long a worker keeps a message of the queue to itself.

@@ -1,8 +1,8 @@
 //! Compares verdicts from clients' logs with what really happened:
 //! `cargo bench --workspace --bench ground_truth -- logs [RUNS] [FIRST_SEED]`.
 //!
-//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py`, in its four modes,
-//! and `election.py`, in its two. They keep a journal beside their logs, from which they tell whether a promise was broken.
+//! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py` in its four modes,
+//! `election.py` in its two, and `chat.py`. They keep a journal beside their logs, which tells whether a promise was broken.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,13 +21,14 @@ const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/from_logs");
 /// The time that a demand should add to a correct run at most.
 const SLOW_S: f64 = 2.0;
 /// The systems, each with its flaws.
-const SYSTEMS: [(&str, &[&str]); 6] = [
+const SYSTEMS: [(&str, &[&str]); 7] = [
     ("live", &["drops", "swaps", "deaf", "pretends", "blocks", "late"]),
     ("durable", &["drops", "forgets", "swaps", "acks-first", "deaf", "pretends", "blocks", "misroutes"]),
     ("queue", &["drops", "forgets", "acks-first", "deaf", "pretends", "blocks"]),
     ("election", &["forgets", "stuck", "clings", "retires"]),
     ("group", &["drops", "swaps", "acks-first"]),
     ("lease", &["clings", "straggles"]),
+    ("chat", &["drops"]),
 ];
 const LEASE_PROMISES: &str = "'one-leader-at-a-time', 'all-follow-the-leader'";
 const LOGGINGS: [Logging; 6] = [
@@ -106,7 +107,11 @@ impl Case {
     /// Runs the case and counts its verdict. Keeps its files if there is none, or if it is wrong.
     fn measure(&self, results: &Mutex<Results>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let description = if self.is_election() { self.describe_election() } else { self.describe_broker() };
+        let description = match self.system {
+            "chat" => self.describe_chat(),
+            "election" | "lease" => self.describe_election(),
+            _ => self.describe_broker(),
+        };
         fs::write(folder.path().join("system.toml"), description)?;
         let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
         let (code, output) = temblor(&run, folder.path())?;
@@ -142,12 +147,12 @@ impl Case {
         Ok(())
     }
 
-    fn is_election(&self) -> bool {
-        ["election", "lease"].contains(&self.system)
-    }
-
     fn program(&self) -> String {
-        format!("{HERE}/{}.py", if self.is_election() { "election" } else { "broker" })
+        match self.system {
+            "chat" => format!("{HERE}/chat.py"),
+            "election" | "lease" => format!("{HERE}/election.py"),
+            _ => format!("{HERE}/broker.py"),
+        }
     }
 
     /// The beginning of a role's process.
@@ -155,9 +160,10 @@ impl Case {
         let Self { seed, system, flaw, logging } = *self;
         let at = 20 + mix(seed, &[4]) % 100;
         let at_exit = ["flushes", "dies"][mix(seed, &[5]) as usize % 2];
+        let others = if system == "chat" { "peers={peers}" } else { "server={server.first.address}" };
         format!(
             "[[role.{role}.process]]\nname = '{part}'\nenvironment.PYTHONDONTWRITEBYTECODE = '1'\n\
-             command = ['{}', '{part}', 'folder={{here}}', 'name={{name}}', 'server={{server.first.address}}', 'mode={system}', \
+             command = ['{}', '{part}', 'folder={{here}}', 'name={{name}}', '{others}', 'mode={system}', \
              'flaw={flaw}', 'at={at}', 'writes={}', 'at-exit={at_exit}', 'sends={}']",
             self.program(),
             logging.writes,
@@ -190,6 +196,9 @@ impl Case {
             "group" => "consumer-groups = ['sub']\npromises.logs = ['validity', 'fifo-order', 'no-creation']",
             _ => "promises.logs = ['validity', 'no-creation']",
         };
+        let has_filters = ["live", "durable"].contains(&self.system) && mix(self.seed, &[7]).is_multiple_of(2);
+        let filters =
+            if has_filters { "wildcards = 'mqtt'\nsubscribes = { sub1 = ['shop/+'], sub2 = ['#'] }" } else { "" };
         let session = if self.system == "live" { "subscribed = ['subscribed']" } else { "" };
         let outcomes = match self.sends() {
             "outcomes" => "acknowledged = ['confirmed <id>']\nabandoned = ['gave up <id>']",
@@ -203,7 +212,17 @@ impl Case {
             self.process("sub", "subscriber"),
             self.process("pub", "publisher")
         );
-        self.describe(promises, &clients)
+        self.describe(&format!("{filters}\n{promises}"), &clients)
+    }
+
+    fn describe_chat(&self) -> String {
+        format!(
+            "format = 1\nabout = 'a stand-in'\nmodel = {{ settle = '3s', patience = '600ms' }}\nrestart-forgets = true\n\
+             promises.logs = ['agreement', 'no-creation']\n[role.member]\nnodes = 3\neach.peers = '{{address}}'\n{}\n\
+             broadcast = ['sending <id>']\ndeliver = ['got <id>']\n{}\n",
+            self.process("member", "peer"),
+            self.logging.key
+        )
     }
 
     fn describe_election(&self) -> String {

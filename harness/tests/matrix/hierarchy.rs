@@ -165,6 +165,8 @@ fn columns_are_all() -> Result<(), Failed> {
         "batches-atomic",
         "deletes-stay",
         "one-leader-in-the-end",
+        "one-leader-at-a-time",
+        "all-follow-the-leader",
     ];
     let judged = judged.filter(|name| !of_descriptions.contains(name));
     let judged = judged.filter(|name| {

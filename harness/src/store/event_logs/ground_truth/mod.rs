@@ -9,11 +9,13 @@
 mod consumer_groups;
 mod damage;
 mod execution;
+mod forgetful_peers;
 mod leases;
 mod observation;
 mod oracle;
 mod recording;
 mod setup;
+mod topics;
 mod watched_run;
 
 use std::collections::BTreeMap;
