@@ -9,14 +9,16 @@ use serde_json::Value;
 use super::Judge;
 use super::nemesis::node_in;
 use super::outcome::Judged;
+use crate::ledger::Ledger;
 use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
 use crate::logs::Summary;
 use crate::op::{Names, Node, Op};
 use crate::options::Options;
+use crate::proof::Proof;
 use crate::property::Close;
 use crate::reason::Reason;
 use crate::table::{CHECKERS, Checker};
-use crate::verdict::{Judgement, Standing};
+use crate::verdict::{Judgement, NOT_PROVEN, Standing};
 
 /// The `f` of the line.
 pub(super) const RETURN: &str = "return";
@@ -55,7 +57,7 @@ pub(super) enum FirstEnding {
     Missed,
 }
 
-/// The properties that were violated or unknown at the first ending.
+/// The properties that were violated, unknown or not proven at the first ending.
 #[derive(Default)]
 pub(super) struct FirstFindings(Vec<Judged>);
 
@@ -117,8 +119,11 @@ impl Judge {
             for (checker, state) in
                 CHECKERS.iter().zip(states).filter(|(checker, _)| REPAIRABLE.contains(&checker.name))
             {
-                let finding = of_groups.weighed(checker, state, evidence);
+                let mut finding = of_groups.weighed(checker, state, evidence);
                 if stands(&finding, checker, logs) {
+                    if rests_on_logs(checker, logs) {
+                        excuse_late_lines(&mut finding, &self.ledger);
+                    }
                     findings.push(finding);
                 }
             }
@@ -162,6 +167,9 @@ impl FirstFindings {
                     *later = earlier;
                 }
                 (Judgement::Invalid, _) | (Judgement::Unknown, Judgement::Valid) => *later = earlier,
+                (Judgement::Valid, Judgement::Valid) if later.verdict.unproven().is_none() => {
+                    later.verdict.reason = earlier.verdict.reason;
+                }
                 _ => {}
             }
         }
@@ -179,6 +187,17 @@ fn stands(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
         // A buffered line that arrived after the `return` may have been written before it.
         Judgement::Invalid => !(logs.summary.may_be_buffered && rests_on_logs(checker, logs)),
         Judgement::Unknown => !rests_on_logs(checker, logs),
+    }
+}
+
+/// Turns a violation into "not proven" if each of its proofs is about a buffered log, whose lines may have come too late.
+fn excuse_late_lines(finding: &mut Judged, ledger: &Ledger) {
+    let is_buffered = |proof: &Proof| proof.nodes.iter().any(|node| ledger.is_buffered(*node));
+    let Some(proof) = finding.proofs.first() else { return };
+    if finding.proofs.iter().all(is_buffered) {
+        let why = "before nodes returned, but a buffer may have delayed those lines";
+        finding.verdict.reason = Some(format!("{NOT_PROVEN}{} {why}", proof.sentence));
+        finding.verdict.judgement = Judgement::Valid;
     }
 }
 

@@ -6,6 +6,7 @@ use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict};
 
 use crate::judge::script::header;
+use crate::judge::timed::Timed;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -453,4 +454,28 @@ fn a_lag_that_all_logs_share_excuses_no_invented_message() {
     };
     assert_eq!(no_creation(1_901), Judgement::Invalid, "n2 logged many broadcasts after it");
     assert_eq!(no_creation(2_901), Judgement::Valid, "the kill can have cut off its line");
+}
+
+#[test]
+fn a_buffered_line_that_comes_after_a_return_is_no_violation() {
+    for (flushing, judgement) in [("buffered", Judgement::Valid), ("declared", Judgement::Invalid)] {
+        let logs = json!({ "broadcast": ["n0"], "deliver": ["n1", "n2", "n3"] });
+        let guarantees = json!({ "logs": logs, "watches_logs": true, "faulty_return": true });
+        let mut history = Timed::new("agreement", &json!({ "settle_us": 1_000_000, "guarantees": guarantees }));
+        history.node(0, "broadcast", json!("a"));
+        history.node(1, "deliver", json!("a"));
+        history.node(3, "deliver", json!("a"));
+        history.nemesis("ok", "heal", json!({ "faulty": ["n3"] }));
+
+        history.now_ms = 3_000;
+        history.nemesis("info", "return", json!({ "nodes": ["n3"] }));
+        history.node(2, "deliver", json!("a"));
+        history.nemesis("ok", "heal", json!({}));
+        let flushing = json!({ "n0": "declared", "n1": "declared", "n2": flushing, "n3": "declared" });
+        history.nemesis("info", "logs-read", json!({ "anonymous": true, "flushing": flushing }));
+
+        let found = history.judge();
+        assert_eq!(found.judgement, judgement, "{found:?}");
+        assert_eq!(found.unproven().is_some(), judgement == Judgement::Valid, "{found:?}");
+    }
 }
