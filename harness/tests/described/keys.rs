@@ -21,7 +21,7 @@ const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\nversion = ['echo
 const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion = ['echo', '1']\nnodes = 4\nmin-nodes = 4\n\
     max-nodes = 2\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
     file = { path = '{data}/g', text = 'a', others = 'b', mode = '400' }\nupgrade.downgrade = true\n\
-    replicas.command = ['true']\nwildcards = 'mqtt'\nroutes.a = ['b']\n\
+    replicas.command = ['true']\n\
     membership.remove = ['true']\nsetup = [{ command = ['sh'] }]\nrole.more.process = [{ name = 'm', command = ['true'] }]\n\
     prepare = { all = ['true'], first = ['true'], others = ['true'], environment.A = 'b' }\n\
     process = { name = 'e', command = ['sh'], environment.A = 'b', environment-since.2.A = 'b', leader = [], events.e = ['x'], notable = ['x'], restart = 'always' }\n\
@@ -75,7 +75,9 @@ const OF_COMMANDS: [&str; 40] = [
 ];
 
 /// Those that the tests of order and leaders have.
-const OF_LOGS: [&str; 27] = [
+const OF_LOGS: [&str; 29] = [
+    "wildcards",
+    "routes",
     "consumer-groups",
     "restart-forgets",
     "leadership",

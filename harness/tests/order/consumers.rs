@@ -189,3 +189,27 @@ fn a_message_may_die_with_the_only_node_that_had_it() {
         temblor.run_in_time("run my.toml --plan plan.json", code);
     }
 }
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
+fn a_description_can_have_wildcards_and_routes() {
+    let wildcards = "wildcards = 'mqtt'";
+    let routes = "routes.'shop/a' = ['shop/b']";
+    for (keys, code, text) in [
+        (format!("{wildcards}\n{routes}"), 0, "OK"),
+        (wildcards.to_owned(), 1, "VIOLATION of no-creation"),
+        (routes.to_owned(), 3, "wildcards"),
+    ] {
+        let temblor = Temblor::new();
+        let script = "echo sent 1 on shop/a; echo sent 2 on shop/b; echo got 1 on shop/a; echo got 1 on shop/b; echo got 2 on shop/b";
+        describe(
+            &temblor,
+            &format!(
+                "nodes = 1\n{keys}\nsubscribes.n1 = ['shop/+']\npromises.logs = ['validity', 'no-creation']\n\
+                 [[process]]\nname = 'app'\nflushed = true\ncommand = ['sh', '-c', '{script}; exec sleep 99']\n\
+                 broadcast = ['sent <id> on <group>']\ndeliver = ['got <id> on <group>']"
+            ),
+        );
+        assert_says(&temblor.run_in_time("run my.toml --nemesis none --time-limit 0.5", code), text);
+    }
+}
