@@ -14,7 +14,7 @@ measurements=(
   "storms storms"
   "sensitivity sensitivity"
   "ground-truth ground_truth"
-  "from-logs ground_truth logs"
+  "from-logs ground_truth logs 300 7001"
   "diagnosis ground_truth diagnosis 140 2000"
   "isolation ground_truth shrink 30 1000"
   "search-pace-etcd search 5 etcd"

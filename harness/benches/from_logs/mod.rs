@@ -130,7 +130,8 @@ impl Case {
         if !is_broken {
             let seconds = demands_s(folder.path())?;
             if seconds > SLOW_S {
-                println!("seed {}, {}, {}: the demand took {seconds:.1} s", self.seed, self.system, self.logging.name);
+                let Self { seed, system, flaw, logging } = self;
+                println!("seed {seed}, {system}, flaw {flaw}, {}: the demand took {seconds:.1} s", logging.name);
             }
             results.demands_s.push(seconds);
         }
