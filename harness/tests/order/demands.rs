@@ -44,7 +44,12 @@ const ROWS: &[Row] = &[
     Row { name: "a buffered log lacks one", subscriber: ("sleeps", "flushed = false"), text: "not proven", ..RIGHT },
     Row { name: "a busy client has one in hand", subscriber: ("computes", FLUSHED), text: "not proven", ..RIGHT },
     Row { name: "batches are no buffering", subscriber: ("batches", FLUSHED), ..LOST },
-    Row { name: "a later kill excuses no earlier loss", publisher: ("drops", OUTCOMES), ..LOST },
+    Row {
+        name: "a later kill excuses no earlier loss",
+        publisher: ("drops", OUTCOMES),
+        subscriber: ("waits", FLUSHED),
+        ..LOST
+    },
     // What became of a send.
     Row { name: "an acknowledged loss", publisher: ("drops", OUTCOMES), kills: &[("pub1", 1_000)], ..LOST },
     Row {

@@ -12,12 +12,14 @@ const MESSAGES: usize = 24;
 const TOPICS: [&str; 4] = ["a.door", "a.lamp", "b.door", "a.lamp.red"];
 const PATTERNS: [(Key, &str); 3] =
     [(Key::Broadcast, "sent <id> on <group>"), (Key::Deliver, "got <id> on <group>"), (Key::Subscribed, "subscribed")];
-/// Each filter, with the positions of the topics that it matches.
-const FILTERS: [(Wildcards, [(&str, &[usize]); 3]); 3] = [
+const FILTERS: [(Wildcards, [Filter; 3]); 3] = [
     (Wildcards::Mqtt, [("#", &[0, 1, 2, 3]), ("+/door", &[0, 2]), ("a/+", &[0, 1])]),
     (Wildcards::Nats, [(">", &[0, 1, 2, 3]), ("*.door", &[0, 2]), ("a.lamp.>", &[3])]),
     (Wildcards::Amqp, [("#", &[0, 1, 2, 3]), ("#.door", &[0, 2]), ("a.lamp.#", &[1, 3])]),
 ];
+
+/// A filter, with the positions of the topics that it matches.
+type Filter = (&'static str, &'static [usize]);
 
 fn topic(message: usize, wildcards: Wildcards) -> String {
     let topic = TOPICS[message % TOPICS.len()];
