@@ -69,6 +69,12 @@ const ROWS: &[Row] = &[
     Row { name: "a probe arrives", publisher: ("finishes", PROBE), kills: &[], ..RIGHT },
     Row { name: "a probe finds a deaf node", publisher: ("finishes", PROBE), subscriber: ("deaf", FLUSHED), ..LOST },
     Row {
+        name: "an earlier kill cannot find a probe in hand",
+        publisher: ("finishes", PROBE),
+        subscriber: ("busy-then-deaf", FLUSHED),
+        ..LOST
+    },
+    Row {
         name: "a probe fails",
         publisher: ("finishes", "probe = ['false', '{id}']"),
         text: "the `probe` command failed",

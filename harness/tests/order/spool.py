@@ -36,7 +36,7 @@ def subscribe():
     acknowledged = Path("acknowledged")
     acknowledged.touch()
     began = time.time()
-    if life > 1 and story == "deaf" or life == 2 and story == "deaf-once":
+    if life > 1 and story in ("deaf", "busy-then-deaf") or life == 2 and story == "deaf-once":
         return
     if life > 1 and story == "tires":
         acknowledged.write_text("." * spool.read_text().count("\n"))
@@ -61,7 +61,8 @@ def subscribe():
         # These two wait for the kill. One that polls may be running just then, which would excuse a loss.
         if life == 1 and story in ("batches", "waits") and acknowledged.stat().st_size > 3:
             return
-        time.sleep(0.3 if story == "batches" else 0.01)
+        if story != "busy-then-deaf":
+            time.sleep(0.3 if story == "batches" else 0.01)
 
 
 Path("/run/up").touch()

@@ -45,12 +45,15 @@ impl HappensBefore {
         };
 
         // A flushed sender logs a message before it sends it, and all logs are read just before a cut is recorded.
+        // temblor records a probe itself, so that holds for a probe however its node logs.
         let logs = &cx.ledger.logs;
-        for (_, events) in logs.events.iter().filter(|(node, _)| cx.ledger.flushing(*node) == Some(Flushing::Declared))
-        {
+        for (node, events) in logs.events.iter() {
+            let is_flushed = cx.ledger.flushing(node) == Some(Flushing::Declared);
             // Of several attempts to send a message, the first one counts.
             for event in events.iter().rev() {
-                if let EventKind::Broadcast(id) | EventKind::Send(id) = event.kind {
+                if let EventKind::Broadcast(id) | EventKind::Send(id) = event.kind
+                    && (is_flushed || logs.sends.is_probe(id))
+                {
                     counts[id.at()] = moments.partition_point(|cut| cut.index < event.at.index) as u32;
                 }
             }
