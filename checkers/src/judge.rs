@@ -48,6 +48,7 @@ use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::properties::durability;
+use crate::properties::payloads::DamagedDeliveries;
 use crate::property::{Close, Delivery, Property, ReportContent};
 use crate::statistics::Availability;
 use crate::table::{CHECKERS, Checker};
@@ -77,6 +78,7 @@ pub struct Judge {
     ledger: Ledger,
     orders: Orders,
     held: HoldBack,
+    damaged: DamagedDeliveries,
     checkers: Vec<Box<dyn Property>>,
     /// The `checkers` that want deliveries.
     delivery_checkers: Vec<usize>,
@@ -165,6 +167,7 @@ impl Judge {
             ledger,
             orders: Orders::default(),
             held: HoldBack::default(),
+            damaged: DamagedDeliveries::default(),
             wanted: requests::wanted(&checkers),
             checkers,
             delivery_checkers,

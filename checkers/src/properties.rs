@@ -27,6 +27,7 @@ pub mod locks;
 pub mod log_matching;
 pub mod majority;
 pub mod offsets;
+pub mod payloads;
 pub mod payments;
 pub mod polls;
 pub mod queue;

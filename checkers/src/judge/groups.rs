@@ -76,6 +76,9 @@ impl Judge {
         let further =
             self.with_evidence(processes, names, |evidence| demands::judge(evidence, self.recording.as_deref()));
         let mut findings = GroupFindings { further, ..GroupFindings::default() };
+        findings
+            .further
+            .extend(std::mem::take(&mut self.damaged).finish(names).map(|finding| ("no-creation", finding)));
         let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
         let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
 
@@ -88,7 +91,7 @@ impl Judge {
         let rerouted = recording.rerouted();
         findings.counts = recording.counts();
         if !rerouted.is_empty() {
-            findings.further.insert("no-creation", routes::judge(&rerouted, &messaging, names));
+            findings.further.entry("no-creation").or_insert_with(|| routes::judge(&rerouted, &messaging, names));
         }
         let filters = SessionFilters::new(&recording, &rerouted, messaging.wildcards);
         let rerouted_to = BTreeSet::from_iter(rerouted.iter().map(|delivery| (delivery.from, delivery.node)));

@@ -21,6 +21,7 @@ use crate::ledger::tenures::Following;
 use crate::logs;
 use crate::messaging::SESSION;
 use crate::op::{Names, Node, Other};
+use crate::properties::payloads::DAMAGED;
 use crate::property::{Misbehaviour, NodeReport, ReportContent};
 
 impl Judge {
@@ -66,6 +67,7 @@ impl Judge {
                 self.ledger.payments.charged(self.last, node, &other.value);
                 None
             }
+            DAMAGED => return self.damaged.add(node, self.last, &other.value),
             "nonsense" => Some(ReportContent::Nonsense(text("line").unwrap_or_default().to_owned())),
             // A fault has given the node a reason to stop.
             "silent" if self.ledger.may_stop(node) => None,

@@ -1,0 +1,66 @@
+//! No creation, for contents: a node must not deliver a payload that differs from the one that was sent.
+//!
+//! Payloads are too large for a history. So the harness compares them, and records a damaged one in place of its delivery.
+
+use serde_json::Value;
+
+use crate::ledger::faults::Moment;
+use crate::op::{Message, Names, Node};
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::Finding;
+use crate::tally::{Rank, Tally};
+use crate::text::quoted;
+
+/// The `f` of such an op.
+pub const DAMAGED: &str = "damaged-delivery";
+
+/// The damaged deliveries so far.
+pub struct DamagedDeliveries(Tally<Damaged>);
+
+struct Damaged {
+    node: Node,
+    at: Moment,
+    /// Absent if too little of the payload is left to tell.
+    message: Option<Message>,
+    damage: String,
+}
+
+impl Default for DamagedDeliveries {
+    fn default() -> Self {
+        Self(Tally::new())
+    }
+}
+
+impl DamagedDeliveries {
+    pub fn add(&mut self, node: Node, at: Moment, value: &Value) {
+        let damage = || value["damage"].as_str().unwrap_or_default().to_owned();
+        self.0.add(None, Rank::First, at.index, || Damaged {
+            node,
+            at,
+            message: value["message"].as_u64(),
+            damage: damage(),
+        });
+    }
+
+    /// `None` if there were none.
+    pub fn finish(self, names: &Names) -> Option<Finding> {
+        let has_any = self.0.count(|_| true) > 0;
+        has_any.then(|| Finding::of_safety(self.0.map(|damaged| proof(&damaged, names)), 0))
+    }
+}
+
+fn proof(Damaged { node, at, message, damage }: &Damaged, names: &Names) -> Proof {
+    let name = names.name(*node);
+    let what = message.map_or("a message".to_owned(), |message| format!("m{message}"));
+    let mut points =
+        Vec::from_iter(message.map(|message| Point::find(OpRef::Request(message), "with a large payload")));
+    points.push(Point::known(*at, name, format!("delivers {what}"), format!("its payload is {}", quoted(damage))));
+    Proof {
+        sentence: format!("{name} delivered {what} with a damaged payload"),
+        points,
+        nodes: vec![*node],
+        messages: Vec::from_iter(*message),
+        shape: "damaged",
+        consequence_of: None,
+    }
+}
