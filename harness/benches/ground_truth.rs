@@ -4,6 +4,7 @@
 //! none, and records whether the flaw struck. A round runs each flaw once in each view. Logs are also checked as plain files.
 //! With the argument `diagnosis` or `shrink`, it measures whether temblor names the cause instead; see [`diagnosis`].
 //! With `logs`, it measures brokers and elections that are judged from their clients' logs; see [`from_logs`].
+//! With `blame`, it measures whether temblor tells a guilty broker from its clients; see [`from_logs::blame`].
 //! `TEMBLOR_BASELINE` names another temblor program to measure instead.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -79,6 +80,9 @@ fn main() {
 
     if env::args().any(|argument| argument == "logs") {
         return from_logs::main();
+    }
+    if env::args().any(|argument| argument == "blame") {
+        return from_logs::blame::main();
     }
 
     let rounds = env::args().find_map(|argument| argument.parse().ok()).unwrap_or(5);

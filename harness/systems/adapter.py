@@ -463,7 +463,7 @@ class Observer:
         self.sending = threading.Lock()
 
     @contextmanager
-    def broadcasting(self, message: int, group: str | int | None = None) -> Iterator[None]:
+    def broadcasting(self, message: int | str, group: str | int | None = None) -> Iterator[None]:
         """Reports a broadcast, which the block sends on the node's one ordered channel. Blocks run one at a time, so messages
         leave in the order of their reports. A report can't be taken back, so nothing in the block is a refusal.
 
@@ -471,13 +471,13 @@ class Observer:
         if not self.sending.acquire(timeout=TIMEOUT):
             raise Refused("an earlier broadcast is still being sent")
         try:
-            self._report("broadcast", message=message, group=group)
+            self._report("broadcast", message=number_of(message), group=group)
             with partly_done():
                 yield
         finally:
             self.sending.release()
 
-    def deliver(self, message: int, position: int | None = None, group: str | int | None = None) -> None:
+    def deliver(self, message: int | str, position: int | None = None, group: str | int | None = None) -> None:
         """Call this from the thread that receives. `position` counts from 1, in a log that outlives restarts."""
         self._report("deliver", message=message, pos=position, group=group)
 
@@ -492,7 +492,7 @@ class Observer:
     def applied(
         self,
         index: int,
-        message: int | None = None,
+        message: int | str | None = None,
         entry: object = None,
         state: object = None,
         group: str | int | None = None,
@@ -538,6 +538,16 @@ class Observer:
 
 
 observer = Observer()
+
+
+def number_of(message: int | str) -> int:
+    """The number of a message. With `large-payloads`, some messages are long texts that begin with their number."""
+    return int(message.partition(":")[0]) if isinstance(message, str) else message
+
+
+def decode_message(data: bytes) -> int | str:
+    """The message that was sent as `str(message).encode()`. A payload stays as it came, so that temblor can check it."""
+    return int(data) if data.isdigit() else data.decode(errors="replace")
 
 
 def is_slow_watcher() -> bool:

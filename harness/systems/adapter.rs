@@ -140,6 +140,11 @@ pub mod observer {
         report(json!({ "type": "deliver", "message": message, "group": group }));
     }
 
+    /// Like [`deliver`], for a message that came as a long text under `large-payloads`. temblor checks every byte.
+    pub fn deliver_payload(payload: &str) {
+        report(json!({ "type": "deliver", "message": payload }));
+    }
+
     /// Reports a new subscription or view. Call this before the first delivery in that session.
     pub fn session() {
         report(json!({ "type": "session" }));

@@ -21,7 +21,7 @@ from ctypes import (
     string_at,
 )
 
-from adapter import TIMEOUT, Refused, is_restart, observer, serve
+from adapter import TIMEOUT, Refused, decode_message, is_restart, observer, serve
 
 CS_OK, CS_ERR_TRY_AGAIN, CS_DISPATCH_BLOCKING, CPG_TYPE_AGREED = 1, 6, 3, 2
 GROUP = b"temblor"
@@ -76,7 +76,7 @@ class Member:
             time.sleep(0.1)
 
     def on_message(self, _handle: int, _group: int, _node: int, _pid: int, data: int, length: int) -> None:
-        observer.deliver(int(string_at(data, length)))
+        observer.deliver(decode_message(string_at(data, length)))
 
     def on_change(self, _handle: int, _group: int, _members: int, count: int, *_changes: int) -> None:
         observer.session()
@@ -85,7 +85,7 @@ class Member:
     def is_ready(self, nodes: list[str]) -> bool:
         return self.members >= (1 if is_restart() else len(nodes))
 
-    def broadcast(self, message: int) -> None:
+    def broadcast(self, message: int | str) -> None:
         if not self.members:
             raise Refused("not in the group")
         data = str(message).encode()

@@ -22,6 +22,7 @@ from adapter import (
     Switchboard,
     expect,
     is_slow_watcher,
+    number_of,
     serve,
 )
 from clients import Http
@@ -342,7 +343,7 @@ if __name__ == "__main__":
         "put key value": lambda key, value: {"revision": revision(call("kv/put", **pair(f"watched/{key}", value)))},
         "remove key": remove,
         "list": listing,
-        "broadcast message": lambda message: call("kv/put", **pair(f"message/{message}", message)),
+        "broadcast message": lambda message: call("kv/put", **pair(f"message/{number_of(message)}", message)),
         "read": lambda: {"messages": values(messages())},
         **requests(begin),
     }, log, lambda first: watch(max(1, first)))

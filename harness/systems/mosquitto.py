@@ -11,7 +11,7 @@ import threading
 import time
 from typing import Any
 
-from adapter import TIMEOUT, Refused, observer, serve
+from adapter import TIMEOUT, Refused, decode_message, number_of, observer, serve
 from paho.mqtt import client as mqtt  # type: ignore[import-untyped]
 
 TOPICS = 3
@@ -39,17 +39,17 @@ class Client:
 
     def on_message(self, _client: object, _data: object, message: Any) -> None:
         """paho acknowledges a message only after this has returned, so a kill can't lose it."""
-        observer.deliver(int(message.payload))
+        observer.deliver(decode_message(message.payload))
 
     def is_ready(self, _nodes: list[str]) -> bool:
         return self.is_subscribed.is_set()
 
-    def broadcast(self, message: int) -> None:
+    def broadcast(self, message: int | str) -> None:
         # While paho reconnects, it would send a new message before the ones that it has to repeat.
         if not self.is_subscribed.is_set():
             raise Refused("not connected")
 
-        topic = f"temblor/{message % TOPICS}"
+        topic = f"temblor/{number_of(message) % TOPICS}"
         with observer.broadcasting(message, topic):
             sent = self.client.publish(topic, str(message), AT_LEAST_ONCE)
 

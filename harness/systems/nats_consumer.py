@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 
-from adapter import Refused, observer
+from adapter import Refused, decode_message, observer
 from clients import Nats
 
 SUBJECT = "log.broadcast"
@@ -45,5 +45,5 @@ class Consumer:
             if fetched := client.fetch(self.stream, self.name, PULL_WAIT_NS):
                 ack_subject, message = fetched
                 time.sleep(WORK_S)
-                observer.deliver(int(str(message)))
+                observer.deliver(decode_message(str(message).encode()))
                 client.acknowledge(ack_subject)

@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 
-from adapter import Connection, Refused, is_restart, observer, serve
+from adapter import Connection, Refused, decode_message, is_restart, observer, serve
 
 
 class Client:
@@ -47,7 +47,7 @@ class Client:
             if words == ["PING"]:
                 self.send(connection, "PONG")
             elif words == ["MSG", "news"]:
-                observer.deliver(int(connection.line()))
+                observer.deliver(decode_message(connection.line()))
             elif words == ["MSG", "hello"]:
                 connection.line()
                 self.publish(connection, "here", self.address)
@@ -59,7 +59,7 @@ class Client:
         self.publish(self.connected(), "hello", "")
         return len(self.heard) >= (1 if is_restart() else len(nodes))
 
-    def broadcast(self, message: int) -> None:
+    def broadcast(self, message: int | str) -> None:
         connection = self.connected()
         with observer.broadcasting(message):
             self.publish(connection, "news", str(message))

@@ -17,6 +17,7 @@ mod calls;
 mod clusters;
 mod diagnosis;
 mod earlier;
+mod messages;
 mod terminal;
 
 /// A run of a few nodes, in short.

@@ -1,12 +1,14 @@
 //! The setting: everything about the system under test that drawing and validating a plan needs.
 
 mod roles;
+mod traffic;
 
 use serde::Deserialize;
 
 use crate::plan::{Ask, RequestTemplate};
 
 pub use roles::RoleSetting;
+pub use traffic::ConnectionKind;
 
 /// What links do to frames in the system's model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +77,7 @@ pub struct Setting {
 pub struct Features {
     /// Whether clients can delete registers.
     pub deletes: bool,
-    /// Whether values may be long strings.
+    /// Whether values, or the messages of broadcasts, may be long strings.
     pub large_values: bool,
     /// Whether the lease of a lock can be renewed.
     pub renewals: bool,
@@ -103,6 +105,8 @@ pub struct Features {
     pub repeats_elements: bool,
     /// Whether the first node of its main role always leads, so that nothing is served without it.
     pub fixed_primary: bool,
+    /// The connections that its nodes have opened in earlier runs. Empty unless a search has made some.
+    pub connections: Vec<ConnectionKind>,
 }
 
 /// The shape of drawn transactions. Each plan chooses what is absent.

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use self::entries::Names;
 use crate::faults::FAULTS;
-use crate::plan::{Aim, Kind, LEADER, Plan, Selection, check_time};
+use crate::plan::{Aim, Ask, Kind, LEADER, Plan, Selection, check_time};
 use crate::setting::Setting;
 use crate::workloads::LEASES_MS;
 
@@ -175,7 +175,8 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
             return Err(place.flaw(format!("`sizes` lists this request, but `{name}` does not support large values")));
         }
         // Optional requests need support from the adapter, the program that acts as the system's client.
-        let lacks_sizes = (is_large && !setting.features.large_values).then_some("large-values");
+        let ability = if operation.ask == Ask::Broadcast { "large-payloads" } else { "large-values" };
+        let lacks_sizes = (is_large && !setting.features.large_values).then_some(ability);
         if let Some(word) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
             return Err(place.flaw(format!(
                 "this request needs an adapter that supports \"{word}\", which {system} does not have"

@@ -4,6 +4,8 @@
 //! Each seed draws a system, a flaw or none, a way of logging, and a plan. The systems are `broker.py` in its four modes,
 //! `election.py` in its two, and `chat.py`. They keep a journal beside their logs, which tells whether a promise was broken.
 
+pub mod blame;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -107,14 +109,7 @@ impl Case {
     /// Runs the case and counts its verdict. Keeps its files if there is none, or if it is wrong.
     fn measure(&self, results: &Mutex<Results>) -> Result<()> {
         let mut folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let description = match self.system {
-            "chat" => self.describe_chat(),
-            "election" | "lease" => self.describe_election(),
-            _ => self.describe_broker(),
-        };
-        fs::write(folder.path().join("system.toml"), description)?;
-        let run = format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed);
-        let (code, output) = temblor(&run, folder.path())?;
+        let (code, output) = self.run(folder.path())?;
 
         let mut truth = Command::new(self.program());
         truth.args([
@@ -146,6 +141,20 @@ impl Case {
             folder.disable_cleanup(true);
         }
         Ok(())
+    }
+
+    /// Makes the run in this folder. Returns its exit code and its output.
+    fn run(&self, folder: &Path) -> Result<(i32, String)> {
+        let description = match self.system {
+            "chat" => self.describe_chat(),
+            "election" | "lease" => self.describe_election(),
+            _ => self.describe_broker(),
+        };
+        fs::write(folder.join("system.toml"), description)?;
+        temblor(
+            &format!("run system.toml --nemesis kill,pause,partition --time-limit {SECONDS} --seed {}", self.seed),
+            folder,
+        )
     }
 
     fn program(&self) -> String {

@@ -15,9 +15,7 @@ use crate::host::info;
 use crate::host::text::{counted, harmless, listed, wrap};
 use crate::store::history::History;
 use crate::store::record::facts::{RunFile, SystemIdentity};
-
-/// The file of a run in which `replay` notes how often the violation has returned.
-pub(crate) const REPLAYS: &str = "replays.json";
+use crate::store::replays::{Count, Replays};
 
 /// The report on one violation of the run in this folder. `started` says what ran, and `commands` repeat it.
 pub(crate) fn markdown(
@@ -27,8 +25,8 @@ pub(crate) fn markdown(
     started: &[String],
     commands: &str,
 ) -> Result<String> {
-    let read = |name: &str| read_within(folder, name).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
-    let [plan, replays] = ["plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
+    let plan = read_within(folder, "plan.json").ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
+    let plan = plan.unwrap_or_default();
     let record = RunFile::read(folder);
     let name = &violation.0.property;
     let definition = history.definition(name);
@@ -42,7 +40,7 @@ pub(crate) fn markdown(
     let figures = summary::figures(&summary::with_named_faults(verdict, &history.effects()));
     let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
-    let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&record, &replays));
+    let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&record, Replays::read(folder)));
     section(&mut text, "Steps to reproduce", commands);
     Ok(text)
 }
@@ -82,14 +80,20 @@ fn settings(record: &RunFile, plan: &Value) -> Vec<String> {
     facts.into_iter().filter_map(|(name, value)| Some(wrap(&format!("{name}: {}", value?), 2))).collect()
 }
 
-fn frequency(record: &RunFile, replays: &Value) -> String {
-    match (record.executor.as_deref(), replays["returned"].as_u64().zip(replays["runs"].as_u64())) {
-        (Some("sim" | "lockstep"), _) => "Always: it ran in virtual time, which is deterministic.".to_owned(),
-        (_, Some((returned, runs))) => {
-            format!("In {returned} of {} of the same plan.", counted(runs, "replay", "replays"))
-        }
-        _ => "Not measured. Run `temblor replay` to find out.".to_owned(),
+fn frequency(record: &RunFile, replays: Option<Replays>) -> String {
+    if let Some("sim" | "lockstep") = record.executor.as_deref() {
+        return "Always: it ran in virtual time, which is deterministic.".to_owned();
     }
+    let Some(Replays { count, is_part, control }) = replays else {
+        return "Not measured. Run `temblor replay` to find out.".to_owned();
+    };
+
+    let plan = if is_part { "the part of the plan that failed" } else { "the same plan" };
+    let mut text = format!("In {} of {} of {plan}.", count.returned, counted(count.runs, "replay", "replays"));
+    if let Some(Count { runs, returned }) = control {
+        let _ = write!(text, " Without any fault, in {returned} of {}.", counted(runs, "run", "runs"));
+    }
+    text
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::terminal::Paint;
 use crate::host::text::{clipped, columns, folded, harmless, wrap};
-use crate::report::diagram::diagnosis::{Diagnosis, Observations};
+use crate::report::diagram::diagnosis::{Control, Diagnosis, Observations};
 use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
@@ -34,6 +34,7 @@ use crate::store::logs::{is_error, last_lines};
 pub use crate::store::ranking::{Violation, is_broken, violations};
 use crate::store::record::events;
 use crate::store::record::facts::RunFile;
+use crate::store::replays::Replays;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
 
@@ -255,8 +256,19 @@ impl<'a> Sources<'a> {
         }
 
         let observations = Observations::read(history.bytes()?, self.violation.1).with_context(|| history.failed())?;
-        Ok(Diagnosis::new(self.material(), &observations, shrunk))
+        Ok(Diagnosis::new(self.material(), &observations, shrunk).with_control(control(history, self.violation.1)))
     }
+}
+
+/// What is known about the plan of a history without its faults. Only the first violation gets a control.
+fn control(history: &History, witness: &Witness) -> Control {
+    let Some(folder) = history.folder().filter(|folder| folder.join("plan.json").is_file()) else {
+        return Control::Impossible;
+    };
+    if !history.is_first_violation(witness) {
+        return Control::Impossible;
+    }
+    Replays::control_in(folder).map_or(Control::Untried, Control::Measured)
 }
 
 /// The traffic between the steps of a witness, if there is a trace.

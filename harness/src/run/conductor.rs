@@ -20,6 +20,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::{self, Workload};
 
 use super::commands::Outbox;
+use super::connections::Connections;
 use super::coverage::behaviours::Sightings;
 use super::coverage::reached::Reached;
 use super::inputs::InputLog;
@@ -77,6 +78,7 @@ pub struct Conductor<'a> {
     pub(super) guarantees: Guarantees,
     /// The operations and faults that wait for an event instead of a time.
     pub(super) triggers: Triggers,
+    pub(super) connections: Connections,
     /// Counts of the elections, restarts, actions and named events, which show whether the faults tested anything.
     pub(super) reached: Reached,
     /// How the system behaved, for the searches that choose further plans by coverage.
@@ -142,6 +144,7 @@ impl<'a> Conductor<'a> {
             obligations: Obligations::new(nodes).promised_by(task.header),
             guarantees: Guarantees::default(),
             triggers: Triggers::default(),
+            connections: Connections::default(),
             reached: Reached::default(),
             sightings: Sightings::default(),
             stops: Vec::new(),

@@ -11,7 +11,7 @@ use crate::store::test_cases::Junit;
 use crate::systems::daemons::Hit;
 use crate::testbed::machines::calls::CallNotice;
 use crate::testbed::machines::control::JobId;
-use crate::testbed::machines::traffic::Exchange;
+use crate::testbed::machines::traffic::{ConnectionReport, Exchange};
 
 /// Everything that can change the state of a run.
 #[derive(Clone, Debug)]
@@ -68,6 +68,8 @@ pub(crate) enum Input {
         has_torn_assertion: bool,
     },
     Traffic(Vec<Exchange>),
+    /// Machines have opened or resumed connections, or faults have met data in flight.
+    Connections(ConnectionReport),
     Call(CallNotice),
     /// A server listens on a Unix socket that tests can reach.
     SharedSocket,
@@ -232,6 +234,7 @@ impl Conductor<'_> {
                 self.own_tests.add_files(execution, junit, has_torn_assertion)
             }
             Input::Traffic(exchanges) => self.exchanged(&exchanges),
+            Input::Connections(report) => self.connections.add(report),
             Input::Call(notice) => self.noticed_call(now_ns, notice),
             Input::SharedSocket => self.own_tests.note_bypass(),
             Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),

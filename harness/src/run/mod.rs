@@ -6,6 +6,7 @@
 pub mod client_op;
 pub(crate) mod commands;
 pub mod conductor;
+mod connections;
 pub(crate) mod continuation;
 pub(crate) mod coverage;
 pub mod envelope;

@@ -15,6 +15,7 @@ use temblor_workloads::workloads::request::Record;
 
 use crate::host::text::write_number;
 use crate::run::client_op::Asked;
+use crate::run::coverage::hits::Hits;
 use crate::run::truncate;
 
 /// Writes one history.
@@ -34,6 +35,7 @@ pub struct Recorder {
     pub(super) has_effect: bool,
     /// The ids of those that had one, if anybody asks.
     pub(super) effective: Option<std::collections::BTreeSet<u32>>,
+    pub(super) hits: Hits,
     pub(crate) has_late_replies: bool,
     pub(crate) blame: Option<crate::store::record::facts::Blame>,
 }
@@ -97,6 +99,7 @@ impl Recorder {
             server: None,
             has_effect: false,
             effective: None,
+            hits: Hits::default(),
             has_late_replies: false,
             blame: None,
         };
@@ -288,6 +291,9 @@ impl Recorder {
             && let Some(effective) = &mut self.effective
         {
             effective.extend(op.id.and_then(|id| u32::try_from(id).ok()));
+        }
+        if self.effective.is_some() {
+            self.hits.note(kind, op, &evidence);
         }
         self.nemesis(kind, &op.f, &op.to_value(evidence, reason));
     }

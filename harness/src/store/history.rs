@@ -348,13 +348,18 @@ impl History {
         self.folder.as_deref()
     }
 
+    /// Whether this witness is that of the first violation of the latest verdict.
+    pub(crate) fn is_first_violation(&self, witness: &Witness) -> bool {
+        let judged = self.latest_verdict();
+        judged
+            .as_ref()
+            .is_some_and(|judged| violations(&judged.verdict).first().is_some_and(|(_, first)| *first == witness))
+    }
+
     /// The result of shrinking the run's plan, if this witness is the first violation of the latest verdict.
     pub(crate) fn shrunk(&self, witness: &Witness) -> Option<Shrunk> {
         let judged = self.latest_verdict();
-        let (property, first) = *violations(&judged.as_ref()?.verdict).first()?;
-        if first != witness {
-            return None;
-        }
+        let (property, _) = *violations(&judged.as_ref()?.verdict).first().filter(|(_, first)| *first == witness)?;
         Shrunk::read(self.folder()?, &property.property)
     }
 

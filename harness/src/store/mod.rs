@@ -21,6 +21,8 @@ pub mod logs;
 pub(crate) mod manifest;
 pub mod ranking;
 pub(crate) mod record;
+pub(crate) mod replays;
+pub(crate) mod role_faults;
 pub(crate) mod roster;
 pub(crate) mod shrunk;
 pub(crate) mod sparse;

@@ -215,6 +215,9 @@ impl System {
         let model = &self.model;
         let mut features = self.real().map(|real| real.description.features()).unwrap_or_default();
         features.transactions = self.transactions;
+        if self.asks() == Ask::Broadcast {
+            features.large_values = self.real().is_some_and(|real| real.description.has_large_payloads());
+        }
         // A description that defines its own workload has templates for the requests.
         features.requests = self.own_requests();
         features.roles = self.real().map(|real| real.description.role_settings(&nodes)).unwrap_or_default();

@@ -13,6 +13,7 @@ pub fn trials() -> Vec<Trial> {
         trial("each fault of a call leaves its evidence, and an idempotent server passes", each_form),
         trial("trying every call of a test finds an unsafe retry with one fault", every_call),
         trial("a call that only the first request makes is tried too", first_request),
+        trial("calls: a search finds a client that only retries after a gateway's error", gateway_errors),
         trial("calls: each occurrence is tried before rarer faults, and the rest count as not tried", each_occurrence),
         trial("calls: a search finds one unsafe retry among 32 of grpcio", || {
             suite("grpc", "gRPC shop.Till/Charge from client1 to n1: n1 replied OK, but client1 got a close")
@@ -129,7 +130,18 @@ fn first_request() {
     let ended = temblor.run("run orders.toml --nemesis call --for 4m --fail-fast --jobs 1 --seed 1").expect(1);
     assert_says(&ended, "at the call app -> web:80 POST /first/*");
     assert_says(&temblor.run("export --format markdown").expect(0), "failure 1 of 1");
-    assert_says(&temblor.run("export --format zip").expect(2), "choose one of its runs, such as");
+    temblor.run("export --format zip --out run.zip").expect(0);
+    temblor.run("check run.zip").expect(1);
+}
+
+fn gateway_errors() {
+    let temblor = orders(
+        "",
+        "test = [{ name = 'load', when = 'during', command = [RUN, 'web1', 'gateway'] }, { name = 'check', command = [RUN, 'web1', 'check'] }]",
+    );
+    let ended = temblor.run("run orders.toml --nemesis call --for 4m --fail-fast --jobs 1 --seed 1").expect(1);
+    assert_says(&ended, "an order is there twice");
+    assert_says(&ended, "done, but 504");
 }
 
 fn each_occurrence() {

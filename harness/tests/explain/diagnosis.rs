@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use crate::command::{Ended, Temblor, until};
 use crate::runner::Need;
 
-fn op(ms: u64, process: impl Into<Value>, kind: &str, f: &str, value: &Value) -> Value {
+pub(super) fn op(ms: u64, process: impl Into<Value>, kind: &str, f: &str, value: &Value) -> Value {
     json!({ "time": ms * 1_000_000, "process": process.into(), "type": kind, "f": f, "value": value })
 }
 
-fn request(ms: u64, f: &str, value: &Value) -> Vec<Value> {
+pub(super) fn request(ms: u64, f: &str, value: &Value) -> Vec<Value> {
     vec![op(ms, 1, "invoke", f, value), op(ms + 1, 1, "ok", f, value)]
 }
 
@@ -19,7 +19,7 @@ fn read(ms: u64, node: &str, elements: &[u64]) -> Vec<Value> {
 }
 
 /// A partition of half a second around a node. `completion` says whether it had an effect.
-fn isolate(id: u64, ms: u64, node: &str, completion: &str) -> Vec<Value> {
+pub(super) fn isolate(id: u64, ms: u64, node: &str, completion: &str) -> Vec<Value> {
     let peers = ["n1", "n2", "n3"].into_iter().filter(|peer| *peer != node);
     let cut = Vec::from_iter(peers.flat_map(|peer| [[node, peer], [peer, node]]));
     let value = json!({ "id": id, "class": "partition", "cut": cut });
@@ -38,7 +38,11 @@ fn lost_element(during: &[Vec<Value>], finally: [&[u64]; 3]) -> Temblor {
         [read(21_000, "n1", finally[0]), read(21_010, "n2", finally[1]), read(21_020, "n3", finally[2])].concat(),
     );
     ops.push(op(22_000, "nemesis", "ok", "drained", &json!({})));
+    stored(ops)
+}
 
+/// Writes these ops as a history, in the order of their times.
+pub(super) fn stored(mut ops: Vec<Value>) -> Temblor {
     ops.sort_by_key(|op| op["time"].as_u64());
     ops.iter_mut().enumerate().for_each(|(index, op)| op["index"] = json!(index));
     let temblor = Temblor::new();
@@ -47,7 +51,7 @@ fn lost_element(during: &[Vec<Value>], finally: [&[u64]; 3]) -> Temblor {
 }
 
 /// The wrong node, and the ids of the suspects.
-fn diagnosis(temblor: &Temblor) -> Value {
+pub(super) fn diagnosis(temblor: &Temblor) -> Value {
     let diagnosis = &temblor.run("check . --json").expect(1).verdicts()[0]["diagnosis"];
     json!([
         diagnosis["node"],
@@ -149,6 +153,26 @@ fn the_control_clears_a_suspect_that_only_happened_to_be_there() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
+fn a_campaign_runs_the_control_and_its_reports_have_the_counts() {
+    for (script, text) in [
+        ("trap 'echo leads 7; exit' TERM", "The bug needs no fault: without any, the plan failed in 3 of 3 runs"),
+        ("[ $1 = 1 ] || trap 'echo leads 1' CONT", "Without any fault, the plan passed 3 of 3 runs"),
+    ] {
+        let temblor = two_leaders(script);
+        let scenario = "[[scenario]]\nsystems = ['my.toml']\nfaults = ['pause']\ntime-limit = '2s'";
+        temblor.write("campaign.toml", format!("runs = 1\n{scenario}"));
+        temblor.run("campaign campaign.toml --seed 1").expect(1);
+
+        let ended = temblor.run("explain results/latest/runs/000000").expect(0);
+        assert!(ended.out_has(text), "{}", ended.out);
+        assert!(temblor.read("results/latest/runs/000000/report.html").contains(text));
+        assert!(!temblor.run("export --format markdown").expect(0).out_has("Not measured"));
+        temblor.run("export --format zip --out run.zip").expect(0);
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
 fn shrinking_proves_a_pair_of_faults() {
     let text = shrunk("trap 'echo leads 7' CONT");
     assert!(text.contains("needs pause #1 at n1 and pause #2 at n2, and no other fault"), "{text}");
@@ -201,7 +225,7 @@ fn a_fault_that_began_after_the_violation_is_not_its_cause_whatever_shrinking_ha
 
     assert_eq!(diagnosis(&temblor), json!(["n2", [1]]));
     assert!(
-        ended.out_has("A smaller plan fails too, with only partition #2") && !ended.out_has("needs"),
+        ended.out_has("has partition #2, but that began after this violation") && !ended.out_has("needs"),
         "{}",
         ended.out
     );

@@ -1,5 +1,7 @@
 """`orders.py serve`: a list behind HTTP. `orders.py HOST`: an adapter that retries. `orders.py HOST NAME`: tests."""
 
+import contextlib
+import http.client
 import json
 import os
 import socket
@@ -36,6 +38,17 @@ def call(line, headers=""):
             threading.Event().wait(0.05)
 
 
+def post_through_gateway():
+    """Retries only if a gateway had no reply for it."""
+    for _ in range(2):
+        connection = http.client.HTTPConnection(sys.argv[1], timeout=0.5)
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            connection.request("POST", "/orders/1")
+            if connection.getresponse().status in (502, 504):
+                continue
+        return
+
+
 def answer(request):
     body = request["body"]
     path = first.pop() if first and body["type"] == "add" else "orders"
@@ -59,6 +72,8 @@ elif "locks" in sys.argv:
         print(os.environ["TEMBLOR_SEED"], file=seeds)
     call("PUT /bucket", "If-None-Match: *\r\nx-amz-content-sha256: 0\r\n")
     call("PUT /other", "If-None-Match: *\r\n")
+elif "gateway" in sys.argv:
+    post_through_gateway()
 elif "many" in sys.argv:
     for order in ["search", *range(20)]:
         call(f"POST /orders/{order}")

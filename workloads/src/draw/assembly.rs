@@ -107,6 +107,7 @@ impl Draft<'_> {
         self.plan.faults.retain(
             |fault| !matches!(&fault.fault, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty()),
         );
+        self.remove_prevented_faults();
 
         // Add clients that keep their locks until the end, drop the requests in periods that scenes want quiet, and
         // move requests away from dead nodes. The later steps need them sorted by time.

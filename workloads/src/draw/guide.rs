@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::scenes::grammar::{Point, Value, pairs};
+use crate::setting::ConnectionKind;
 
 /// The wishes of a search for one plan of a real system.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +25,8 @@ pub struct Guide {
     pub files: Vec<String>,
     /// Whether the nodes get served disks, even if no fault needs them.
     pub serves_disks: bool,
+    /// The connections that earlier runs had.
+    pub connections: Vec<ConnectionKind>,
 }
 
 /// The rate of a run, against the system's usual one.

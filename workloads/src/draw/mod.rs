@@ -18,6 +18,7 @@
 //! *broadcasts*, it means client requests of any workload. A *frame* is a message between nodes.
 
 mod assembly;
+mod breaks;
 mod clients;
 mod ending;
 mod faults;
@@ -26,6 +27,7 @@ pub mod items;
 mod maelstrom;
 mod mutation;
 mod pace;
+mod prevented;
 mod random;
 mod requested;
 mod scenes;
@@ -188,7 +190,9 @@ pub fn draw_guided(
     seed: u64,
     guide: &Guide,
 ) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
-    draw_with(setting, wishes, seed, Some(guide))
+    let mut setting = setting.clone();
+    setting.features.connections.extend(guide.connections.iter().cloned());
+    draw_with(&setting, wishes, seed, Some(guide))
 }
 
 /// The shortest run in which a real system has a scene for each requested fault, us.
@@ -297,6 +301,12 @@ fn clients_max(pattern: Pattern, setting: &Setting, wishes: &Wishes) -> Option<u
     (pattern == Pattern::Contended).then_some(few.max(for_rate))
 }
 
+/// Whether no adapter gets requests, so that only the user's own tests and programs make the load.
+fn has_no_requests(workload: &Workload, setting: &Setting) -> bool {
+    // With `Ask::Own`, clients send the requests that the description defines, which are in `features.requests`.
+    workload.requests.is_empty() && setting.asks == Ask::Own && setting.features.requests.is_empty()
+}
+
 fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {
     if setting.nodes.is_empty() {
         return Err(DrawError("a plan needs at least one node".to_owned()));
@@ -344,10 +354,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Whether only the user's own tests make the load.
     fn has_no_requests(&self) -> bool {
-        // With `Ask::Own`, clients send the requests that the description defines, which are in `features.requests`.
-        self.workload.requests.is_empty() && self.setting.asks == Ask::Own && self.setting.features.requests.is_empty()
+        has_no_requests(self.workload, self.setting)
     }
 
     fn sort(&mut self) {

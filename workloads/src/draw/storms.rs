@@ -7,8 +7,9 @@
 use rand::seq::SliceRandom;
 
 use super::requested::selection;
+use super::scenes::links::links;
 use super::{Draft, DrawError, Wishes, check_size, steady};
-use crate::plan::{Kind, Link, Plan, Scene, When};
+use crate::plan::{Direction, Kind, Link, Plan, Scene, When};
 use crate::setting::Setting;
 use crate::workloads::Pattern;
 
@@ -36,9 +37,11 @@ pub struct StormLimits {
     pub length_max_us: Option<u64>,
 }
 
-/// A storm in the making. It hits the nodes of the main role.
+/// A storm in the making. It hits the nodes of one role.
 struct Storm<'a> {
     draft: Draft<'a>,
+    /// The nodes of other roles whose links with that role it disturbs, if the role has no links within itself.
+    outsiders: Vec<String>,
     /// The unit of its times, us.
     patience_us: u64,
     /// The nodes that the model lets it crash or leave faulty.
@@ -58,9 +61,11 @@ pub fn draw_storm(
     let workload = selection::workload(&wishes.workload, setting)?;
     check_size(setting, wishes)?;
     let (mut targets, _) = selection::choose(setting, wishes)?;
-    targets.retain(|target| target.role == 0 && target.aim.is_none() && FAULTS.contains(&target.fault.name));
+    targets.retain(|target| target.aim.is_none() && FAULTS.contains(&target.fault.name));
     let roles = setting.by_role();
-    let mut storm = Storm::new(Draft::new((setting, &roles), wishes, workload, targets, seed));
+    let mut draft = Draft::new((setting, &roles), wishes, workload, targets, seed);
+    let role = draft.choose_role_of_storm();
+    let mut storm = Storm::new(draft, role);
     if !storm.choose_length(limits) {
         return Ok(None);
     }
@@ -68,7 +73,7 @@ pub fn draw_storm(
     storm.add_requests(limits);
     storm.draft.plan.nodes.clone_from(&setting.nodes);
     storm.draft.add_base_latency();
-    storm.draft.plan.nodes.clone_from(&roles[0].nodes);
+    storm.draft.plan.nodes.clone_from(&roles[role].nodes);
     if !storm.add_faults() {
         return Ok(None);
     }
@@ -86,16 +91,38 @@ pub fn draw_storm(
     Ok(Some(draft.plan))
 }
 
+impl Draft<'_> {
+    /// Keeps the targets of one role, and returns its position: the main role, unless the system has clients of its own.
+    fn choose_role_of_storm(&mut self) -> usize {
+        let mut role = 0;
+        if self.setting.has_tested_clients() && !self.targets.is_empty() {
+            let mut targets = self.targets.clone();
+            self.keep_one_side(&mut targets);
+            role = self.any_of(&targets).role;
+        }
+        self.targets.retain(|target| target.role == role);
+        self.faults = selection::faults_of(self.targets.iter());
+        role
+    }
+}
+
 impl<'a> Storm<'a> {
-    fn new(mut draft: Draft<'a>) -> Self {
+    fn new(mut draft: Draft<'a>, role: usize) -> Self {
         let mut patience_us = draft.patience_us();
         if draft.setting.foreign && draft.one_in(2) {
             patience_us = draft.log_uniform(UNKNOWN_PATIENCE_US.0, UNKNOWN_PATIENCE_US.1);
         }
-        let mut victims = draft.roles[0].nodes.clone();
+        let mut victims = draft.roles[role].nodes.clone();
         victims.shuffle(&mut draft.chance);
-        victims.truncate(draft.roles[0].faulty_max as usize);
-        Self { draft, patience_us, victims }
+        victims.truncate(draft.roles[role].faulty_max as usize);
+
+        let setting = draft.setting;
+        let mut outsiders = Vec::new();
+        if let Some(own) = setting.features.roles.get(role).filter(|own| !setting.talk(own, own)) {
+            let talking = setting.features.roles.iter().filter(|other| setting.talk(own, other));
+            outsiders.extend(talking.flat_map(|other| other.nodes.clone()));
+        }
+        Self { draft, outsiders, patience_us, victims }
     }
 
     /// Returns whether it fits the limits.
@@ -146,7 +173,7 @@ impl<'a> Storm<'a> {
         let before = self.draft.plan.faults.len();
         // With few kinds of fault, all may be switched off by chance.
         for _ in 0..20 {
-            if self.draft.plan.nodes.len() > 1 {
+            if self.draft.plan.nodes.len() > 1 || !self.outsiders.is_empty() {
                 self.disturb_links();
                 if self.is_on("partition", 80) {
                     self.add_partitions();
@@ -211,8 +238,8 @@ impl<'a> Storm<'a> {
                 Some(for_us),
                 Kind::Partition { shape: String::new(), mode, cut, around_leader: None },
             );
-            // Two nodes have only one way to be cut.
-            at_us += if nodes.len() == 2 { 2 * for_us } else { for_us };
+            // One or two nodes have only one way to be cut.
+            at_us += if nodes.len() <= 2 { 2 * for_us } else { for_us };
         }
     }
 
@@ -297,7 +324,14 @@ impl<'a> Storm<'a> {
 
     fn links(&self, is_wanted: impl Fn(&String, &String) -> bool) -> Vec<Link> {
         let nodes = &self.draft.plan.nodes;
-        let all = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from.clone(), to.clone())));
-        all.filter(|(from, to)| from != to && is_wanted(from, to)).collect()
+        let mut all = Vec::new();
+        for node in nodes {
+            all.extend(match self.outsiders.is_empty() {
+                true => links(node, nodes, Direction::Out),
+                false => links(node, &self.outsiders, Direction::Both),
+            });
+        }
+        all.retain(|(from, to)| from != to && is_wanted(from, to));
+        all
     }
 }

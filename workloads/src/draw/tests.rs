@@ -21,6 +21,7 @@ mod scenes;
 mod stories;
 mod storms;
 mod strangers;
+mod traffic;
 
 /// A system on fair-loss links of which all nodes but one may crash.
 pub(crate) fn setting(nodes: usize) -> Setting {

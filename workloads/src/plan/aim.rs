@@ -84,6 +84,12 @@ impl Aim {
         Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new(), at: None }
     }
 
+    /// Whether an aim such as `app` or `app/db` includes the links between two roles, in either direction.
+    pub(crate) fn covers(&self, one: &str, other: &str) -> bool {
+        let joins = |(near, far): (&str, &str)| self.role == near && self.peer.as_ref().is_none_or(|peer| peer == far);
+        [(one, other), (other, one)].into_iter().any(joins)
+    }
+
     /// Splits a name for `--nemesis`, such as `kill:db`, into the fault and its aim.
     pub fn split(name: &str) -> (&str, Option<Self>) {
         name.split_once(':').map_or((name, None), |(fault, aim)| (fault, Some(aim.to_owned().into())))

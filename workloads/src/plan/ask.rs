@@ -160,7 +160,7 @@ impl Ask {
 
     /// Whether its number is a value that the system stores, and that may be large.
     pub(crate) fn has_value(self) -> bool {
-        matches!(self, Ask::Write | Ask::Cas | Ask::Add | Ask::Send | Ask::Put)
+        matches!(self, Ask::Write | Ask::Cas | Ask::Add | Ask::Send | Ask::Put | Ask::Broadcast)
     }
 
     /// How much the request with this number adds to a counter, if this node receives it.

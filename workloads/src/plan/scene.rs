@@ -57,6 +57,14 @@ pub enum Condition {
     Fault(u32),
     /// Every test of the load has ended once.
     Tested,
+    /// Since the latest fault of links began, the node has opened a TCP connection, or resumed one that had lost packets.
+    Connected {
+        /// The node's name.
+        node: String,
+        /// The server's port. Absent: any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        port: Option<u16>,
+    },
 }
 
 impl Scene {
@@ -69,6 +77,7 @@ impl Scene {
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         let named = self.until.iter().flatten().flat_map(|condition| match condition {
             Condition::Served(nodes) | Condition::Answered(nodes) => &nodes[..],
+            Condition::Connected { node, .. } => std::slice::from_ref(node),
             Condition::Tested | Condition::Ready | Condition::Fault(_) => &[],
         });
         named.chain(&self.leader)
@@ -83,6 +92,7 @@ impl Scene {
                 named.retain(|node| nodes.contains(node));
                 !named.is_empty()
             }
+            Condition::Connected { node, .. } => nodes.contains(node),
             Condition::Fault(id) => faults.contains(id),
             Condition::Tested | Condition::Ready => true,
         });

@@ -28,6 +28,12 @@ pub struct RoleSetting {
     pub events: Vec<String>,
     /// The fewest members that it needs, if its members can change.
     pub min_members: Option<usize>,
+    /// Whether its nodes only call others. A role without daemons is a client in any case.
+    pub is_client: bool,
+    /// Whether a promise is about what its nodes report.
+    pub is_checked: bool,
+    /// The names of the roles that its nodes probably call, including its own if they are peers.
+    pub calls: Vec<String>,
 }
 
 impl Setting {

@@ -10,6 +10,7 @@ pub(super) const READ: RequestType = RequestType {
     effect: Effect::Read,
     result: Some("messages"),
     record: Record::List,
+    returned: |result| result.as_array_mut().into_iter().flatten().collect(),
     ..request!("read", "reads-complete")
 };
 

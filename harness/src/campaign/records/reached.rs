@@ -16,6 +16,7 @@ use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
 use crate::store::logged_errors::LoggedErrors;
 use crate::store::record::facts::{CopyFacts, ReachedFacts, RunFacts};
+use crate::store::role_faults::RoleFaults;
 
 /// Why runs with assertions prove nothing.
 pub(crate) const UNEVALUATED: &str = "no run evaluated an `always` assertion";
@@ -64,6 +65,9 @@ pub struct Reached {
     pub(crate) background: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<CopyFacts>,
+    /// The faults that took effect at each role.
+    #[serde(skip_serializing_if = "RoleFaults::is_empty")]
+    pub(crate) roles: RoleFaults,
     /// The planned faults that were skipped.
     pub skipped_faults: u64,
     /// In a search: the behaviours that no run had shown before.
@@ -209,6 +213,7 @@ impl Reached {
             elections,
             background,
             copies,
+            roles,
         } = facts.reached.clone()?;
         Some(Self {
             elections,
@@ -223,6 +228,7 @@ impl Reached {
             excused_exits,
             background,
             copies,
+            roles,
             skipped_faults: facts.skipped_faults,
             ..Self::default()
         })
@@ -252,6 +258,7 @@ impl Reached {
             differing_rounds: one.differing_rounds.saturating_add(other.differing_rounds),
             checked_parts: one.checked_parts.into_iter().chain(other.checked_parts).reduce(u64::saturating_add),
         });
+        self.roles.add_all(&other.roles);
         self.load_failures.add_all(&other.load_failures);
         self.logged_errors.add_all(&other.logged_errors);
         self.excused_exits.add_all(&other.excused_exits);

@@ -80,6 +80,17 @@ pub struct RerunResult {
     pub(crate) others: Vec<(Cause, PathBuf)>,
 }
 
+/// What the first replays of a new failure showed.
+#[derive(Debug, Default)]
+pub(crate) struct Examination {
+    /// The runs of its plan, on real processes.
+    pub replays: Tries,
+    /// The runs of that plan without any fault.
+    pub control: Tries,
+    /// The different failures that showed meanwhile, each with the folder of its run.
+    pub others: Vec<(Cause, PathBuf)>,
+}
+
 impl Regression {
     /// Runs it again until it fails, or so often, or until the time is over; `scratch` is for the nodes' files.
     pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
@@ -135,28 +146,21 @@ impl Regression {
     }
 
     /// Like [`Regression::examine`], with a runner that also knows which failures a campaign expects.
-    /// Returns the different failures that showed meanwhile, each with the folder of its run in `scratch`.
-    pub(crate) fn examine_with(
-        &mut self,
-        runner: &Runner,
-        scratch: &Path,
-        time: &TimeLeft,
-    ) -> Result<Vec<(Cause, PathBuf)>> {
-        let mut others = Vec::new();
+    pub(crate) fn examine_with(&mut self, runner: &Runner, scratch: &Path, time: &TimeLeft) -> Result<Examination> {
+        let mut examination = Examination::default();
         if self.is_real() {
             let evidence = self.observe(runner, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
-            others.extend(evidence.others);
+            examination.others.extend(evidence.others);
+            examination.replays = evidence.tries;
             self.found = Some(evidence.tries).filter(|tries| tries.of > 0);
             self.symptoms = evidence.symptoms;
         }
-        // The runs without faults help to recognise the failure later, and simplify its plan. A search can skip them if the failure has
-        // an error message: that identifies it, and the search shrinks the plan next.
-        let is_search = time.bound.is_some();
-        let can_skip = is_search && self.identity().error().is_some();
-        if !self.plan.faults.is_empty() && !can_skip {
+        // No ranking can tell whether a bug needs any fault. The control also helps to recognise the failure later.
+        if !self.plan.faults.is_empty() {
             let calm = calm(&self.plan);
             let evidence = self.observe(runner, scratch, &calm, self.attempts(), time)?;
-            others.extend(evidence.others);
+            examination.others.extend(evidence.others);
+            examination.control = evidence.tries;
             // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try with faults.
             let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
             let is_sure = is_sure && evidence.tries.of == self.attempts();
@@ -170,7 +174,7 @@ impl Regression {
                 self.symptoms = evidence.symptoms;
             }
         }
-        Ok(others)
+        Ok(examination)
     }
 
     /// In virtual time, a plan always gives the same history.

@@ -152,7 +152,8 @@ pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
     shown.iter().map(line).chain(rest).collect()
 }
 
-/// A line for each system with actions or events that it never reached, and one for each doubt about its replicas or background requests.
+/// Lines for each system: the actions or events that it never reached, the faults of its roles, and doubts about its replicas or
+/// background requests.
 pub(super) fn never(summary: &Summary) -> Vec<String> {
     let line = |all: &[Unreached]| {
         let names: Vec<String> = all
@@ -175,13 +176,8 @@ pub(super) fn never(summary: &Summary) -> Vec<String> {
         let reached = Reached::sum(cells.map(|other| &other.reached)).unwrap_or_default();
         let has_others = summary.matrix.iter().any(|other| !is_same_system(&other.system, &cell.system));
         let prefix = if has_others { format!("{}: ", cell.system) } else { String::new() };
-        lines.extend(
-            reached
-                .idle_kinds()
-                .into_iter()
-                .chain(reached.suspicious_agreement())
-                .map(|line| format!("{prefix}{line}")),
-        );
+        let doubts = reached.idle_kinds().into_iter().chain(reached.suspicious_agreement());
+        lines.extend(reached.roles.lines().into_iter().chain(doubts).map(|line| format!("{prefix}{line}")));
     }
     lines
 }

@@ -8,6 +8,7 @@
 //! `follow_up` runs one `Stage`. Stages pass on their progress only through the journal (the campaign's log of results)
 //! and the regressions' files, so each begins by reading both. `Open::shrink` is in `shrinking.rs`.
 
+mod counts;
 mod shrinking;
 
 use std::sync::Mutex;
@@ -17,17 +18,17 @@ use anyhow::Result;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shorter_chains;
 
+use self::counts::Replayed;
 use super::causes::{Example, examples, outliers};
 use super::longer_wait::{LongerWait, depends_on_wait};
 use super::{failure_rate_note, is_shrunk_later, other_failure, replays};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entry::{Entries, Entry};
-use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::journal::Journal;
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
-use crate::campaign::regression::rerun::TimeLeft;
+use crate::campaign::regression::rerun::{Examination, TimeLeft};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
@@ -45,7 +46,7 @@ const CLOSING: Duration = Duration::from_millis(700);
 /// The parts of a follow-up, in their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Learns how often a failure returns, and whether a longer wait ends it.
+    /// Learns how often a failure returns, whether it needs any fault, and whether a longer wait ends it.
     Replay,
     /// Tries the most suspicious faults alone. Every failure gets this before any is shrunk further.
     Isolate,
@@ -209,7 +210,7 @@ impl<'a> Open<'a> {
 
     /// Opens the folder of the failed run.
     fn past(&self) -> Result<PastRun> {
-        PastRun::open(&self.context.folder.below(&CampaignFolder::run(self.run.k)))
+        PastRun::open(&self.folder())
     }
 
     /// Saves the progress so far. An outlier only gets a line, because the regression belongs to the example.
@@ -224,6 +225,7 @@ impl<'a> Open<'a> {
         self.line.learn(&self.regression);
         self.state.replays = replays(&self.regression);
         self.line.unshrunk = failure_rate_note(&self.regression)
+            + &self.control_note()
             + &self.state.longer_wait
             + &self.state.shrinking_note
             + self.state.situation_note();
@@ -254,36 +256,49 @@ impl<'a> Open<'a> {
         let episode = self.run.item().and_then(|item| item.episode);
         let Some([alone, beginning]) = plan.as_ref().zip(episode).and_then(|(plan, at)| shorter_chains(plan, at))
         else {
-            return self.replay(plan, took, until, width);
+            let is_own_plan = plan.is_some();
+            let examination = self.replay(plan, took, until, width)?;
+            if let Some(examination) = examination.as_ref().filter(|_| is_own_plan) {
+                self.keep_counts(examination, Replayed::Whole);
+            }
+            return Ok(examination.is_some());
         };
 
         // Of a chain, first replay only the episode that failed.
         let episodes = beginning.plan.episodes().len() as u32;
-        let mut is_judged = self.replay(Some(alone.plan), took / episodes, until, width)?;
+        let Some(mut examination) = self.replay(Some(alone.plan), took / episodes, until, width)? else {
+            return Ok(false);
+        };
         // If that passes, the failure still stands. It may need the earlier episodes.
-        if episodes > 1 && is_judged && self.regression.percent() == 0 {
-            is_judged |= self.replay(Some(beginning.plan), took, until, width)?;
+        if episodes > 1 && self.regression.percent() == 0 {
+            examination = self.replay(Some(beginning.plan), took, until, width)?.unwrap_or(examination);
         }
+        self.keep_counts(&examination, Replayed::Part);
 
         // If neither has failed, go back to the whole chain: only a plan that has failed may replace it.
-        if is_judged
-            && self.regression.percent() == 0
+        if self.regression.percent() == 0
             && let Some(plan) = plan
         {
             self.regression.plan = self.regression.adopted(plan);
         }
-        Ok(is_judged)
+        Ok(true)
     }
 
-    /// Replays the regression, with another plan if one is given. Returns whether any try was judged. `took` is the
+    /// Replays the regression, with another plan if one is given. Returns `None` if no try was judged. `took` is the
     /// expected duration of one try.
-    fn replay(&mut self, plan: Option<Plan>, took: Duration, until: Option<Instant>, width: usize) -> Result<bool> {
+    fn replay(
+        &mut self,
+        plan: Option<Plan>,
+        took: Duration,
+        until: Option<Instant>,
+        width: usize,
+    ) -> Result<Option<Examination>> {
         let cell = self.cell();
         // No try begins that would probably end after `until`. A search also stops the running ones at that time.
         let search_deadline = if cell.system.search.is_some() { until } else { None };
         let time = TimeLeft::new(until, took).bounded(search_deadline, width);
         if self.context.is_interrupted() || !time.is_enough() {
-            return Ok(false);
+            return Ok(None);
         }
 
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
@@ -298,18 +313,18 @@ impl<'a> Open<'a> {
         // failure still stands, so that is no error.
         let scratch = self.context.scratch()?;
         let runner = tried.settings_in(cell, &self.context.definition.base).and_then(RunSettings::runner);
-        let Ok(others) = runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)) else {
-            return Ok(false);
+        let Ok(examination) = runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)) else {
+            return Ok(None);
         };
-        for (cause, replay) in others {
-            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, cell, &cause, &replay)?);
+        for (cause, replay) in &examination.others {
+            self.state.replay_failures.extend(other_failure::save(self.context, self.run.k, cell, cause, replay)?);
         }
 
         if tried.found.is_none() {
-            return Ok(false);
+            return Ok(None);
         }
         self.regression = tried;
-        Ok(true)
+        Ok(Some(examination))
     }
 
     /// Whether a search has found that the system did not recover, and has yet to give it more time.

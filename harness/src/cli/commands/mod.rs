@@ -29,6 +29,7 @@ mod shrink;
 mod test;
 
 use self::campaign::Detail;
+use crate::cli::args::report::ExportFormat;
 use crate::cli::args::run_path::choose_failure;
 use crate::cli::args::up::ClusterVerb;
 use crate::cli::{Cli, Flags, Verb};
@@ -97,7 +98,9 @@ fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
         Verb::Report(args) => choose_failure(&mut args.run),
         Verb::Replay(args) => choose_failure(&mut args.run),
         Verb::Shrink(args) => choose_failure(&mut args.run),
-        Verb::Export(args) if flags.exports_markdown => choose_failure(&mut args.run),
+        Verb::Export(args) if flags.exports_markdown || args.format == ExportFormat::Zip => {
+            choose_failure(&mut args.run)
+        }
         _ => {}
     }
     let done = match cli.verb {

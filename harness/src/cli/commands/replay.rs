@@ -27,7 +27,6 @@ use crate::executor::virtual_time::is_clockless;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
-use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::settings::RunSettings;
@@ -39,6 +38,7 @@ use crate::store::diff::Difference;
 use crate::store::history::{History, as_then, options};
 use crate::store::ranking::names;
 use crate::store::record::RunRecord;
+use crate::store::replays::Replays;
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
@@ -293,8 +293,7 @@ fn caveat(exit: Exit) -> &'static str {
 fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
     if args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
         // Only a bug report reads it, and the folder may be read-only.
-        let _ =
-            replace(&past.folder.join(REPLAYS), json!({ "runs": runs, "returned": returned }).to_string().as_bytes());
+        let _ = Replays::of_plan(&past.folder, runs, returned).write(&past.folder);
     }
 }
 

@@ -26,6 +26,15 @@ impl ProcessExecutor<'_> {
         }
     }
 
+    /// Reports the connections that the nodes of a real system have opened or resumed since the last call.
+    pub(super) fn read_connections(&mut self) {
+        if let Network::Packets(network) = &self.network
+            && let Some(report) = network.report_connections()
+        {
+            self.apply(Input::Connections(report));
+        }
+    }
+
     /// Reports whether a running server has a Unix socket that is meant for clients on other nodes.
     pub(super) fn look_for_shared_socket(&mut self) {
         let tests_run_during_faults = self.conductor.tracks_test_traffic();

@@ -22,6 +22,7 @@ use crate::run::envelope::{self, Body, CONTROLLER};
 use crate::run::inputs::Input;
 use crate::run::node_output::{self, NodeOutput};
 use crate::run::order::{self, Misdeed};
+use crate::run::requests::large_values;
 use crate::run::services::{self, Call};
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::probe::{NOT_READY, UNHEALTHY};
@@ -150,7 +151,13 @@ impl ProcessExecutor<'_> {
         envelope::check_source(line, self.setup.plan)?;
 
         match envelope.dest.as_ref() {
-            "observer" => return Ok(Some(NodeOutput::Indication(node_output::indication(envelope.body, &body)?))),
+            "observer" => {
+                return Ok(Some(NodeOutput::Indication(large_values::indication(
+                    envelope.body,
+                    &body,
+                    self.setup.plan,
+                )?)));
+            }
             // The node has read the system's replicated log again, as it was asked to.
             CONTROLLER if body.kind == "reread_ok" => self.apply(Input::Reread(node)),
             // Any other reply after `init_ok` is to `topology`.

@@ -53,6 +53,7 @@ impl ProcessExecutor<'_> {
     /// Reports everything that is polled: packets, remote calls, and the logs of all nodes.
     pub(super) fn read_all_logs(&mut self, extent: Extent) {
         self.read_traffic();
+        self.read_connections();
         self.read_remote_calls();
         for node in 0..self.node_handles.len() {
             self.read_logs(node, extent);

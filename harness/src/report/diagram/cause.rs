@@ -53,7 +53,7 @@ impl Diagram {
         }
 
         let window = opening.window.iter().map(|sentence| vec![sentence.clone()]);
-        window.chain([cause, Vec::from_iter(opening.others.clone())]).collect()
+        window.chain([cause, Vec::from_iter(opening.others.clone()), Vec::from_iter(opening.control.clone())]).collect()
     }
 
     /// What the drawing shows of faults, for a diagram without a diagnosis.

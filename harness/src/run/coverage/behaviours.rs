@@ -17,6 +17,7 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::{Spot, Stage};
 use temblor_workloads::plan::{Behaviour, Call};
+use temblor_workloads::setting::ConnectionKind;
 
 use crate::host::pattern::{contains, folded, is_stack_frame, template, template_of_path};
 use crate::run::conductor::Conductor;
@@ -76,6 +77,12 @@ pub(crate) struct Observed {
     pub harm_ns: Option<RangeInclusive<u64>>,
     /// The remote calls of a run that records them.
     pub calls: super::calls::RemoteCalls,
+    /// The kinds of connection between the nodes.
+    #[serde(default)]
+    pub connections: BTreeSet<ConnectionKind>,
+    /// The ids of the faults that lost data on a connection, or reset one with data in flight.
+    #[serde(default)]
+    pub met_data: BTreeSet<u32>,
     /// What the run was waiting for, if it was interrupted.
     pub awaited: Option<Awaited>,
 }
@@ -305,6 +312,8 @@ impl Conductor<'_> {
             served: served.map(|((scene, node), _)| (*scene, self.name(*node).to_owned())).collect(),
             harm_ns: None,
             calls: self.sightings.calls.clone(),
+            connections: self.connection_kinds(),
+            met_data: self.connections.met_data.clone(),
             awaited: self.sightings.awaited.clone(),
         }
     }

@@ -2,4 +2,5 @@
 
 pub(crate) mod behaviours;
 pub(crate) mod calls;
+pub(super) mod hits;
 pub(super) mod reached;

@@ -78,6 +78,7 @@ impl Conductor<'_> {
             background: self.background_successes(),
             copies: self.compares_replicas().then(|| self.phases.copy_facts()),
             logged_errors: self.all_logged_errors(),
+            roles: self.faults_by_role(),
             ..ReachedFacts::default()
         };
         self.own_tests.add_reached(&mut reached);

@@ -7,6 +7,9 @@ use super::context::Context;
 use super::{Nemesis, POLL_NS, START_WAIT_NS};
 use crate::run::schedule::ScheduleEntry;
 
+/// How long a pause waits for an earlier one to end, in ns.
+const RESUME_WAIT_NS: u64 = 200_000_000;
+
 impl Nemesis {
     /// Whether the fault at this position in the plan begins now. If it has to wait, it comes due again.
     pub(super) fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
@@ -52,8 +55,19 @@ impl Nemesis {
                 self.rollout.is_blocked(fault, &self.running, cx) || self.rollout.prepare_for(fault, cx)
             }
             Kind::Join { .. } => false,
+            Kind::Pause { .. } | Kind::Stutter { .. } if self.awaits_resume(fault, cx) => true,
             _ => awaits_restart(fault, cx),
         }
+    }
+
+    /// Whether another fault stops the node or one of its daemons, and may be about to let it continue. The signal for that
+    /// would undo this pause.
+    fn awaits_resume(&self, fault: &Fault, cx: &Context<'_>) -> bool {
+        let When::AtUs(due_us) = fault.when else { return false };
+        let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
+
+        let is_stopped = cx.nodes[node].stopped_by.is_some() || self.is_resuming_daemon(node);
+        cx.task.is_real && is_stopped && cx.now_ns < cx.plan_origin_ns + due_us * 1_000 + RESUME_WAIT_NS
     }
 }
 

@@ -55,6 +55,11 @@ impl Nemesis {
         self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Start && fault.daemon != daemon)
     }
 
+    /// Whether the pause of a daemon of this node has been lifted, and the daemon does not run yet.
+    pub(super) fn is_resuming_daemon(&self, node: usize) -> bool {
+        self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Continue && fault.is_lifted)
+    }
+
     /// Ends the faults whose daemons have had their time to get ready. Returns what became of the first one.
     pub fn give_up_daemons(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let mut first = None;
@@ -83,6 +88,10 @@ impl DaemonFault {
         }
 
         let (f, order, undo) = match fault.fault {
+            // The end of the node's pause would let the daemon continue too.
+            Kind::Pause { .. } if cx.nodes[node].stopped_by.is_some() => {
+                return Err(NotApplied(format!("{} is paused already", cx.name(node))));
+            }
             Kind::Pause { .. } => ("pause-process", DaemonOrder::Stop, DaemonOrder::Continue),
             _ if cx.allows_restarts() => ("kill-process", DaemonOrder::Kill, DaemonOrder::Start),
             _ => return Err(NotApplied("the model lets no process restart".to_owned())),

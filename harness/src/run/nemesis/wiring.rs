@@ -36,6 +36,9 @@ impl Conductor<'_> {
     pub(in crate::run) fn inject(&mut self, fault: &Fault) {
         self.resume_load();
         self.count_fault_in_loop(&fault.fault);
+        if !fault.fault.links().is_empty() {
+            self.connections.disturbed_ns = self.now_ns;
+        }
         self.with_nemesis(|nemesis, cx| nemesis.inject(fault, cx));
     }
 

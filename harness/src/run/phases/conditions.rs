@@ -34,6 +34,8 @@ impl Conductor<'_> {
                     || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_struck(*id)
             }
 
+            Condition::Connected { node, port } => self.connections.has_connected(self.cluster().meant(node), *port),
+
             // The user's tests that serve as load have run.
             Condition::Tested => self.has_run_its_load(),
             // `Condition::Ready`: no node is starting or being restarted.
@@ -73,8 +75,13 @@ impl Conductor<'_> {
     pub(super) fn probe_for(&mut self, until: &[Condition]) {
         let mut nodes = BTreeSet::new();
         for condition in until {
-            if let Condition::Served(names) = condition {
-                nodes.extend(names.iter().map(|name| self.addressee(name)));
+            match condition {
+                Condition::Served(names) => nodes.extend(names.iter().map(|name| self.addressee(name))),
+                // A client may connect only when it gets a request.
+                Condition::Connected { node, .. } if !self.task.plan.operations.is_empty() => {
+                    nodes.insert(self.addressee(node));
+                }
+                _ => {}
             }
         }
 

@@ -3,19 +3,24 @@
 //! The text is a pure function of number and size, so every byte can be checked when it returns. Histories keep the number. In
 //! place of a damaged value they get a short description, which no client wrote, so the judge reports it.
 
-use serde_json::Value;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use temblor_workloads::chance::mix;
-use temblor_workloads::plan::Plan;
+use temblor_workloads::plan::{Ask, Plan};
+use temblor_workloads::workloads;
 
 use crate::run::client_op::Asked;
+use crate::run::envelope::Body;
+use crate::run::node_output::{self, Indication};
 
 /// The longest text of no number that a history keeps, in bytes.
 const UNKNOWN_MAX: usize = 1_000;
 
 /// The body of a request in a run of this plan, with large values in place of their numbers.
 pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
-    if asked.message().is_some() {
-        return asked.body(msg_id);
+    if let Some(number) = asked.message() {
+        let Some(size) = plan.sizes.get(&number) else { return asked.body(msg_id) };
+        return json!({ "type": "broadcast", "msg_id": msg_id, "message": padded(number, *size) }).to_string();
     }
     let mut body = asked.message_in(plan, msg_id);
     let of = asked.request_type();
@@ -37,14 +42,48 @@ pub(super) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
     }
 }
 
+/// Parses an indication in a run of this plan. The payload of a large message becomes its number again.
+///
+/// # Errors
+/// The reason why the indication can't be in a history.
+pub(crate) fn indication(raw: &RawValue, body: &Body<'_>, plan: &Plan) -> Result<Indication, String> {
+    let is_delivery = body.kind == "deliver";
+    let has_large_messages = !plan.sizes.is_empty() && workloads::of_plan(plan).asks == Ask::Broadcast;
+    if !has_large_messages || !is_delivery && body.kind != "broadcast" {
+        return node_output::indication(raw, body);
+    }
+    if let Some(number) = body.message.filter(|number| is_delivery && plan.sizes.contains_key(number)) {
+        return Err(format!("deliver has only the number of message {number}, but it needs the whole payload"));
+    }
+
+    let mut value: Value = serde_json::from_str(raw.get()).map_err(|error| format!("no body: {error}"))?;
+    let Some(payload) = value["message"].as_str() else { return node_output::indication(raw, body) };
+    let number = number_in(payload).filter(|number| plan.sizes.contains_key(number));
+    restore_one(&mut value["message"], |number| plan.sizes.get(&number).copied());
+    if is_delivery && let Some(damage) = value["message"].as_str() {
+        let mut damaged = json!({ "damage": node_output::excerpt(damage.as_bytes()) });
+        if let Some(number) = number {
+            damaged["message"] = number.into();
+        }
+        return Ok(Indication::Other("damaged-delivery".to_owned(), damaged));
+    }
+
+    let restored = serde_json::value::to_raw_value(&value).map_err(|error| error.to_string())?;
+    node_output::indication(&restored, &serde_json::from_str(restored.get()).map_err(|error| error.to_string())?)
+}
+
+/// The number with which a text begins.
+fn number_in(text: &str) -> Option<u64> {
+    text.split(':').next()?.parse().ok()
+}
+
 fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
     let text = match &*value {
         Value::String(text) => text,
         Value::Number(number) => &number.to_string(),
         _ => return,
     };
-    let number = text.split(':').next().and_then(|digits| digits.parse::<u64>().ok());
-    let Some((number, size)) = number.and_then(|number| Some((number, size_of(number)?))) else {
+    let Some((number, size)) = number_in(text).and_then(|number| Some((number, size_of(number)?))) else {
         if text.len() > UNKNOWN_MAX {
             *value =
                 format!("{} bytes that begin with {}", text.len(), String::from_iter(text.chars().take(20))).into();
@@ -88,7 +127,31 @@ fn padded(number: u64, size: u32) -> String {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{Asked, Plan, padded, restore, wire_body};
+    use super::{Asked, Indication, Plan, indication, padded, restore, wire_body};
+    use crate::run::envelope;
+
+    #[test]
+    fn only_the_exact_payload_is_a_delivery() {
+        let plan = Plan { workload: "broadcast".to_owned(), sizes: [(17, 70_000)].into(), ..Plan::default() };
+        let request: Value = serde_json::from_str(&wire_body(Asked::Broadcast(17), &plan, 2)).unwrap();
+        let payload = request["message"].as_str().unwrap();
+        let delivered = |message: Value| {
+            let line =
+                json!({ "dest": "observer", "body": { "type": "deliver", "message": message, "pos": 3 } }).to_string();
+            let (envelope, body) = envelope::read(line.as_bytes()).unwrap();
+            indication(envelope.body, &body, &plan)
+        };
+        let damaged = |value| Ok(Indication::Other("damaged-delivery".to_owned(), value));
+
+        assert_eq!(delivered(json!(payload)), Ok(Indication::Deliver(17, Some(3))));
+        assert_eq!(delivered(json!(18)), Ok(Indication::Deliver(18, Some(3))));
+        assert_eq!(
+            delivered(json!(payload[..9])),
+            damaged(json!({ "damage": "17 cut to 9 of 70000 bytes", "message": 17 }))
+        );
+        assert_eq!(delivered(json!(payload[3..9])), damaged(json!({ "damage": payload[3..9] })));
+        assert!(delivered(json!(17)).unwrap_err().contains("whole payload"));
+    }
 
     #[test]
     fn only_the_exact_text_becomes_its_number_again() {

@@ -25,7 +25,7 @@ pub const NAMES: [&str; 9] = [
 ];
 
 /// Further files of a run, which earlier releases did not pack.
-pub(super) const LATER_NAMES: [&str; 3] = [shrunk::RESULT, "replays.json", "crash.txt"];
+pub(super) const LATER_NAMES: [&str; 3] = [shrunk::RESULT, crate::store::replays::FILE, "crash.txt"];
 
 /// What an archive holds beside the files in the run's folder.
 #[derive(Debug, Default)]

@@ -17,6 +17,7 @@ use crate::store::excused_exits::{ExcusedExits, Stop};
 use crate::store::folder::RunFolder;
 use crate::store::load_failures::LoadFailures;
 use crate::store::logged_errors::LoggedErrors;
+use crate::store::role_faults::RoleFaults;
 
 /// The name of the file in a run folder.
 pub(crate) const RUN_FILE: &str = "run.json";
@@ -240,6 +241,8 @@ pub(crate) struct ReachedFacts {
     pub background: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<CopyFacts>,
+    #[serde(skip_serializing_if = "RoleFaults::is_empty")]
+    pub roles: RoleFaults,
 }
 
 /// The rounds in which replicas were compared.

@@ -124,6 +124,8 @@ pub struct Description {
     /// Whether each top-level node starts only when the one before it is ready.
     #[serde(default)]
     pub(super) in_turn: bool,
+    /// Whether other nodes call the top-level nodes.
+    pub(super) server: Option<bool>,
     /// The roles that start before the top-level nodes.
     pub(super) after: Option<Spanned<Value>>,
     /// The commands that add and remove members of the cluster.

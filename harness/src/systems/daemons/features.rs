@@ -58,6 +58,8 @@ impl Default for Disk {
 pub(crate) enum Support {
     Delete,
     LargeValues,
+    /// The adapter can broadcast a long text in place of a number.
+    LargePayloads,
     Renew,
     Update,
     /// The adapter takes an element that its set already has.
@@ -107,6 +109,11 @@ impl Description {
         features.fixed_primary = self.fixed_primary;
         features.lease_ms = self.lock.map(|lock| lock.lease);
         features
+    }
+
+    /// Whether all adapters can broadcast and deliver long texts.
+    pub(crate) fn has_large_payloads(&self) -> bool {
+        self.adapters().all(|adapter| adapter.supports.contains(&Support::LargePayloads))
     }
 
     /// Whether a run learns who leads the nodes of a role, from their logs or from their adapter.

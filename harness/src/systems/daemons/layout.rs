@@ -162,10 +162,11 @@ impl Description {
 
     /// The roles of these nodes, for the planner.
     pub(crate) fn role_settings(&self, names: &[String]) -> Vec<RoleSetting> {
-        (0..self.roles.len()).map(|position| self.role_setting(position, names)).collect()
+        let servers = self.servers();
+        (0..self.roles.len()).map(|position| self.role_setting(position, names, &servers)).collect()
     }
 
-    fn role_setting(&self, position: usize, names: &[String]) -> RoleSetting {
+    fn role_setting(&self, position: usize, names: &[String], servers: &[bool]) -> RoleSetting {
         let role = &self.roles[position];
         let mut setting = RoleSetting::default();
         setting.name.clone_from(&role.name);
@@ -180,6 +181,9 @@ impl Description {
         setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
         setting.events = self.events_of(role).into_iter().collect();
         setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
+        setting.is_client = !servers[position];
+        setting.is_checked = self.reports_events(role);
+        setting.calls = self.roles_called_by(position, servers);
         setting
     }
 

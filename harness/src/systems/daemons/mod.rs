@@ -38,6 +38,7 @@ mod ready;
 mod replicas;
 mod restart;
 mod roles;
+mod servers;
 mod site;
 mod start_hints;
 mod tail;

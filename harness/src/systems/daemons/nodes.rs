@@ -64,6 +64,12 @@ impl ListedNode {
         daemon
     }
 
+    /// The node's own arguments, variables and files.
+    pub(super) fn texts(&self) -> impl Iterator<Item = &String> {
+        let files = self.file.iter().map(|file| &file.text);
+        self.command.iter().flatten().chain(self.environment.values()).chain(files)
+    }
+
     /// The node's host name, followed by its aliases.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
         self.hosts.iter().map(|host| host.get_ref().as_str())

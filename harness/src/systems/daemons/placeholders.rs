@@ -166,7 +166,7 @@ impl Description {
     }
 
     /// The texts of a role's daemons, files, adapter and `ready` check in which placeholders are replaced.
-    fn templates_of_role<'a>(&'a self, role: &'a Role) -> Vec<&'a String> {
+    pub(super) fn templates_of_role<'a>(&'a self, role: &'a Role) -> Vec<&'a String> {
         let mut texts: Vec<&String> = Vec::new();
         for (_, daemon) in self.processes_of(role) {
             texts.extend(&daemon.command);

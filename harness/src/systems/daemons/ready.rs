@@ -79,6 +79,11 @@ impl Ready {
         !self.command.is_empty() || self.inherits || self.port.is_some()
     }
 
+    /// Whether the check is that a port accepts connections.
+    pub(super) fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
     /// The program that runs in place of an adapter. It answers `init` once the command has succeeded.
     pub(super) fn stand_in(&self, site: &Site<'_>, base: BTreeMap<String, String>) -> io::Result<Program> {
         let mut program =

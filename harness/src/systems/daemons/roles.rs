@@ -49,6 +49,7 @@ pub(super) struct RoleTable {
     ready: Option<Spanned<Ready>>,
     node: Vec<ListedNode>,
     in_turn: bool,
+    server: Option<bool>,
     membership: Option<Spanned<MemberCommands>>,
     replicas: Option<Replicas>,
 }
@@ -156,6 +157,8 @@ pub(crate) struct Role {
     pub listed: Vec<ListedNode>,
     /// Whether each node starts only when the one before it is ready.
     pub in_turn: bool,
+    /// Whether other nodes call these, if the description says so.
+    pub server: Option<bool>,
     pub membership: Option<MemberCommands>,
     /// The length of the longest chain of roles that start before this one.
     pub depth: usize,

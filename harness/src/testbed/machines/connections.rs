@@ -12,7 +12,10 @@
 
 use std::collections::BTreeMap;
 
+use nix::libc::IPPROTO_UDP;
+
 use super::packet::{Endpoint, PacketHeaders, Segment, reset};
+use super::traffic::Route;
 
 /// The most connections to remember; after that, the older half is dropped.
 const CONNECTIONS_MAX: usize = 1 << 16;
@@ -21,6 +24,8 @@ const CONNECTIONS_MAX: usize = 1 << 16;
 #[derive(Debug, Default)]
 pub struct Connections {
     all: BTreeMap<Ends, Connection>,
+    /// When a connection on each route was last opened or resumed, in ns, until the switch takes that.
+    pub(super) used: BTreeMap<Route, u64>,
 }
 
 /// The key of a connection: its protocol, its lower end and its higher end.
@@ -37,6 +42,8 @@ struct Connection {
     is_reset: bool,
     /// Whether the connection was *dropped silently*: the accepter was reset, and the opener finds out only by sending.
     is_silent: bool,
+    /// Whether a packet of the opener has passed since the handshake, and since the last loss.
+    is_in_use: bool,
 }
 
 /// The data sent by one end of a connection.
@@ -103,7 +110,15 @@ impl Connections {
     /// Records that a packet passes.
     pub fn passed(&mut self, packet: &PacketHeaders) {
         let (ends, at) = ends(packet);
-        let Some(Connection { ways, .. }) = self.all.get_mut(&ends) else { return };
+        let Some(connection) = self.all.get_mut(&ends) else { return };
+        if !connection.is_in_use && connection.is_used_by(packet) {
+            connection.is_in_use = true;
+            let port = packet.segment.map(|_| packet.to.port);
+            let route = Route { client: packet.from.machine, server: packet.to.machine, port };
+            self.used.insert(route, connection.ways[at].last_ns);
+        }
+
+        let ways = &mut connection.ways;
         let way = &mut ways[at];
         way.late_control = None;
         let Some(segment) = packet.segment else { return };
@@ -130,10 +145,28 @@ impl Connections {
         }
     }
 
+    /// Whether a packet has data of the programs, and not only of a handshake.
+    pub(super) fn has_data(&self, packet: &PacketHeaders) -> bool {
+        let has_bytes =
+            packet.segment.is_some_and(|segment| !segment.opens && segment.length > u32::from(segment.finishes));
+        has_bytes && self.all.get(&ends(packet).0).is_some_and(Connection::has_shaken_hands)
+    }
+
+    /// Whether an open connection on this link has unacknowledged data; only one with one of `ports`, if any are listed.
+    pub(super) fn has_data_in_flight(&self, ports: &[u16], link: (usize, usize)) -> bool {
+        self.all.iter().any(|(ends, connection)| {
+            let is_waiting = connection.ways.iter().any(|way| way.awaits.is_some() && !way.has_ended);
+            is_waiting && connection.is_open() && connection.is_on(ends, ports, link)
+        })
+    }
+
     /// Records that a fault drops a packet.
     pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
-        let Some(way) = self.all.get_mut(&ends).map(|connection| &mut connection.ways[at]) else { return };
+        let Some(connection) = self.all.get_mut(&ends) else { return };
+        connection.is_in_use = false;
+
+        let way = &mut connection.ways[at];
         if packet.segment.is_some_and(|segment| segment.finishes || segment.resets) {
             way.late_end = Some(frame.to_vec());
         }
@@ -177,21 +210,18 @@ impl Connections {
     pub(super) fn reset_on(
         &mut self,
         ports: &[u16],
-        (from, to): (usize, usize),
+        link: (usize, usize),
         target: ResetTarget,
     ) -> (Vec<RouterFrame>, u64) {
         let mut sent = Vec::new();
         let mut count = 0;
         for (ends, connection) in &mut self.all {
-            let accepter = if connection.opener == ends.1 { ends.2 } else { ends.1 };
-            let is_on_link = (connection.opener.machine, accepter.machine) == (from, to)
-                && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&connection.opener.port));
             let can_reset = match target {
                 ResetTarget::Opener => connection.is_reset && !connection.is_silent,
                 ResetTarget::AccepterSilently => connection.is_open() && !connection.has_ended(),
                 ResetTarget::Both | ResetTarget::Accepter => connection.is_open(),
             };
-            if is_on_link && can_reset {
+            if can_reset && connection.is_on(ends, ports, link) {
                 sent.extend(connection.reset(ends, target));
                 if !connection.has_ended() {
                     count += 1;
@@ -295,7 +325,7 @@ impl Way {
 
 impl Connection {
     fn new(opener: Endpoint) -> Self {
-        Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false }
+        Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false, is_in_use: false }
     }
 
     /// When either end last sent a packet, in ns.
@@ -308,14 +338,35 @@ impl Connection {
         self.opener = opener;
         self.is_reset = false;
         self.is_silent = false;
+        self.is_in_use = false;
         for way in &mut self.ways {
             *way = Way { last_ns: way.last_ns, ..Way::default() };
         }
     }
 
-    /// Whether packets of both ends have passed, and the router has not reset the connection.
+    /// Whether packets of both ends have passed.
+    fn has_shaken_hands(&self) -> bool {
+        self.ways.iter().all(|way| way.next.is_some())
+    }
+
     fn is_open(&self) -> bool {
-        !self.is_reset && self.ways.iter().all(|way| way.next.is_some())
+        !self.is_reset && self.has_shaken_hands()
+    }
+
+    /// Whether it was opened over this link, and has one of `ports`, if any are listed.
+    fn is_on(&self, (_, low, high): &Ends, ports: &[u16], link: (usize, usize)) -> bool {
+        let accepter = if self.opener == *low { high } else { low };
+        (self.opener.machine, accepter.machine) == link
+            && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&self.opener.port))
+    }
+
+    /// Whether a packet shows that the opener uses the connection.
+    fn is_used_by(&self, packet: &PacketHeaders) -> bool {
+        let goes_on = match packet.segment {
+            Some(segment) => self.is_open() && !segment.opens && !segment.resets && !segment.finishes,
+            None => i32::from(packet.protocol) == IPPROTO_UDP,
+        };
+        goes_on && packet.from == self.opener
     }
 
     /// Whether the connection was dropped silently, and nobody retransmits on it.

@@ -13,7 +13,7 @@ use super::refusal::Refusal;
 use super::router::Router;
 use super::switch::{Losses, Switch, SwitchSettings};
 use super::tap::NetworkServices;
-use super::traffic::Exchange;
+use super::traffic::{ConnectionReport, Exchange};
 use super::veth::{Namespace, Veth};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::{Awaited, Bites, LinkCounters};
@@ -166,6 +166,11 @@ impl MachineNetwork {
     /// The use of each link since the last call.
     pub(crate) fn exchanges(&self) -> Vec<Exchange> {
         self.router.with(|board| board.traffic.get_or_insert_default().take())
+    }
+
+    /// What has happened to connections since the last call, if anything.
+    pub(crate) fn report_connections(&self) -> Option<ConnectionReport> {
+        self.router.with(Switch::report_connections)
     }
 
     /// What went over each link, by positions from and to.

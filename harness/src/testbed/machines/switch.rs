@@ -30,7 +30,7 @@ use super::link::{Forwarding, MachineLink};
 use super::packet::{EVERYONE, Endpoint, HEADERS, PacketHeaders, reset};
 use super::sniffer::Sniffer;
 use super::tap::Tap;
-use super::traffic::Traffic;
+use super::traffic::{ConnectionReport, Traffic};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::policy::FaultEffects;
 use crate::testbed::proxy::trace::{FrameOutcome, Trace};
@@ -63,6 +63,8 @@ pub struct Switch {
     connections: Connections,
     /// The ports of the faults that are limited to some, by their ids.
     ports: BTreeMap<u32, Vec<u16>>,
+    /// The ids of the faults that have met data in flight since the last report.
+    met_data: BTreeSet<u32>,
     /// The log of what happened to packets.
     journal: PacketJournal,
     /// A record of the machines' traffic, once somebody asks for it.
@@ -99,6 +101,7 @@ impl Switch {
             waiting: BTreeSet::new(),
             connections: Connections::default(),
             ports: BTreeMap::new(),
+            met_data: BTreeSet::new(),
             sniffer: Sniffer::default(),
             traffic: None,
             diversion: None,
@@ -275,6 +278,9 @@ impl Switch {
         let forwarding = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
         let (what, fault, out_ns) = match forwarding {
             Forwarding::Lost(id) => {
+                if self.connections.has_data(&packet) {
+                    self.met_data.insert(id);
+                }
                 // Keep the frame for `wake_connections` to deliver when the fault `id` ends.
                 self.connections.lost(&packet, frame);
                 (FrameOutcome::Dropped, Some(id), None)
@@ -435,6 +441,13 @@ impl Switch {
         impacts
     }
 
+    /// What has happened to connections since the last call, if anything.
+    pub(super) fn report_connections(&mut self) -> Option<ConnectionReport> {
+        let used = std::mem::take(&mut self.connections.used);
+        let met_data = std::mem::take(&mut self.met_data);
+        (!used.is_empty() || !met_data.is_empty()).then_some(ConnectionReport { used, met_data })
+    }
+
     /// What went over each link, by positions from and to.
     pub fn counters(&self) -> impl Iterator<Item = (usize, usize, &LinkCounters)> {
         let count = self.taps.len();
@@ -471,6 +484,9 @@ impl Switch {
     /// Resets the connections on a link, within the ports of the fault `id`. Returns their number.
     fn break_connections(&mut self, id: Option<u32>, (from, to): (usize, usize), target: ResetTarget) -> u64 {
         let ports = id.and_then(|id| self.ports.get(&id)).map_or(&[][..], Vec::as_slice);
+        if self.connections.has_data_in_flight(ports, (from, to)) {
+            self.met_data.extend(id);
+        }
         let (sent, count) = self.connections.reset_on(ports, (from, to), target);
         self.send_all(sent);
         count

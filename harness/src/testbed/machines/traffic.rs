@@ -15,6 +15,24 @@ pub(crate) struct Exchange {
     pub last_ns: u64,
 }
 
+/// The connections that one machine opens to a port of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Route {
+    pub client: usize,
+    pub server: usize,
+    /// The server's TCP port; `None` for datagrams.
+    pub port: Option<u16>,
+}
+
+/// What has happened to connections since the last report.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectionReport {
+    /// When a connection on each route was last opened, or resumed after it had lost packets, in ns.
+    pub used: BTreeMap<Route, u64>,
+    /// The ids of the faults that have lost data, or reset a connection with data in flight.
+    pub met_data: BTreeSet<u32>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     links: BTreeMap<(usize, usize), Exchange>,

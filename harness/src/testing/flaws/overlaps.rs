@@ -171,5 +171,5 @@ fn overlapping_faults_of_every_kind_give_the_pinned_histories() {
 
     assert_eq!(without_effect, BTreeSet::new(), "add these faults to `kinds`");
     let digest = String::from_iter(digest.finalize().iter().map(|byte| format!("{byte:02x}")));
-    expect_test::expect!["ea943c4427cbd0a3e0e3db827625317bde42c63495eb5431626a33ba930a352f"].assert_eq(&digest);
+    expect_test::expect!["cc3255962cbae3778908dc3b60eeaa344fbcca12df06fe6551a2a3dd7dabd6e0"].assert_eq(&digest);
 }

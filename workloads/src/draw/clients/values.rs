@@ -105,7 +105,7 @@ impl Draft<'_> {
 fn budget(principal: Ask) -> u64 {
     match principal {
         Ask::Write => 16 << 20,
-        Ask::Put | Ask::Send => 2 << 20,
+        Ask::Put | Ask::Send | Ask::Broadcast => 2 << 20,
         _ => 256 << 10,
     }
 }

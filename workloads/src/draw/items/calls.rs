@@ -22,7 +22,7 @@ use super::situations::{Situation, State};
 use super::{Access, Item, ItemPlanner, Occurrence, Recordings, RemoteCall, Step, Task};
 use crate::chance::mix;
 use crate::faults::{Call, Delivery, Effect, Hold, Response};
-use crate::plan::{Aim, Condition, Kind, Link, Plan};
+use crate::plan::{Condition, Kind, Link, Plan};
 use crate::setting::Crashes;
 
 /// The situations of the two recordings.
@@ -172,7 +172,7 @@ impl ItemPlanner {
     fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
         // A target is a fault that the user allows. Its `aim` may limit it to some roles.
         let mut targets = self.targets.iter().filter(|target| target.fault.name == Call::NAME);
-        if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| covers_roles(aim, caller, server))) {
+        if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| aim.covers(caller, server))) {
             return None;
         }
 
@@ -235,13 +235,6 @@ impl ItemPlanner {
 /// A named fault that gives the `caller` this response only after `hold`.
 fn held(name: &'static str, caller: Response, hold: &Hold) -> (&'static str, Call) {
     (name, Call { caller, hold: Some(hold.clone()), ..Call::default() })
-}
-
-/// Whether an aim such as `app` or `app/db` includes the links between two roles, in either direction.
-fn covers_roles(aim: &Aim, caller: &str, server: &str) -> bool {
-    [(caller, server), (server, caller)]
-        .into_iter()
-        .any(|(one, other)| aim.role == one && aim.peer.as_ref().is_none_or(|peer| peer == other))
 }
 
 /// The rank of the best fault at a call. `alike` counts the earlier calls like it; `None` for the first of its kind.

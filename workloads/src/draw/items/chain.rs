@@ -39,6 +39,8 @@ pub struct Episode {
     pub ending: Vec<usize>,
     /// The nodes that have to serve the reads before its last scene, because another episode follows.
     pub readers: Vec<String>,
+    /// The ids of the faults of links that have to meet data in flight.
+    pub needs_data: Vec<u32>,
     /// The ids of the faults that have to take effect.
     pub(super) faults: Vec<u32>,
     /// Whether the victim's calls are counted from its next start.
@@ -92,11 +94,18 @@ impl<'a> Script<'a> {
         for (at, item) in items.iter().enumerate() {
             let first_scene = self.draft.plan.scenes.len();
             self.begin_episode(&item.place, at);
+            let mut needs_data = Vec::new();
             let (faults, situation) = match &item.task {
                 Task::Record => self.play(None),
                 Task::Inject(injection) => self.play(Some(injection)),
                 Task::Call(fault, requests) => {
                     self.play_calls(fault.as_ref().map(|fault| fault.kind(round == calls::BY_POSITION)), *requests)
+                }
+                Task::Break(connection, shape) => {
+                    let breakage = self.play_break(connection, *shape);
+                    self.ending = breakage.returns;
+                    needs_data = breakage.needs_data;
+                    (vec![breakage.first], 0..0)
                 }
                 Task::Sweep { target } => (vec![self.play_plain(*target)], 0..0),
             };
@@ -110,6 +119,7 @@ impl<'a> Script<'a> {
                 situation,
                 ending,
                 readers,
+                needs_data,
                 faults,
                 counts_from_start: self.counts_from_start,
             });

@@ -124,7 +124,7 @@ impl Script<'_> {
     pub fn copies(&self) -> (Vec<String>, Vec<String>) {
         let best = match self.situation.state {
             State::Leaves | State::FirstStart => return Default::default(),
-            _ if self.isolation().is_none() => return Default::default(),
+            _ if self.isolation().is_none() || !self.has_peers() => return Default::default(),
             State::Votes => self.minority(),
             _ if self.situation.is_of_leader() => self.minority(),
             _ => self.first_minority(),

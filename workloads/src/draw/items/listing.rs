@@ -34,7 +34,7 @@ const CALL: &str = crate::faults::Call::NAME;
 const WRITING_MAX: u64 = 60;
 /// What a second of such writes adds to the rank of an item, since each of its runs repeats them.
 const PER_SECOND: u32 = 1;
-/// The penalty for a role other than the main one, which the user tests. The others are mostly its dependencies.
+/// The penalty for a role that is probably just a dependency of what the user tests.
 const OTHER_ROLE: u32 = 8;
 /// The ranks in the sweep: of the basic faults and those that the description claims to survive, and of their variants.
 const BASIC_FAULT: u32 = 10;
@@ -93,6 +93,7 @@ impl ItemPlanner {
     /// All items that these recordings allow, by their ranks.
     pub fn list(&self, recordings: &Recordings) -> Vec<Item> {
         let mut items = self.call_items(recordings);
+        items.extend(self.connection_items());
         for role in 0..self.roles.len() {
             let is_target = self.targets.iter().any(|target| target.role == role && target.fault.name != CALL);
             if !is_target {
@@ -105,6 +106,12 @@ impl ItemPlanner {
         }
         items.sort_by_key(|item| item.rank);
         items
+    }
+
+    /// Whether the role at this position is neither the main one, nor a checked client, nor a server of main clients.
+    fn is_dependency(&self, role: usize) -> bool {
+        let roles = &self.setting.features.roles;
+        role > 0 && if roles[role].is_server() { roles[0].is_server() } else { !roles[role].is_checked }
     }
 
     /// The situations that a role can have. Those of one state are ordered from short to long.
@@ -401,7 +408,7 @@ impl Listing<'_> {
     fn item(&self, situation: &Situation, fault: &'static str, text: String, mut rank: u32, task: Task) -> Item {
         let writing_seconds = situation.prelude.writes / u64::from(self.planner.wishes.rate);
         rank += writing_seconds as u32 * PER_SECOND;
-        if self.role > 0 {
+        if self.planner.is_dependency(self.role) {
             rank += OTHER_ROLE;
         }
         Item::new(situation.name(self.planner), fault, text, rank, situation.clone(), task)

@@ -10,6 +10,7 @@
 mod aims;
 mod calls;
 mod chain;
+mod connections;
 mod ending;
 mod injection;
 mod listing;
@@ -25,6 +26,7 @@ mod sweep;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use super::breaks::{Connection, Shape};
 use super::requested::selection;
 use super::requested::targets::Target;
 use super::{DrawError, Wishes};
@@ -97,6 +99,8 @@ enum Task {
     Inject(Injection),
     /// The fault of a remote call, or the recording of all such calls.
     Call(Option<calls::Aimed>, calls::Requests),
+    /// The faults of one client's connections.
+    Break(Connection, Shape),
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
@@ -146,6 +150,11 @@ impl Item {
     /// Whether it is about remote calls.
     pub fn is_of_calls(&self) -> bool {
         matches!(self.task, Task::Call(..))
+    }
+
+    /// Whether it breaks a kind of connection.
+    pub fn is_of_connection(&self) -> bool {
+        matches!(self.task, Task::Break(..))
     }
 
     /// Whether it is a plain fault at no particular step, which every search should try.
@@ -225,6 +234,16 @@ impl ItemPlanner {
     /// Whether the system is a single node.
     pub fn has_one_node(&self) -> bool {
         self.setting.nodes.len() == 1
+    }
+
+    /// Whether the role at this position consists of clients.
+    fn has_client_at(&self, role: usize) -> bool {
+        self.setting.has_roles() && !self.setting.features.roles[role].is_server()
+    }
+
+    /// Whether neither requests nor tests make any load, so that the programs have to make their own.
+    fn has_only_logs(&self) -> bool {
+        !self.has_tests && super::has_no_requests(self.workload, &self.setting)
     }
 
     /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for its run.

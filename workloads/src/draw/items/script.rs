@@ -22,6 +22,7 @@ use crate::draw::requested::targets::Target;
 use crate::draw::scenes::links::{cut, links};
 use crate::generator::Generator;
 use crate::plan::{Aim, Ask, Condition, Direction, Disk, Kind, PartitionMode, Plan, Scene, When};
+use crate::setting::RoleSetting;
 
 /// The least time between two scenes, us.
 const TICK_US: u64 = 1_000;
@@ -157,22 +158,22 @@ impl<'a> Script<'a> {
         self.present().into_iter().filter(|node| *node != self.victim).collect()
     }
 
-    /// The nodes from which `near` is cut off: those of the target's peer role, or else all servers. Clients (roles
-    /// without processes) keep their links if possible, so that they see what a node does alone.
+    /// The nodes from which `near` is cut off: those of the target's peer role, or else its peers and all servers. Clients
+    /// keep their links to a server if possible, so that they see what it does alone.
     pub fn far_ends(&self, target: &Target, near: &[String]) -> Vec<String> {
         let whole = &self.planner.setting;
-        let peer = target.aim.as_ref().and_then(|aim| aim.peer.as_ref());
-        let roles = whole
-            .features
-            .roles
-            .iter()
-            .filter(|role| peer.map_or(!role.processes.is_empty(), |peer| *peer == role.name));
-        let servers = Vec::from_iter(roles.flat_map(|role| &role.nodes).filter(|node| !near.contains(node)).cloned());
-        if servers.is_empty() {
-            whole.nodes.iter().filter(|node| !near.contains(node)).cloned().collect()
-        } else {
-            servers
+        let own = &whole.features.roles[self.situation.role];
+        let nodes_of = |roles: &[&RoleSetting]| {
+            Vec::from_iter(roles.iter().flat_map(|role| &role.nodes).filter(|node| !near.contains(node)).cloned())
+        };
+        if let Some(peer) = target.aim.as_ref().and_then(|aim| whole.role(aim.peer.as_ref()?).ok()) {
+            return nodes_of(&[peer]);
         }
+
+        let reachable = whole.reachable_from(own);
+        let inner = Vec::from_iter(reachable.iter().copied().filter(|role| role.is_server() || role.name == own.name));
+        let talking = Vec::from_iter(inner.iter().copied().filter(|role| whole.talk(own, role)));
+        nodes_of(if nodes_of(&talking).is_empty() { &reachable } else { &inner })
     }
 
     /// A cut around these nodes.
@@ -301,7 +302,7 @@ impl<'a> Script<'a> {
             Condition::Served(nodes) => (Some(Condition::Served(self.addressees(&nodes))), election_us),
             Condition::Answered(nodes) => (Some(Condition::Answered(self.addressees(&nodes))), election_us),
             Condition::Ready if !self.absences.is_empty() => (Some(condition), election_us),
-            Condition::Tested | Condition::Ready | Condition::Fault(_) => (Some(condition), self.settle_us()),
+            _ => (Some(condition), self.settle_us()),
         };
         self.wait_for(condition.into_iter().chain(or_fault.map(Condition::Fault)).collect(), wait_us);
     }

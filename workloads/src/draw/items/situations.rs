@@ -123,6 +123,7 @@ impl Situation {
         let role = &planner.roles[self.role];
         let state = match &self.state {
             State::Follows if role.leader && role.nodes.len() > 1 => "follows",
+            State::Follows if planner.has_client_at(self.role) => "runs",
             State::Follows => "serves",
             State::Leads => "leads",
             State::BacksUp => "has writes that a peer lacks",
@@ -142,15 +143,19 @@ impl Situation {
             Some(role) if planner.setting.has_roles() => format!("{}: ", role.name),
             _ => String::new(),
         };
-        let prelude = self.prelude.name_suffix();
+        let prelude = self.prelude.name_suffix(planner);
         format!("{prefix}{state}{prelude}")
     }
 }
 
 impl Prelude {
     /// The end of a situation's name, such as ` (250 writes, restarts)`. Empty for the default prelude.
-    fn name_suffix(self) -> String {
-        let writes = format!("{} writes", self.writes);
+    fn name_suffix(self, planner: &ItemPlanner) -> String {
+        // Without requests, the programs' own load goes on for as long as the writes would take.
+        let writes = match planner.has_only_logs() {
+            true => format!("{} s of load", self.writes.div_ceil(planner.wishes.rate.into())),
+            false => format!("{} writes", self.writes),
+        };
         let parts = [
             (self.writes > 0, writes.as_str()),
             (self.is_long, "long"),
@@ -175,7 +180,10 @@ impl Script<'_> {
         // `isolation`, `crash` and `allowed` each return a suitable fault, if the user allows one.
         let can_isolate = self.isolation().is_some();
 
+        let has_peers = self.has_peers();
+
         let has_state = match state {
+            State::BacksUp | State::Votes | State::IsNeeded if !has_peers => false,
             State::Follows => true,
             // The first node leads either by election or as a fixed primary.
             State::Leads => (has_leader || !self.has_failover()) && nodes > 1,
@@ -194,11 +202,25 @@ impl Script<'_> {
             }
         };
 
+        // Long preludes are for the thresholds of a store, which only requests or tests can reach.
+        let is_client = self.planner.has_client_at(self.situation.role);
+        let is_reachable = prelude.is_short() || !is_client && !self.planner.has_only_logs();
+
         // Restarting all other nodes needs a fault model that does not limit how many may crash.
         has_state
+            && is_reachable
+            && (has_peers || !prelude.peer_lags && !prelude.restarts)
+            && (!prelude.is_busy || !self.planner.has_only_logs())
             && (!prelude.peer_lags || nodes > 2 && can_isolate)
             && (!prelude.restarts || self.crash().is_some() && !self.draft.limits_crashes())
             && (!prelude.actions || self.draft.actions.iter().any(|action| action.on == Role::Any))
+    }
+
+    /// Whether the nodes of the victim's role may depend on each other, unlike the clients of a server.
+    pub fn has_peers(&self) -> bool {
+        let setting = &self.planner.setting;
+        let role = &setting.features.roles[self.situation.role];
+        !self.planner.has_client_at(self.situation.role) || setting.talk(role, role)
     }
 
     /// Whether the other nodes have to serve while the first one is away. Only the main role (0) can have a fixed

@@ -52,6 +52,11 @@ impl Draft<'_> {
 
         let due_us = time.end - (time.end - time.start) / 4;
         for role in 0..self.roles.len() {
+            // Clients store little, and a restart would cure one that has gone deaf.
+            let roles = &self.setting.features.roles;
+            if self.setting.has_tested_clients() && !roles[role].is_server() {
+                continue;
+            }
             // `as_role` narrows the draft, including `plan.nodes`, to this role.
             self.as_role(role, |draft| draft.restart_role(swarm, role, due_us));
         }

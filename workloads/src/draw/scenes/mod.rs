@@ -22,6 +22,7 @@
 //! which calls `play`. `recovers` means that crashed nodes restart, and `limits_crashes` that only some may crash.
 
 mod cast;
+mod connections;
 mod ending;
 mod faults;
 pub(super) mod grammar;
@@ -31,6 +32,7 @@ mod points;
 mod requests;
 mod roles;
 mod sequels;
+mod sides;
 mod situations;
 mod swarm;
 

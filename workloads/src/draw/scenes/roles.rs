@@ -1,7 +1,7 @@
 //! Draws *scenes* (groups of overlapping faults around one node) in a cluster with *roles*, which are kinds of node
 //! such as `db` and `dcs`. Each scene is drawn for one role as if that were the whole system; only links reach further.
 //!
-//! Role 0 is the main one, and a role without processes consists of clients. A *target* is a fault that the user allows
+//! Role 0 is the main one, which may be a role of servers or of their clients. A *target* is a fault that the user allows
 //! for a role. An *aim* narrows a fault to a role, one of its processes, or its links with a peer role. The *swarm* is
 //! the random subset of faults that this plan uses, and a *slot* is a scene's place in the plan.
 //!
@@ -24,7 +24,7 @@ use crate::faults::{MEMBERSHIP, name_of};
 use crate::plan::Aim;
 use crate::setting::RoleSetting;
 
-/// The odds of a role with replicas, against 1 for any other. The main role has one more.
+/// The odds of servers with replicas, against 1 for any other role. Servers of the main role have one more.
 const REPLICATED: u32 = 4;
 
 /// The nodes of a role that the scenes so far have crashed or damaged. The model limits both for each role.
@@ -45,6 +45,10 @@ impl<'a> Draft<'a> {
 
     /// Draws a scene for one role, and perhaps a fault of another role at the same time. Returns its end.
     pub(super) fn draw_scene_in_roles(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> u64 {
+        if let Some(end_us) = self.maybe_draw_connection_scene(slot) {
+            return end_us;
+        }
+
         let (first_role, times) =
             self.for_target(swarm, slot, None, |draft, slot| (draft.role_name(), draft.draw_scene(swarm, slot)));
 
@@ -165,9 +169,15 @@ impl<'a> Draft<'a> {
 
         // A fault that the user requested goes to a role with replicas, if it can. A target's `name` is the name that
         // requested it, such as `kill:db`.
-        let mut requested = self.targets.iter().filter(|target| Some(&*target.name) == slot.requested);
-        if let Some(target) = requested.clone().find(|target| is_replicated(target)).or_else(|| requested.next()) {
-            return target.clone();
+        let mut requested = self.targets.clone();
+        requested.retain(|target| Some(&*target.name) == slot.requested);
+        self.keep_one_side(&mut requested);
+        if let Some(first) = requested.first() {
+            // No role of clients is more important than another.
+            if self.setting.has_tested_clients() && !roles[first.role].is_server() {
+                return self.any_of(&requested);
+            }
+            return requested.iter().find(|target| is_replicated(target)).unwrap_or(first).clone();
         }
 
         let mut targets = self.targets.clone();
@@ -180,10 +190,17 @@ impl<'a> Draft<'a> {
         let offered = selection::faults_of(targets.iter());
         let in_swarm: Vec<_> = offered.iter().copied().filter(|fault| swarm.includes(fault)).collect();
         let fault = self.main_fault(if in_swarm.is_empty() { &offered } else { &in_swarm });
+        targets.retain(|target| target.fault.name == fault.name);
+        self.keep_one_side(&mut targets);
         let mut odds = Vec::new();
-        for (index, target) in targets.iter().enumerate().filter(|(_, target)| target.fault.name == fault.name) {
-            let weight = if is_replicated(target) || target.aim.is_some() { REPLICATED } else { 1 };
-            odds.push((index, if target.role == 0 { weight + 1 } else { weight }));
+        for (index, target) in targets.iter().enumerate() {
+            let role = &roles[target.role];
+            let weight = match role.is_server() {
+                _ if target.aim.is_some() => REPLICATED + u32::from(target.role == 0),
+                true => (if is_replicated(target) { REPLICATED } else { 1 }) + u32::from(target.role == 0),
+                false => 1,
+            };
+            odds.push((index, weight));
         }
         targets.swap_remove(self.by_odds(&odds).expect("the fault has a target"))
     }
@@ -220,27 +237,35 @@ impl<'a> Draft<'a> {
     /// these are mostly all servers, because clients that still reach an isolated node see what it does alone.
     fn draw_linked(&mut self, at: usize, aim: Option<Aim>, is_requested: bool) -> (Option<Aim>, Vec<String>) {
         let roles = &self.setting.features.roles;
-        // Clients don't talk to each other.
-        let talks = |role: &&RoleSetting| !role.processes.is_empty() || !roles[at].processes.is_empty();
-        let others: Vec<_> =
-            roles.iter().filter(|role| role.name != roles[at].name || role.nodes.len() > 1).filter(talks).collect();
         if let Some(peer) = aim.as_ref().and_then(|aim| roles.iter().find(|role| Some(&role.name) == aim.peer.as_ref()))
         {
             return (aim, peer.nodes.clone());
         }
 
-        let servers: Vec<String> =
-            others.iter().filter(|role| !role.processes.is_empty()).flat_map(|role| role.nodes.clone()).collect();
+        let role = &roles[at];
+        let reachable = self.setting.reachable_from(role);
+        let talking = Vec::from_iter(reachable.iter().copied().filter(|other| self.setting.talk(role, other)));
+        let nodes_of = |is_meant: &dyn Fn(&RoleSetting) -> bool| {
+            let meant = reachable.iter().filter(|other| is_meant(other));
+            Vec::from_iter(meant.flat_map(|other| other.nodes.clone()))
+        };
+        let is_inner = |other: &RoleSetting| other.is_server() || other.name == role.name;
+        let has_inner_links = talking.iter().any(|other| is_inner(other));
+
         // Of six scenes, two use the links to one role, one those to all nodes, and three those to all servers.
         match self.chance.random_range(0..6) {
-            0..=1 if !is_requested && self.setting.has_roles() && !others.is_empty() => {
+            0..=1 if !is_requested && self.setting.has_roles() && !talking.is_empty() => {
                 // Roles mostly talk with the main one.
-                let peer = if at == 0 || self.one_in(4) { self.any_of(&others) } else { &roles[0] };
-                let between = Aim { peer: Some(peer.name.clone()), ..Aim::at(&roles[at].name) };
+                let main = talking.iter().find(|other| at > 0 && other.name == roles[0].name && other.is_server());
+                let peer = match main {
+                    Some(main) if !self.one_in(4) => *main,
+                    _ => self.any_of(&talking),
+                };
+                let between = Aim { peer: Some(peer.name.clone()), ..Aim::at(&role.name) };
                 (aim.or(Some(between)), peer.nodes.clone())
             }
-            chance if chance == 2 || servers.is_empty() => (aim, self.setting.nodes.clone()),
-            _ => (aim, servers),
+            chance if chance == 2 || !has_inner_links => (aim, nodes_of(&|_| true)),
+            _ => (aim, nodes_of(&is_inner)),
         }
     }
 }

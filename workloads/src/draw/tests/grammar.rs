@@ -27,6 +27,9 @@ fn able(asks: Ask) -> Setting {
         own_actions: Vec::new(),
         events: features.events.clone(),
         min_members: Some(2),
+        is_client: false,
+        is_checked: false,
+        calls: vec!["left".to_owned()],
     };
     features.roles = vec![role("left", &setting.nodes[..3]), role("right", &setting.nodes[3..])];
     setting

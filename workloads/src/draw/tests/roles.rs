@@ -9,7 +9,7 @@ use crate::plan::{Ask, Fault, Kind, Plan};
 use crate::setting::{Action, Crashes, Role, RoleSetting, Setting};
 use crate::validity::{check, check_against};
 
-fn role(name: &str, nodes: u32, faulty_max: u32, processes: &[&str]) -> RoleSetting {
+pub(super) fn role(name: &str, nodes: u32, faulty_max: u32, processes: &[&str]) -> RoleSetting {
     RoleSetting {
         name: name.to_owned(),
         nodes: (1..=nodes).map(|number| format!("{name}{number}")).collect(),
@@ -21,7 +21,7 @@ fn role(name: &str, nodes: u32, faulty_max: u32, processes: &[&str]) -> RoleSett
     }
 }
 
-fn cluster(roles: Vec<RoleSetting>) -> Setting {
+pub(super) fn cluster(roles: Vec<RoleSetting>) -> Setting {
     let nodes = roles.iter().flat_map(|role| role.nodes.clone()).collect();
     let (faulty_max, patience_us) = (roles.iter().map(|role| role.faulty_max).sum(), Some(1_000_000));
     let real = Setting { crashes: Crashes::Recover, leader: true, consensus: true, patience_us, ..setting(1) };
@@ -48,7 +48,7 @@ pub(super) fn wishes(nemesis: &str) -> Wishes {
     Wishes { workload: "g-set".to_owned(), nemesis, length_us: 30_000_000, rate: 2, ..Wishes::default() }
 }
 
-fn valid(setting: &Setting, wishes: &Wishes, seed: u64) -> Plan {
+pub(super) fn valid(setting: &Setting, wishes: &Wishes, seed: u64) -> Plan {
     let plan = draw(setting, wishes, seed).unwrap();
     let checked = check(&plan).and_then(|()| check_against(&plan, setting));
     assert_eq!(checked, Ok(()), "seed {seed}, {wishes:?}: {}", plan.to_json());

@@ -112,11 +112,13 @@ impl Call {
     pub const NAME: &str = "call";
 
     /// What generated faults do, with their names, the most promising first. A caller may take 429 and 503 for a definite refusal, so
-    /// they go only to calls that the server never gets.
-    pub(crate) const VARIANTS: [(&str, Delivery, Response); 13] = [
+    /// they go only to calls that the server never gets. 502 and 504 only say that a gateway got no usable reply (RFC 9110, 15.6).
+    pub(crate) const VARIANTS: [(&str, Delivery, Response); 15] = [
         ("done, but 500", Delivery::Now, Response::Status(500)),
         ("done, but closed", Delivery::Now, Response::Close),
         ("done, but reset", Delivery::Now, Response::Reset),
+        ("done, but 504", Delivery::Now, Response::Status(504)),
+        ("done, but 502", Delivery::Now, Response::Status(502)),
         ("late, and closed", Delivery::Late, Response::Close),
         ("reply cut at its end", Delivery::Now, Response::Bytes(u32::MAX as u64)),
         ("lost, and 503", Delivery::Never, Response::Status(503)),

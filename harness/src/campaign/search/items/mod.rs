@@ -58,8 +58,8 @@ pub(super) struct Worklist {
     ownership: Arc<Ownership>,
     screener: Arc<Screener>,
     items: Vec<Listed>,
-    /// What they were listed from: the number of recordings, and whether a first start had succeeded.
-    listed: Option<(u64, bool)>,
+    /// What they were listed from: the numbers of recordings and of kinds of connection, and whether a first start had succeeded.
+    listed: Option<(u64, usize, bool)>,
     /// The keys of the items whose cluster has failed to start.
     unstarted: BTreeSet<String>,
     picks: u64,
@@ -215,7 +215,9 @@ impl Worklist {
     /// Lists the items again, if there is news.
     fn refresh(&mut self, known: &mut Knowledge, cell: &Cell) {
         self.planner.has_first_start = known.memory(cell).start_us().is_some();
-        let state = (known.recorded, self.planner.has_first_start);
+        let connections = Vec::from_iter(known.memory(cell).connections.iter().cloned());
+        let state = (known.recorded, connections.len(), self.planner.has_first_start);
+        self.planner.set_connections(connections);
         self.progress(known);
         self.state(known);
         let progress = &known.learned.worklists[&self.name];
@@ -263,7 +265,8 @@ impl Worklist {
             && progress.recordings.contains_key(&item.situation)
             && findings.lacks(&item.situation);
         // Tests and clients change more often than their build shows, and crash states are not saved.
-        let is_fleeting = item.is_sweep() || item.is_recording() && (item.is_of_calls() || lacks_states);
+        let is_fleeting =
+            item.is_sweep() || item.is_of_connection() || item.is_recording() && (item.is_of_calls() || lacks_states);
         let expiry = if is_fleeting { Expiry::NewSearch } else { Expiry::NewBuild };
         let key = key(&item);
         let claim = self.ownership.claim(&item, &key);
@@ -349,7 +352,7 @@ impl Worklist {
     fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, chain: &[Queued<'_>]) -> Option<Chosen> {
         let Queued { item, goal, urgency, .. } = chain[0];
         // Only a repetition gets other requests than the recording had.
-        let is_varied = urgency >= Urgency::Repeated || item.is_of_calls();
+        let is_varied = urgency >= Urgency::Repeated || item.is_of_calls() || item.is_of_connection();
         let round = if is_varied { self.progress(known).results.tries(&key(item), &self.context) } else { 0 };
         let items = Vec::from_iter(chain.iter().map(|queued| queued.item.clone()));
         let mut drawn = self.planner.draw(&items, round, turn.seed)?;

@@ -34,6 +34,7 @@ use crate::store::folder::move_run;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::store::record::RunRecord;
+use crate::store::replays::Replays;
 use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
 use crate::systems::System;
 
@@ -101,6 +102,12 @@ impl Open<'_> {
         let progress = Progress { is_finished: is_done, is_proven, failed_with: self.state.failed_with.clone() };
         Shrunk::write(&evidence, &plan, &self.cause.property, &progress)
             .context("failed to write the smallest plan")?;
+        // The control was of the larger plan, but a failure that needs no fault there needs none here.
+        if again.judged > 0 {
+            Replays::of_plan(&self.folder(), again.judged, again.failed)
+                .write(&evidence)
+                .context("failed to write the counts")?;
+        }
         checkpoint.save(&plan, &progress);
         self.show(&evidence)?;
 

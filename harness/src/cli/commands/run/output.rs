@@ -152,6 +152,7 @@ pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
     if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
         note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
     }
+    reached.iter().flat_map(|reached| reached.roles.lines()).for_each(|line| note(&wrap(&line, 2)));
     reached.and_then(Reached::idle_kinds).iter().for_each(|line| note(&wrap(line, 2)));
     reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
     reached.iter().for_each(|reached| reached.logged_errors.text().lines().for_each(note));

@@ -3,9 +3,13 @@
 //! 1. [`observations`] reads what the history shows beyond the witness.
 //! 2. [`window`] finds the wrong node, and the time between its last good observation and its first bad one.
 //! 3. [`ranking`] orders the faults by their distance from that node, and by their [`timing`]. Proof from shrinking or a trace comes first.
+//!    A lost message is followed along its path instead ([`loss`]).
 //! 4. [`words`] says the result.
 
 mod copies;
+mod entries;
+mod loss;
+mod messages;
 mod observations;
 mod ranking;
 mod timing;
@@ -14,6 +18,7 @@ mod words;
 
 use serde_json::{Value, json};
 
+use self::loss::Loss;
 pub(crate) use self::observations::Observations;
 use self::ranking::Basis;
 pub(crate) use self::ranking::Suspect;
@@ -21,6 +26,7 @@ use self::window::{Sighting, Window};
 pub(crate) use self::words::Opening;
 use super::Material;
 use super::evidence::Evidence;
+use crate::store::replays::Count;
 use crate::store::shrunk::Shrunk;
 
 /// The most suspects in the JSON.
@@ -39,9 +45,30 @@ pub(crate) struct Diagnosis {
     shrunk: Option<Shrunk>,
     /// Whether the smallest plan has a fault that began after this violation. It may then show a later one.
     is_shrunk_to_later: bool,
+    control: Control,
+}
+
+/// What is known about the run's plan without any fault.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Control {
+    /// The history came without its plan.
+    #[default]
+    Impossible,
+    Untried,
+    Measured(Count),
 }
 
 impl Diagnosis {
+    /// The same with the result of a control. One failing run proves that the bug needs no fault.
+    pub fn with_control(mut self, control: Control) -> Self {
+        match control {
+            Control::Measured(Count { returned: 1.., .. }) => self.no_fault_rank = 0,
+            Control::Measured(_) if self.shrunk.is_none() => self.no_fault_rank = self.suspects.len().max(1),
+            _ => {}
+        }
+        Self { control, ..self }
+    }
+
     pub fn new(material: Material<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
         let shrunk = shrunk.filter(|shrunk| {
             let count = shrunk.faults.len();
@@ -51,17 +78,28 @@ impl Diagnosis {
                     || count <= 1
                     || count < material.evidence.faults.len())
         });
-        let window = Window::find(material, observations);
+        let mut window = Window::find(material, observations);
+        let loss = Loss::find(material, &observations.messages);
         let mut late_faults = material.evidence.faults.iter().filter(|fault| fault.began.1 > window.certain_ns);
         let is_shrunk_to_later =
             shrunk.as_ref().is_some_and(|shrunk| late_faults.any(|fault| shrunk.has(fault.id, &fault.f)));
 
         let proof = shrunk.as_ref().filter(|_| !is_shrunk_to_later);
-        let (suspects, mut no_fault_rank) = ranking::rank(material, observations, &window, proof);
+        let (suspects, mut no_fault_rank) = ranking::rank(material, observations, &window, loss.as_ref(), proof);
         if proof.is_some_and(|shrunk| shrunk.faults.is_empty() && !shrunk.leaves_node_out) {
             no_fault_rank = 0;
         }
-        Self { window, suspects, no_fault_rank, shrunk, is_shrunk_to_later }
+        if let Some(loss) = loss {
+            let cause = suspects[..no_fault_rank.min(suspects.len())].first();
+            let cause = cause.map(|suspect| (suspect, &material.evidence.faults[suspect.position]));
+            window.node = loss.guilty_node(window.node, cause);
+        }
+        Self { window, suspects, no_fault_rank, shrunk, is_shrunk_to_later, control: Control::Impossible }
+    }
+
+    /// Whether a run without faults has had the violation too.
+    fn needs_no_fault(&self) -> bool {
+        matches!(self.control, Control::Measured(Count { returned: 1.., .. }))
     }
 
     /// Whether no fault explains the time of the violation better than chance does.
@@ -85,6 +123,9 @@ impl Diagnosis {
 
     /// The suspects that the picture and the log lines follow: those that shrinking has left, or else the first.
     pub fn followed(&self) -> &[Suspect] {
+        if self.needs_no_fault() {
+            return &[];
+        }
         self.left_by_shrinking().unwrap_or(&self.suspects[..self.suspects.len().min(1)])
     }
 

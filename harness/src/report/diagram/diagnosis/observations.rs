@@ -13,6 +13,8 @@ use temblor_checkers::verdict::Witness;
 use temblor_workloads::chance::of_bytes;
 
 use super::copies::Copies;
+use super::entries::Entries;
+use super::messages::Messages;
 use super::window::Sighting;
 
 /// The number of ops to read after the last step, in which faults may still complete.
@@ -34,6 +36,8 @@ pub(crate) struct Observations {
     /// For each node, the messages of the witness in the order of their first deliveries.
     pub(super) deliveries: BTreeMap<usize, Vec<u64>>,
     pub(super) copies: Copies,
+    pub(super) messages: Messages,
+    pub(super) entries: Entries,
     /// The latest outputs up to the last step.
     outputs: VecDeque<Output>,
     /// The open request of each client.
@@ -106,6 +110,9 @@ impl Observations {
                 observations.note_output(&op, is_step, reader.names());
             }
 
+            observations.messages.note(&op, &witness.messages);
+            observations.entries.note(&op, is_step, reader.names());
+
             match (op.process, &op.event) {
                 _ if op.index > last_step.saturating_add(SLACK) => break,
                 (_, Event::Other(other)) if other.f == "part" => observations.note_part(&other.value),
@@ -141,6 +148,7 @@ impl Observations {
             (Process::Node(node), Event::Deliver { .. }) => (Some(node), "deliver"),
             (Process::Node(node), Event::Other(other)) if other.f == "deliver" => (Some(node), "deliver"),
             _ if !is_reply => return,
+            (_, Event::Other(other)) if !is_step && is_empty(other) => return,
             (_, Event::Read { node, .. }) => (Some(*node), "read"),
             (_, Event::Write { node, .. } | Event::Cas { node, .. }) => (Some(*node), "write"),
             (_, Event::Other(other)) => (other.value["node"].as_str().and_then(|name| names.find(name)), &*other.f),
@@ -233,6 +241,16 @@ impl Observations {
             }
             _ => {}
         }
+    }
+}
+
+/// Whether a watcher or a consumer got nothing. Such a reply could not have shown any harm.
+fn is_empty(Other { f, value }: &Other) -> bool {
+    let is_empty_list = |list: &Value| list.as_array().is_some_and(Vec::is_empty);
+    match f.as_str() {
+        "watch" => is_empty_list(&value["changes"]["events"]),
+        "poll" => value["msgs"].as_object().is_some_and(|logs| logs.values().all(is_empty_list)),
+        _ => false,
     }
 }
 

@@ -10,6 +10,7 @@ use temblor_workloads::faults;
 
 use super::super::faults::FaultSpan;
 use super::super::{Material, lanes, passage};
+use super::loss::Loss;
 use super::observations::Observations;
 use super::timing::Timing;
 use super::window::{Window, is_about_watches, is_self_reported};
@@ -32,6 +33,10 @@ const REPEATS_MAX: usize = 4;
 const DIRECT: f64 = 10.0;
 /// The weight of a bug that needs no fault.
 const NO_FAULT: f64 = 1.0;
+/// Its score against the faults that may have lost a message.
+const NO_FAULT_FOR_LOSS: f64 = 0.08;
+/// The weight of a pause for a loss. It only loses a message if somebody gives up.
+const PAUSE_FOR_LOSS: f64 = 0.5;
 /// It only comes first if it is so many times likelier than any fault, because the reader then stops looking at faults.
 const NO_FAULT_MARGIN: f64 = 2.5;
 /// The last words of a node may be read so long after its end, in ns.
@@ -86,6 +91,7 @@ pub(super) fn rank(
     material: Material<'_>,
     observations: &Observations,
     window: &Window,
+    loss: Option<&Loss<'_>>,
     shrunk: Option<&Shrunk>,
 ) -> (Vec<Suspect>, usize) {
     let concerned = lanes::concerned(material.witness, material.evidence);
@@ -100,7 +106,8 @@ pub(super) fn rank(
             None => Basis::Guess,
         };
         let suspect = Suspect::new(position, fault, basis, observations);
-        if basis < Basis::Guess || suspect.begin_ns <= window.certain_ns && !is_idle(fault, observations) {
+        let is_in_time = suspect.begin_ns <= window.certain_ns;
+        if basis < Basis::Trace || is_in_time && (basis == Basis::Trace || !is_idle(fault, observations)) {
             suspects.push(suspect);
         }
     }
@@ -109,20 +116,48 @@ pub(super) fn rank(
     let timing = Timing::new(window, observations, delay_ns);
     let ranking = Ranking { material, observations, window, concerned, timing, delay_ns };
     for suspect in &mut suspects {
-        suspect.is_near = ranking.place_weight(suspect, &material.evidence.faults[suspect.position]) > OTHER_NODE;
+        let fault = &material.evidence.faults[suspect.position];
+        let for_place =
+            loss.map_or_else(|| ranking.place_weight(suspect, fault), |loss| loss.place_weight(suspect, fault));
+        suspect.is_near = for_place > OTHER_NODE;
     }
 
-    let mut scored = Vec::from_iter(ranking.scores(&suspects).into_iter().zip(suspects));
+    let scores = loss
+        .map_or_else(|| ranking.scores(&suspects), |loss| scores_for_loss(loss, &suspects, &material.evidence.faults));
+    let mut scored = Vec::from_iter(scores.into_iter().zip(suspects));
     scored.sort_by(|(score, suspect), (its_score, other)| {
         suspect.basis.cmp(&other.basis).then(its_score.total_cmp(score))
     });
 
     let is_disturbed = scored.iter().any(|(_, suspect)| ranking.was_in_force(suspect));
-    let no_fault = ranking.timing.without_fault() * if is_disturbed { NO_FAULT / DIRECT } else { NO_FAULT };
+    let no_fault = match loss {
+        Some(_) => NO_FAULT_FOR_LOSS,
+        None => ranking.timing.without_fault() * if is_disturbed { NO_FAULT / DIRECT } else { NO_FAULT },
+    };
     let count_above =
         |least: f64| scored.partition_point(|(score, suspect)| suspect.basis < Basis::Guess || *score >= least);
     let likelier = if count_above(no_fault / NO_FAULT_MARGIN) == 0 { 0 } else { count_above(no_fault).max(1) };
     (scored.into_iter().map(|(_, suspect)| suspect).collect(), likelier)
+}
+
+/// The scores of suspects for a lost message. They are in the order in which they began.
+fn scores_for_loss(loss: &Loss<'_>, suspects: &[Suspect], faults: &[FaultSpan]) -> Vec<f64> {
+    let mut met = 0;
+    let mut scores = Vec::new();
+    for suspect in suspects {
+        let fault = &faults[suspect.position];
+        let for_kind = match fault.f.as_str() {
+            "loss" => DISRUPTIVE,
+            "pause" | "pause-process" | "stutter" => PAUSE_FOR_LOSS,
+            _ => kind_weight(fault),
+        };
+        scores.push(loss.place_weight(suspect, fault) * for_kind * loss.time_weight(suspect, met));
+        // A fault that only holds the message up leaves it to the next one.
+        if loss.has_met(suspect, fault) && for_kind > PAUSE_FOR_LOSS {
+            met += 1;
+        }
+    }
+    scores
 }
 
 /// The ids of the faults that dropped, delayed or duplicated a message of the witness.

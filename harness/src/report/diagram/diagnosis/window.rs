@@ -1,6 +1,6 @@
 //! The wrong node of a violation, and the window from its last good observation to its first bad one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use temblor_checkers::steps::Action;
@@ -9,6 +9,7 @@ use temblor_checkers::verdict::{Bar, Step, Witness};
 use super::super::evidence::OpMeaning;
 use super::super::{Material, is_fault};
 use super::copies::Copies;
+use super::loss::brokers;
 use super::observations::{Element, Observations};
 use crate::host::text::{clipped, harmless};
 
@@ -81,7 +82,10 @@ impl Window {
                 window.begin_at_broadcast(material);
                 window.end_at_odd_delivery(material);
             }
-            "fifo-order" | "causal-order" => window.end_at_overtaking(material),
+            "fifo-order" | "causal-order" => {
+                window.end_at_overtaking(material);
+                window.node = swapping_broker(material, observations).or(window.node);
+            }
             "agreement" | "uniform-agreement" | "validity" => {
                 window.begin_at_broadcast(material);
                 window.wrong_output = window.first_output(observations).or(window.last_good.clone());
@@ -101,6 +105,10 @@ impl Window {
                     window.last_good = Some(read);
                 }
             }
+        }
+
+        if let Some(odd) = observations.entries.odd_claim().filter(|odd| odd.node != window.node) {
+            window.follow_odd_claim(odd);
         }
 
         // A client only passes on what the servers behind it say.
@@ -156,6 +164,16 @@ impl Window {
         self.last_good = copies.last_agreement(self.node).filter(|_| witness.shape != "members");
         self.focus = Focus::Anywhere;
         self.wrong_output = None;
+    }
+
+    /// The checker has believed the one node that disagrees with all others, so the witness is about an innocent one.
+    fn follow_odd_claim(&mut self, odd: Sighting) {
+        self.node = odd.node;
+        self.last_good = None;
+        self.certain_ns = odd.time;
+        self.focus = Focus::End;
+        self.wrong_output = Some(odd.clone());
+        self.first_bad = odd;
     }
 
     /// Narrows the window to the request that does not fit, and the last one that had ended before it.
@@ -264,8 +282,18 @@ impl Window {
             self.first_bad = Sighting::of_step(step);
             self.wrong_output = Some(self.first_bad.clone());
             self.focus = Focus::Start;
+            self.certain_ns = step.time;
         }
     }
+}
+
+/// The only broker, if it has probably swapped two messages: no receiver got them in the right order.
+fn swapping_broker(Material { witness, roster, .. }: Material<'_>, observations: &Observations) -> Option<usize> {
+    let brokers = brokers(roster, &observations.messages);
+    let orders =
+        BTreeSet::from_iter(observations.deliveries.values().filter(|order| order.len() == witness.messages.len()));
+    let is_shared = witness.shape == "swap" && orders.len() <= 1 && observations.deliveries.len() > 1;
+    brokers.first().copied().filter(|_| is_shared && brokers.len() == 1)
 }
 
 pub(super) fn is_about_watches(property: &str) -> bool {

@@ -5,9 +5,10 @@ use temblor_checkers::steps::Actor;
 use super::super::Material;
 use super::super::evidence::Evidence;
 use super::window::Sighting;
-use super::{Basis, Diagnosis, Suspect, node_name};
-use crate::host::text::{and_listed, clipped, harmless};
+use super::{Basis, Control, Diagnosis, Suspect, node_name};
+use crate::host::text::{and_listed, clipped, counted, harmless};
 use crate::report::roster::moment;
+use crate::store::replays::Count;
 use crate::store::shrunk::Shrunk;
 
 /// The most suspects to name.
@@ -24,6 +25,8 @@ pub(crate) struct Opening {
     pub cause: Option<String>,
     /// The next suspects.
     pub others: Option<String>,
+    /// What runs without faults have shown, or how to make some.
+    pub control: Option<String>,
     /// Whether shrinking has ruled out some faults of the run.
     pub has_cleared_faults: bool,
     /// When the likeliest cause began and ended, in ns.
@@ -47,11 +50,9 @@ impl Diagnosis {
         });
         let window = good.chain([format!("First seen wrong {}", seen(&self.window.first_bad, material))]).collect();
         let (cause, others) = match &self.shrunk {
+            _ if self.needs_no_fault() => (self.about_control(), None),
             Some(shrunk) if self.is_shrunk_to_later => {
-                let names = Vec::from_iter(shrunk.faults.iter().map(|(id, kind)| format!("{kind} #{id}")));
-                let later =
-                    format!("A smaller plan fails too, with only {}", and_listed(names.iter().map(String::as_str)));
-                (self.likeliest_cause(evidence), Some(later))
+                (self.likeliest_cause(evidence), Some(self.later_faults(shrunk, evidence)))
             }
             Some(shrunk) if self.left_by_shrinking().is_none() => {
                 (Some(self.result_of_shrinking(shrunk, evidence)), self.likeliest_cause(evidence))
@@ -62,9 +63,41 @@ impl Diagnosis {
 
         let fault_ns =
             self.followed().first().map(|first| (first.begin_ns, first.end_ns.unwrap_or(self.first_bad_ns())));
-        let has_cleared_faults = self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
+        let has_cleared_faults =
+            self.needs_no_fault() || self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
         let fault_name = self.followed().first().map(|first| evidence.faults[first.position].name());
-        Some(Opening { window, cause, others, has_cleared_faults, fault_ns, fault_name })
+        let control = if self.needs_no_fault() { None } else { self.about_control() };
+        Some(Opening { window, cause, others, control, has_cleared_faults, fault_ns, fault_name })
+    }
+
+    fn about_control(&self) -> Option<String> {
+        let is_guess = self.suspects.first().is_some_and(|first| first.basis == Basis::Guess);
+        match self.control {
+            Control::Measured(Count { runs, returned: 0 }) => {
+                Some(format!("Without any fault, the plan passed {runs} of {}", counted(runs, "run", "runs")))
+            }
+            Control::Measured(Count { runs, returned }) => Some(format!(
+                "The bug needs no fault: without any, the plan failed in {returned} of {}",
+                counted(runs, "run", "runs")
+            )),
+            Control::Untried if is_guess && self.shrunk.is_none() => {
+                Some("To find out whether the bug needs a fault at all, run `temblor shrink`".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    /// The smallest plan has faults that came too late for this violation.
+    fn later_faults(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
+        let late = evidence
+            .faults
+            .iter()
+            .filter(|fault| fault.began.1 > self.window.certain_ns && shrunk.has(fault.id, &fault.f));
+        let names = Vec::from_iter(late.map(|fault| fault.name()));
+        format!(
+            "The smallest failing plan so far has {}, but that began after this violation, and so is not its cause",
+            and_listed(names.iter().map(String::as_str))
+        )
     }
 
     fn result_of_shrinking(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {

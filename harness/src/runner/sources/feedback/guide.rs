@@ -40,6 +40,7 @@ impl Memory {
         let mut guide = self.blind_guide(chance, can_serve_disks);
         guide.serves_disks |= can_serve_disks && self.runs == 0;
         guide.tried.clone_from(&self.pairs);
+        guide.connections = self.connections.iter().cloned().collect();
         let mut files = Vec::from_iter(self.files.iter().filter(|_| can_serve_disks));
         // A name that only one run has had may be random.
         let again = self.behaviours.values().filter(|known| known.runs > 1);

@@ -7,13 +7,14 @@ mod guide;
 mod trace;
 mod variants;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::{DrawnScene, Spot, Stage};
 use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::{Behaviour, Plan, TIME_MAX_US};
+use temblor_workloads::setting::ConnectionKind;
 
 use crate::run::coverage::behaviours::{Observed, Sighting};
 pub(crate) use trace::observed_in;
@@ -23,6 +24,8 @@ use variants::Recipe;
 /// The most behaviours and kinds of file that are remembered. Those that were not seen for longest go first.
 const BEHAVIOURS_MAX: usize = 10_000;
 const FILES_MAX: usize = 200;
+/// The most kinds of connection that are remembered.
+const CONNECTIONS_MAX: usize = 500;
 
 /// What is known of one system. Nothing in it depends on the system's version: what is no longer seen loses its weight.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -42,6 +45,10 @@ pub(crate) struct Memory {
     pub behaviours: BTreeMap<String, Known>,
     /// For each kind of file, how many faults were aimed at it and how many had an effect.
     pub files: BTreeMap<String, (u32, u32)>,
+    /// The kinds of connection that the runs of this search have had. Another version may use other ports, so they are not
+    /// saved.
+    #[serde(skip)]
+    pub connections: BTreeSet<ConnectionKind>,
 }
 
 /// What is known of a behaviour.
@@ -114,6 +121,9 @@ impl Memory {
                 self.files.get_mut(file).into_iter().for_each(|of| *of = (of.0 + 1, of.1 + u32::from(is_hit)));
             }
         }
+        let room = CONNECTIONS_MAX.saturating_sub(self.connections.len());
+        self.connections.extend(observed.connections.into_iter().take(room));
+
         let before = self.behaviours.len();
         observed.sightings.into_iter().for_each(|sighting| self.saw(choice, sighting));
         let new = self.behaviours.len() - before;

@@ -44,6 +44,7 @@ impl RoleTable {
             || self.after_start.is_some()
             || self.ready.is_some()
             || self.faulty.is_some()
+            || self.server.is_some()
             || self.min_nodes.is_some()
             || !self.node.is_empty()
     }
@@ -140,6 +141,7 @@ impl Description {
             max_nodes: self.max_nodes.or(listed),
             listed: std::mem::take(&mut self.node),
             in_turn: self.in_turn,
+            server: self.server,
             faulty: self.model.faulty,
             after: self.after.iter().flat_map(names).flatten().collect(),
             after_start: Vec::new(),
@@ -164,6 +166,7 @@ impl Description {
             ("ready", self.ready.is_some()),
             ("[[node]]", !self.node.is_empty()),
             ("in-turn", self.in_turn),
+            ("server", self.server.is_some()),
         ];
         let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
 
@@ -192,6 +195,7 @@ impl Description {
             max_nodes: table.max_nodes.or(listed),
             listed: table.node,
             in_turn: table.in_turn,
+            server: table.server,
             faulty: table.faulty.unwrap_or(default_faulty),
             after: table.after.iter().flat_map(names).flatten().collect(),
             after_start: table.after_start.iter().flat_map(names).flatten().collect(),
@@ -239,7 +243,7 @@ impl Description {
         Ok(())
     }
 
-    /// Computes the `depth` of each role, and puts the main role first: the top level, or else the servers that start
+    /// Computes the `depth` of each role, and puts the main role first: the top level, or else the daemons that start
     /// last.
     fn order_roles(&mut self, tables: &RoleTables) -> Result<(), Mistake> {
         self.check_role_dependencies(tables)?;
@@ -305,6 +309,10 @@ fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tes
     }
     if table.process.is_empty() && table.adapter.is_none() && !has_tests {
         return refused(format!("nothing would run on {text}; give it a [[role.{text}.process]] or an adapter"));
+    }
+
+    if table.process.is_empty() && table.server == Some(true) {
+        return refused(format!("{text} can't be a server, because it has no [[role.{text}.process]]"));
     }
 
     let sizes = table.min_nodes.unwrap_or(1).max(1)..=table.max_nodes.unwrap_or(NODES_MAX).min(NODES_MAX);

@@ -1,0 +1,99 @@
+//! What each node says about the entries of a shared log: the change at a revision, or the message at an offset or an index.
+//!
+//! A checker takes the first claim that it meets for the truth, or the last. Where the nodes disagree, the likelier culprit is
+//! the one that is alone with its claim.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use temblor_checkers::op::{Event, Kind, Names, Op, Other, Process};
+use temblor_workloads::chance::of_bytes;
+
+use super::window::{Sighting, odd_one_out};
+
+/// The most entries to keep. The lowest are dropped.
+const KEPT: usize = 200_000;
+
+/// A position, and a hash of the name of its log.
+type Place = (u64, u64);
+
+#[derive(Debug, Default)]
+pub(super) struct Entries {
+    /// By place and node: a hash of each content that the node has claimed, with its first such op.
+    claims: BTreeMap<Place, BTreeMap<usize, BTreeMap<u64, Sighting>>>,
+    /// The places that the steps of the witness make claims about.
+    of_witness: BTreeSet<Place>,
+}
+
+impl Entries {
+    /// Takes any op.
+    pub fn note(&mut self, op: &Op, is_step: bool, names: &Names) {
+        let (node, claims) = match (op.process, &op.event) {
+            (Process::Client(_), Event::Other(other)) if op.kind == Kind::Ok => {
+                (other.value["node"].as_str().and_then(|name| names.find(name)), claims_of_reply(other))
+            }
+            (Process::Node(node), Event::Other(other)) if other.f == "deliver" => {
+                let value = &other.value;
+                (
+                    Some(node),
+                    Vec::from_iter(claim(&value["group"], &value["index"], json!([value["message"], value["entry"]]))),
+                )
+            }
+            _ => return,
+        };
+        let Some(node) = node.map(|node| node.at()) else { return };
+
+        for (place, content) in claims {
+            let sighting = Sighting { index: op.index, time: op.time, node: Some(node), fact: None };
+            self.claims.entry(place).or_default().entry(node).or_default().entry(content).or_insert(sighting);
+            if is_step {
+                self.of_witness.insert(place);
+            }
+        }
+        while self.claims.len() > KEPT {
+            self.claims.pop_first();
+        }
+    }
+
+    /// The first op in which a node is alone with its claim about an entry of the witness.
+    pub fn odd_claim(&self) -> Option<Sighting> {
+        self.of_witness.iter().find_map(|place| {
+            let by_node = self.claims.get(place)?;
+            let views = by_node.iter().map(|(node, contents)| (*node, Vec::from_iter(contents.keys()))).collect();
+            let odd = odd_one_out(&views)?;
+
+            // The node may have agreed with the others at first.
+            let (_, usual) = by_node.iter().find(|(node, _)| **node != odd)?;
+            let own = by_node[&odd].iter().filter(|(content, _)| !usual.contains_key(content));
+            let (_, first) = own.min_by_key(|(_, sighting)| sighting.index)?;
+            let fact = format!("disagreed with all other nodes about entry {}", place.0);
+            Some(Sighting { fact: Some(fact), ..first.clone() })
+        })
+    }
+}
+
+fn claims_of_reply(Other { f, value }: &Other) -> Vec<(Place, u64)> {
+    let revisions = &Value::Null;
+    let rows = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    match f.as_str() {
+        "put" | "remove" => Vec::from_iter(claim(revisions, &value["revision"], json!([value["key"], value["value"]]))),
+        "watch" => {
+            let events = rows(&value["changes"]["events"]);
+            events.iter().filter_map(|event| claim(revisions, &event[0], json!([event[1], event[2]]))).collect()
+        }
+        "send" => Vec::from_iter(claim(&value["key"], &value["offset"], value["msg"].clone())),
+        "poll" => {
+            let mut claims = Vec::new();
+            for (key, messages) in value["msgs"].as_object().into_iter().flatten() {
+                claims.extend(rows(messages).iter().filter_map(|row| claim(&json!(key), &row[0], row[1].clone())));
+            }
+            claims
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn claim(log: &Value, position: &Value, content: Value) -> Option<(Place, u64)> {
+    let hash = |value: &Value| of_bytes(value.to_string().as_bytes());
+    Some(((position.as_u64()?, hash(log)), hash(&content)))
+}

@@ -1,0 +1,210 @@
+//! A lost message: when it was sent, where it had to go, and who else lacks it.
+//!
+//! The witness of a loss names a node at one end of the message's path, and ends long after the harm was done. So faults are
+//! ranked by the message's own path and time, and a broker in between can get the blame.
+
+use std::collections::BTreeSet;
+
+use temblor_workloads::faults;
+
+use super::super::Material;
+use super::super::faults::FaultSpan;
+use super::messages::{Journey, Messages, Send};
+use super::ranking::Suspect;
+use crate::store::roster::Roster;
+
+/// The weights of a fault off the message's path, and of one that can explain only a part of the loss.
+const OFF_PATH: f64 = 0.05;
+const PARTLY_ON_PATH: f64 = 0.3;
+/// The weight of a fault that began while the message was under way, or that ended just before it was sent.
+const NEARLY_IN_FORCE: f64 = 0.8;
+/// The weight of a fault that began when later messages had arrived, and the least weight for any time.
+const AFTER_OVERTAKING: f64 = 0.02;
+const FAR: f64 = 0.001;
+/// Each message that made it since a fault had ended makes that fault this much less likely, and so does each earlier fault
+/// that the message has met.
+const DECAY: f64 = 0.5;
+/// A send's line may be read so long after the send, in ns.
+const LATENESS_NS: u64 = 30_000_000;
+/// A sender is unheard if so many of its later messages are lost too.
+const UNHEARD_MIN: usize = 2;
+
+/// The loss that a witness is about.
+#[derive(Debug)]
+pub(super) struct Loss<'a> {
+    messages: &'a Messages,
+    journey: &'a Journey,
+    send: Send,
+    /// The nodes that should have had it, or one of which should.
+    lacking: BTreeSet<usize>,
+    /// The nodes that only pass messages on.
+    brokers: BTreeSet<usize>,
+    /// Whether several nodes lack a message that each should have got by itself.
+    is_shared: bool,
+    /// When one of them first delivered a later message of its sender, in ns.
+    overtaken_ns: Option<u64>,
+}
+
+impl<'a> Loss<'a> {
+    /// `None` for other violations, and if the trace shows what became of the message's frames.
+    pub fn find(
+        Material { property, witness, evidence, frames, roster, .. }: Material<'_>,
+        messages: &'a Messages,
+    ) -> Option<Self> {
+        let message = match (property, witness.shape.as_str()) {
+            ("fifo-order", "gap") => witness.messages.get(1),
+            ("causal-order", "gap") | ("fifo-order", "deaf" | "overdue") => witness.messages.first(),
+            ("validity" | "agreement" | "uniform-agreement", _) => witness.messages.first(),
+            _ => None,
+        };
+        let journey = messages.get(*message?).filter(|_| frames.arrived.is_empty() && frames.lost.is_empty())?;
+        let send = journey.sent?;
+
+        let named = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
+        let mut lacking = messages.receivers.clone();
+        lacking.extend(named.filter(|node| *node != send.node));
+        lacking.retain(|node| !journey.delivered_ns.contains_key(node));
+        // The others may have been down, or have other subscriptions.
+        let has_arrived = journey.delivered_ns.keys().any(|node| *node != send.node);
+        if let Some(named) = named.filter(|node| has_arrived && lacking.contains(node)) {
+            lacking = BTreeSet::from([named]);
+        }
+
+        let later = messages.sent().filter(|(other, _)| other.node == send.node && other.index > send.index);
+        let arrivals = later.flat_map(|(_, later)| lacking.iter().filter_map(|node| later.delivered_ns.get(node)));
+        Some(Self {
+            overtaken_ns: arrivals.min().copied(),
+            brokers: brokers(roster, messages),
+            is_shared: lacking.len() > 1 && messages.fan_out(),
+            messages,
+            journey,
+            send,
+            lacking,
+        })
+    }
+
+    /// How well the place of a fault explains the loss.
+    pub fn place_weight(&self, suspect: &Suspect, fault: &FaultSpan) -> f64 {
+        let of_nodes = suspect.nodes.iter().map(|node| self.node_weight(*node, suspect));
+        let of_links =
+            fault.links.iter().map(|(from, to)| self.node_weight(*from, suspect).min(self.node_weight(*to, suspect)));
+        of_nodes.chain(of_links).fold(OFF_PATH, f64::max)
+    }
+
+    /// How well the time of a fault explains the loss. `met` counts the faults on its path that the message has met before.
+    pub fn time_weight(&self, suspect: &Suspect, met: usize) -> f64 {
+        let end_ns = suspect.end_ns.unwrap_or(u64::MAX);
+        if end_ns.saturating_add(LATENESS_NS) < self.send.time {
+            // The harm of a restart shows in the first message after it, however long that takes.
+            return (NEARLY_IN_FORCE * DECAY.powi(self.arrivals_since(end_ns) as i32)).max(FAR);
+        }
+        if suspect.begin_ns <= self.send.time {
+            return 1.0;
+        }
+        match self.overtaken_ns {
+            Some(overtaken_ns) if overtaken_ns < suspect.begin_ns => AFTER_OVERTAKING,
+            _ => (NEARLY_IN_FORCE * DECAY.powi(met as i32)).max(AFTER_OVERTAKING),
+        }
+    }
+
+    /// Whether a fault was on the message's path while that was under way.
+    pub fn has_met(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+        let is_under_way = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(LATENESS_NS) >= self.send.time)
+            && self.overtaken_ns.is_none_or(|overtaken_ns| suspect.begin_ns <= overtaken_ns);
+        is_under_way && self.place_weight(suspect, fault) > PARTLY_ON_PATH
+    }
+
+    /// The node that has most likely lost the message. `named` is that of the witness, and `cause` the likeliest fault if one
+    /// stands out.
+    pub fn guilty_node(&self, named: Option<usize>, cause: Option<(&Suspect, &FaultSpan)>) -> Option<usize> {
+        if self.brokers.is_empty() {
+            return named;
+        }
+        let crashed = cause.filter(|(_, fault)| is_crash(fault)).map(|(suspect, _)| suspect);
+        let crashed_among = |nodes: &BTreeSet<usize>| crashed?.nodes.intersection(nodes).next().copied();
+
+        // A broker that forgets takes a message only from those that have not fetched it yet.
+        let crashed_broker = crashed_among(&self.brokers)
+            .filter(|_| crashed.is_some_and(|it| it.begin_ns + LATENESS_NS >= self.send.time));
+        if !self.journey.delivered_ns.is_empty() {
+            return crashed_broker.or(named.filter(|node| self.lacking.contains(node)));
+        }
+        if self.is_sender_unheard() {
+            return Some(self.send.node);
+        }
+        if let Some(deaf) = self.lone_deaf_receiver() {
+            return Some(deaf);
+        }
+        if let Some(node) = crashed_broker.or(crashed_among(&self.lacking).filter(|_| !self.is_shared)) {
+            return Some(node);
+        }
+
+        match cause {
+            // The sender may never have handed it over, and may even have taken a failure for a success.
+            Some((suspect, fault)) if self.has_kept_sender_out(suspect, fault) => None,
+            _ if self.brokers.len() == 1 => self.brokers.first().copied(),
+            _ => None,
+        }
+    }
+
+    fn node_weight(&self, node: usize, suspect: &Suspect) -> f64 {
+        let has_left_sender_ns =
+            self.journey.delivered_ns.iter().filter(|(at, _)| **at != self.send.node).map(|(_, ns)| *ns);
+        let has_left_sender = has_left_sender_ns.chain(self.journey.acknowledged_ns).any(|ns| ns < suspect.begin_ns);
+        if self.brokers.contains(&node) {
+            1.0
+        } else if node == self.send.node {
+            // Between peers, the sender is needed until each has the message.
+            let is_done = !self.brokers.is_empty() && (has_left_sender || !self.journey.delivered_ns.is_empty());
+            if is_done { OFF_PATH } else { 1.0 }
+        } else if self.lacking.contains(&node) {
+            if self.is_shared { PARTLY_ON_PATH } else { 1.0 }
+        } else if self.brokers.is_empty() {
+            // A peer may relay or order messages.
+            PARTLY_ON_PATH
+        } else {
+            OFF_PATH
+        }
+    }
+
+    /// How many messages of the same sender were sent between this time and the lost one, and reached a node that lacks that.
+    fn arrivals_since(&self, since_ns: u64) -> usize {
+        let between =
+            |send: &Send| send.node == self.send.node && send.time >= since_ns && send.index < self.send.index;
+        let earlier = self.messages.sent().filter(|(send, _)| between(send));
+        earlier.filter(|(_, journey)| self.lacking.iter().any(|node| journey.delivered_ns.contains_key(node))).count()
+    }
+
+    /// Whether all later messages of the sender are lost too, while those of another sender arrive.
+    fn is_sender_unheard(&self) -> bool {
+        let later = self.messages.sent().filter(|(send, _)| send.index > self.send.index);
+        let (own, others): (Vec<_>, Vec<_>) = later.partition(|(send, _)| send.node == self.send.node);
+        let has_arrived = |(_, journey): &(Send, &Journey)| !journey.delivered_ns.is_empty();
+        own.len() >= UNHEARD_MIN && !own.iter().any(has_arrived) && others.iter().any(has_arrived)
+    }
+
+    /// The only receiver, if it never delivered a later message of the sender.
+    fn lone_deaf_receiver(&self) -> Option<usize> {
+        let is_deaf = self.lacking.len() == 1 && self.overtaken_ns.is_none();
+        self.lacking.first().copied().filter(|_| is_deaf)
+    }
+
+    /// Whether a fault kept the sender from reaching a broker when it sent the message.
+    fn has_kept_sender_out(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+        let is_in_force = suspect.begin_ns <= self.send.time + LATENESS_NS && self.has_met(suspect, fault);
+        let is_acknowledged_later =
+            self.journey.acknowledged_ns.zip(suspect.end_ns).is_some_and(|(ns, end_ns)| ns > end_ns);
+        let hits_link = fault.links.iter().any(|(from, to)| [*from, *to].contains(&self.send.node));
+        let hits_end = suspect.nodes.iter().any(|node| *node == self.send.node || self.brokers.contains(node));
+        is_in_force && !is_acknowledged_later && (hits_link || hits_end)
+    }
+}
+
+/// The nodes that neither send nor deliver, in a system with roles.
+pub(super) fn brokers(roster: &Roster, messages: &Messages) -> BTreeSet<usize> {
+    (0..roster.nodes.len()).filter(|node| roster.is_backend(*node) && !messages.receivers.contains(node)).collect()
+}
+
+fn is_crash(fault: &FaultSpan) -> bool {
+    faults::find(fault.f.trim_end_matches("-process")).is_some_and(|entry| entry.ends_lives())
+}

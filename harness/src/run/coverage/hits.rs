@@ -1,0 +1,59 @@
+//! Which nodes the faults of a run have hit, for the counts by role.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use temblor_checkers::faults::FaultOp;
+use temblor_checkers::faults::evidence::{self, CrashEvidence};
+use temblor_workloads::faults;
+
+use crate::run::conductor::Conductor;
+use crate::run::recorder::Type;
+use crate::store::role_faults::{RoleCounts, RoleFaults};
+
+/// The faults that took effect, by their ids.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Hits(BTreeMap<u64, Hit>);
+
+#[derive(Debug, Default)]
+struct Hit {
+    /// The names of its nodes, or of the ends of its links.
+    nodes: BTreeSet<String>,
+    is_crash: bool,
+}
+
+impl Hits {
+    /// Takes any op of a fault.
+    pub fn note(&mut self, kind: Type, op: &FaultOp, evidence: &Value) {
+        // A power failure that finds nothing unsynced has still crashed its nodes.
+        let has_killed = evidence::read::<CrashEvidence>(evidence).kills > Some(0);
+        let Some(id) = op.id.or(op.of).filter(|_| has_killed || kind == Type::Ok && op.kind().is_fault()) else {
+            return;
+        };
+
+        let hit = self.0.entry(id).or_default();
+        hit.is_crash |= has_killed || faults::find(&op.f).is_some_and(|fault| fault.ends_lives());
+        let links = op.cut.iter().chain(&op.links).flatten();
+        match &op.node {
+            Some(node) => hit.nodes.extend([node.clone()]),
+            None => hit.nodes.extend(op.nodes.iter().chain(links.flat_map(|(from, to)| [from, to])).cloned()),
+        }
+    }
+}
+
+impl Conductor<'_> {
+    pub(super) fn faults_by_role(&self) -> RoleFaults {
+        let roles = &self.task.header.roles;
+        let mut counts = BTreeMap::new();
+        for role in roles.iter().filter(|_| roles.len() > 1) {
+            let hits =
+                self.recorder.hits.0.values().filter(|hit| role.nodes.iter().any(|node| hit.nodes.contains(node)));
+            let crashes = hits.clone().filter(|hit| hit.is_crash).count() as u64;
+            counts.insert(
+                role.name.clone(),
+                RoleCounts { faults: hits.count() as u64, crashes, may_crash: role.faulty_max > 0 },
+            );
+        }
+        RoleFaults(counts)
+    }
+}

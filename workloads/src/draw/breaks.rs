@@ -1,0 +1,249 @@
+//! The ways to break a connection without a kill, which worklist items and random scenes share.
+//!
+//! A reset alone rarely harms anything, because a fast link is empty nearly all the time. So a *break* first loses the
+//! packets of one direction for a while, and then resets the connection with that data unacknowledged.
+//!
+//! Times without `_us` are percentages of the pace, which is about the system's failure time-out.
+
+use std::ops::Range;
+
+use super::Draft;
+use super::requested::targets::Target;
+use super::scenes::links::{cut, links};
+use crate::plan::{Aim, Condition, Direction, Kind, Link, PartitionMode, Scene, When};
+use crate::setting::{ConnectionKind, Setting};
+
+/// An outage lasts so long that retries, keepalives and sessions run out.
+const OUTAGE: u64 = 450;
+/// How long a second break loses packets.
+const SECOND_LOSS: u64 = 10;
+/// The delay of a slow link in each direction, and its bounds in us. Polling must be able to hit one message on it.
+const SLOW: u64 = 10;
+const SLOW_US: (u64, u64) = (60_000, 200_000);
+/// The time for a repair once the client has connected again, and the round trips that it may need on a slow link.
+const REPAIR: u64 = 50;
+const REPAIR_ROUND_TRIPS: u64 = 4;
+/// How long a fault lasts that only has to reset connections, us. It also separates steps that must keep their order.
+const MOMENT_US: u64 = 2_000;
+
+/// What happens to a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// Packets vanish, or every attempt to connect is refused.
+    Outage(PartitionMode),
+    /// A break with data in flight: `Out` from the client, or `In` to it.
+    InFlight(Direction),
+    /// Another break as soon as the client has connected again.
+    Twice,
+    /// The same on a slow link, while this message of the new connection is in flight, from 1. The client's are the odd ones.
+    TwiceOnSlowLink(u64),
+}
+
+/// One client's connections of one kind, and the faults that the user allows on them.
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub client: String,
+    pub servers: Vec<String>,
+    port: Option<u16>,
+    aim: Option<Aim>,
+    allowed: Vec<&'static str>,
+}
+
+/// What has been added to a plan for one shape.
+#[derive(Debug, Default)]
+pub(super) struct Breakage {
+    /// The id of the fault that begins it.
+    pub first: u32,
+    /// The ids of the faults that have to meet data.
+    pub needs_data: Vec<u32>,
+    /// The positions of the scenes that wait for the client to connect again.
+    pub returns: Vec<usize>,
+    /// From its first fault until the end of the repair, us.
+    pub time: Range<u64>,
+}
+
+impl Shape {
+    /// All shapes, the most promising first. A handshake and a subscription take two messages each.
+    pub const ALL: [Self; 11] = [
+        Self::InFlight(Direction::Out),
+        Self::InFlight(Direction::In),
+        Self::Twice,
+        Self::Outage(PartitionMode::Reset),
+        Self::TwiceOnSlowLink(1),
+        Self::TwiceOnSlowLink(3),
+        Self::Outage(PartitionMode::Drop),
+        Self::TwiceOnSlowLink(2),
+        Self::TwiceOnSlowLink(4),
+        Self::TwiceOnSlowLink(5),
+        Self::TwiceOnSlowLink(6),
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Outage(_) => "outage",
+            Self::InFlight(_) => "break",
+            Self::Twice | Self::TwiceOnSlowLink(_) => "second break",
+        }
+    }
+
+    pub fn in_words(self) -> String {
+        match self {
+            Self::Outage(PartitionMode::Reset) => "long outage that refuses connections".to_owned(),
+            Self::Outage(_) => "long outage that drops packets".to_owned(),
+            Self::InFlight(Direction::In) => "break with data in flight to the client".to_owned(),
+            Self::InFlight(_) => "break with data in flight to the server".to_owned(),
+            Self::Twice => "second break right after reconnecting".to_owned(),
+            Self::TwiceOnSlowLink(nth) => format!("second break on a slow link, at message {nth} after reconnecting"),
+        }
+    }
+
+    /// About how long it takes in a plan, if its first break loses packets for so long.
+    pub fn length(self, loss: u64) -> u64 {
+        match self {
+            Self::Outage(_) => OUTAGE + REPAIR,
+            Self::InFlight(_) => loss + REPAIR,
+            Self::Twice | Self::TwiceOnSlowLink(_) => loss + 4 * REPAIR,
+        }
+    }
+}
+
+impl Connection {
+    /// The connections of this kind at one node. `setting` describes the whole system.
+    pub fn new(setting: &Setting, targets: &[Target], kind: &ConnectionKind, client: &str) -> Option<Self> {
+        let mut servers = setting.role(&kind.server).ok()?.nodes.clone();
+        servers.retain(|server| server != client);
+        if servers.is_empty() {
+            return None;
+        }
+
+        let mut aim = setting.has_roles().then(|| Aim { peer: Some(kind.server.clone()), ..Aim::at(&kind.client) });
+        if let Some(port) = kind.port.filter(|_| setting.has_sibling(kind)) {
+            aim.get_or_insert_with(|| Aim::at("")).ports = vec![port];
+        }
+
+        let covers = |target: &&Target| target.aim.as_ref().is_none_or(|aim| aim.covers(&kind.client, &kind.server));
+        let allowed = targets.iter().filter(covers).map(|target| target.fault.name).collect();
+        Some(Self { client: client.to_owned(), servers, port: kind.port, aim, allowed })
+    }
+
+    /// Whether the allowed faults can make this shape.
+    pub fn permits(&self, shape: Shape) -> bool {
+        let can_break = self.allows("partition") || self.allows("half-open");
+        match shape {
+            Shape::Outage(PartitionMode::Reset) => self.allows("partition"),
+            Shape::TwiceOnSlowLink(_) => can_break && self.allows("delay"),
+            _ => can_break,
+        }
+    }
+
+    pub fn allows(&self, fault: &str) -> bool {
+        self.allowed.contains(&fault)
+    }
+
+    pub fn links(&self, direction: Direction) -> Vec<Link> {
+        links(&self.client, &self.servers, direction)
+    }
+
+    /// A fault that loses the packets of a direction.
+    fn loss(&self, direction: Direction) -> Kind {
+        let links = self.links(direction);
+        if self.allows("partition") { cut("", PartitionMode::Drop, links) } else { Kind::HalfOpen { links } }
+    }
+
+    /// A fault that resets both ends.
+    fn reset(&self) -> Kind {
+        let links = self.links(Direction::Out);
+        if self.allows("reset-connections") {
+            Kind::ResetConnections { links }
+        } else if self.allows("partition") {
+            cut("", PartitionMode::Reset, links)
+        } else {
+            Kind::HalfOpen { links }
+        }
+    }
+}
+
+impl Draft<'_> {
+    /// Adds the faults of a shape from this time on. Its first break loses packets for `loss`.
+    pub(super) fn add_breakage(&mut self, connection: &Connection, shape: Shape, at_us: u64, loss: u64) -> Breakage {
+        let mut breakage = Breakage { first: self.next_id(), time: at_us..at_us, ..Breakage::default() };
+        match shape {
+            Shape::Outage(mode) => self.add_outage(connection, mode, &mut breakage),
+            Shape::InFlight(direction) => self.add_break(connection, direction, loss, &mut breakage),
+            Shape::Twice => {
+                self.add_break(connection, Direction::Out, loss, &mut breakage);
+                self.add_break(connection, Direction::Out, SECOND_LOSS, &mut breakage);
+            }
+            Shape::TwiceOnSlowLink(nth) => self.add_breaks_on_slow_link(connection, nth, loss, &mut breakage),
+        }
+        breakage.time.end += self.percent(REPAIR);
+        breakage
+    }
+
+    /// Adds a fault of these connections. An instant one gets no length.
+    pub(super) fn add_on(&mut self, connection: &Connection, at_us: u64, for_us: Option<u64>, kind: Kind) -> u32 {
+        let id = self.add(When::AtUs(at_us), for_us.filter(|_| !kind.is_instant()), kind);
+        self.plan.faults.last_mut().expect("it was just added").on.clone_from(&connection.aim);
+        id
+    }
+
+    fn add_outage(&mut self, connection: &Connection, mode: PartitionMode, breakage: &mut Breakage) {
+        let lasts_us = self.percent(OUTAGE);
+        let kind = match mode {
+            PartitionMode::Reset => cut("", mode, connection.links(Direction::Both)),
+            _ => connection.loss(Direction::Both),
+        };
+        let id = self.add_on(connection, breakage.time.end, Some(lasts_us), kind);
+        // A client that is refused gets no chance to send any data.
+        if mode != PartitionMode::Reset {
+            breakage.needs_data.push(id);
+        }
+        breakage.time.end += lasts_us;
+        self.await_return(connection, breakage);
+    }
+
+    fn add_break(&mut self, connection: &Connection, direction: Direction, loss: u64, breakage: &mut Breakage) {
+        let loss_us = self.percent(loss);
+        // The reset has to come first, because the end of a loss delivers the last packets after all.
+        let id = self.add_on(connection, breakage.time.end, Some(loss_us + MOMENT_US), connection.loss(direction));
+        breakage.needs_data.push(id);
+        breakage.time.end += loss_us;
+        self.add_reset(connection, breakage);
+    }
+
+    /// Resets the connections, and waits for the client. Returns the fault's id.
+    fn add_reset(&mut self, connection: &Connection, breakage: &mut Breakage) -> u32 {
+        let id = self.add_on(connection, breakage.time.end, Some(MOMENT_US), connection.reset());
+        breakage.time.end += MOMENT_US;
+        self.await_return(connection, breakage);
+        id
+    }
+
+    /// A slow link stretches a repair, so that a reset can come between any two of its messages.
+    fn add_breaks_on_slow_link(&mut self, connection: &Connection, nth: u64, loss: u64, breakage: &mut Breakage) {
+        let delay_us = self.percent(SLOW).clamp(SLOW_US.0, SLOW_US.1);
+        let slow = Kind::Delay { delay_us, links: connection.links(Direction::Both) };
+        let slow_id = self.add_on(connection, breakage.time.end, None, slow);
+        // A large message then takes several round trips, so the first break can cut one in two.
+        breakage.time.end += 2 * delay_us;
+        self.add_break(connection, Direction::Out, loss, breakage);
+
+        breakage.time.end += (nth - 1) * delay_us + delay_us / 3;
+        let id = self.add_reset(connection, breakage);
+        breakage.needs_data.push(id);
+
+        // The plan's clock stops while a scene waits, so only a scene can end the delay at the right time.
+        breakage.time.end += 2 * REPAIR_ROUND_TRIPS * delay_us;
+        let end = Scene { until: Some(Vec::new()), lifts: vec![slow_id], ..Scene::new(breakage.time.end, 0, None) };
+        self.plan.scenes.push(end);
+    }
+
+    /// Stops the plan's clock until the client has connected again, for at most the system's time to recover.
+    fn await_return(&mut self, connection: &Connection, breakage: &mut Breakage) {
+        breakage.time.end += MOMENT_US;
+        let condition = Condition::Connected { node: connection.client.clone(), port: connection.port };
+        let wait = Scene::new(breakage.time.end, self.setting.bound_ms.saturating_mul(1_000), None);
+        breakage.returns.push(self.plan.scenes.len());
+        self.plan.scenes.push(Scene { until: Some(vec![condition]), ..wait });
+    }
+}
