@@ -34,9 +34,7 @@ fn search(story: &str, runs: u32, code: i32) -> Vec<Value> {
     temblor.run("campaign campaign.toml --seed 1").expect(code);
 
     let mut items = temblor.json_lines("results/latest/worklist.jsonl");
-    items.retain(|item| {
-        item["situation"] == "shipper: is connected to collector:7000" && item["outcome"] != "not-tried"
-    });
+    items.retain(|item| item["situation"] == "shipper: is connected to collector" && item["outcome"] != "not-tried");
     items
 }
 

@@ -144,6 +144,11 @@ impl Connection {
         links(&self.client, &self.servers, direction)
     }
 
+    /// Holds once the client has connected since the latest fault of links.
+    pub fn connected(&self) -> Condition {
+        Condition::Connected { node: self.client.clone(), port: self.port }
+    }
+
     /// A fault that loses the packets of a direction.
     fn loss(&self, direction: Direction) -> Kind {
         let links = self.links(direction);
@@ -241,9 +246,8 @@ impl Draft<'_> {
     /// Stops the plan's clock until the client has connected again, for at most the system's time to recover.
     fn await_return(&mut self, connection: &Connection, breakage: &mut Breakage) {
         breakage.time.end += MOMENT_US;
-        let condition = Condition::Connected { node: connection.client.clone(), port: connection.port };
         let wait = Scene::new(breakage.time.end, self.setting.bound_ms.saturating_mul(1_000), None);
         breakage.returns.push(self.plan.scenes.len());
-        self.plan.scenes.push(Scene { until: Some(vec![condition]), ..wait });
+        self.plan.scenes.push(Scene { until: Some(vec![connection.connected()]), ..wait });
     }
 }

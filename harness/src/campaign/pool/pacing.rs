@@ -5,9 +5,11 @@ use std::io::{BufRead as _, BufReader};
 use std::time::Duration;
 
 use serde_json::Value;
+use temblor_workloads::workloads::TESTS;
 
 use super::memory_limit::MemoryLimit;
 use super::{WorkerPool, follow_ups};
+use crate::campaign::settings::cells::Cell;
 use crate::runner::pace::IDLE;
 
 /// The first request is among so many lines of a history.
@@ -43,11 +45,19 @@ impl WorkerPool<'_> {
     fn awaits_starts(&self) -> bool {
         let mut runs = Vec::from_iter(self.board().slots.runs.keys().copied());
         runs.retain(|k| !follow_ups::is_job(*k));
-        let has_started = |k: &&u64| {
-            let mut ops = self.first_ops(**k).enumerate();
-            ops.any(|(at, op)| op["process"].is_number() || at + 1 == START_LINES)
-        };
-        !runs.is_empty() && 2 * runs.iter().filter(has_started).count() <= runs.len()
+        !runs.is_empty() && 2 * runs.iter().filter(|k| self.has_load(**k)).count() <= runs.len()
+    }
+
+    /// Whether a run that is under way has begun its real work.
+    fn has_load(&self, k: u64) -> bool {
+        let mut ops = self.first_ops(k);
+        if !makes_own_load(&self.context.definition.cells[self.rotation.cell(k)]) {
+            return ops.enumerate().any(|(at, op)| op["process"].is_number() || at + 1 == START_LINES);
+        }
+
+        // The events of logs only reach the history at its end.
+        let nodes = ops.next().and_then(|header| header["value"]["nodes"].as_array().map(Vec::len));
+        nodes.is_some_and(|nodes| ops.filter(|op| op["f"] == "start").count() >= nodes)
     }
 
     /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
@@ -62,4 +72,9 @@ impl WorkerPool<'_> {
         let lines = history.into_iter().flat_map(|history| BufReader::new(history).lines()).take(START_LINES);
         lines.map_while(|line| serde_json::from_str(&line.ok()?).ok())
     }
+}
+
+/// Whether the system's own programs do all the work, without requests or tests.
+fn makes_own_load(cell: &Cell) -> bool {
+    cell.workloads == [TESTS] && cell.system.real().is_some_and(|real| !real.description.has_tests())
 }

@@ -345,9 +345,13 @@ pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
     reached.iter().flat_map(|reached| &reached.expected).map(line).collect()
 }
 
-/// `when a node joins`, or `at the call app -> db:80 GET /`
+/// `when a node joins`, `when a node of db leads`, or `at the call app -> db:80 GET /`
 pub(crate) fn occasion(situation: &str) -> String {
-    format!("{} {situation}", if situation.contains(RemoteCall::ARROW) { "at the call" } else { "when a node" })
+    match situation.split_once(": ") {
+        _ if situation.contains(RemoteCall::ARROW) => format!("at the call {situation}"),
+        Some((role, state)) if !role.contains(' ') => format!("when a node of {role} {state}"),
+        _ => format!("when a node {situation}"),
+    }
 }
 
 /// `compact 2, defragment 0`

@@ -300,7 +300,7 @@ impl Exploration {
         let unmet = self.worklist.unmet_situations();
         if !unmet.is_empty() {
             let names = first_listed(unmet.iter().map(|name| format!("\"{name}\"")), unmet.len());
-            lines.push(format!("situations that were never met: {names}; see troubleshooting.md"));
+            lines.push(format!("no item was met in these situations: {names}; {ITEMS} has the reasons"));
         }
 
         lines.extend(self.screening.sentences());

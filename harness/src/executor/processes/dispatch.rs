@@ -140,7 +140,7 @@ impl ProcessExecutor<'_> {
             Err(why) => node_output::nonsense(line, why),
         };
         let is_reply = matches!(output, NodeOutput::Answer(_));
-        if is_reply || self.admit_report(node, line.len() as u64) {
+        if is_reply || self.admit_report(node, large_values::recorded_bytes(line, &output, self.setup.plan)) {
             self.notify(order::Event::Said { node, said: output });
         }
     }
@@ -152,11 +152,8 @@ impl ProcessExecutor<'_> {
 
         match envelope.dest.as_ref() {
             "observer" => {
-                return Ok(Some(NodeOutput::Indication(large_values::indication(
-                    envelope.body,
-                    &body,
-                    self.setup.plan,
-                )?)));
+                let indication = large_values::indication(envelope.body, &body, self.setup.plan)?;
+                return Ok(Some(NodeOutput::Indication(indication)));
             }
             // The node has read the system's replicated log again, as it was asked to.
             CONTROLLER if body.kind == "reread_ok" => self.apply(Input::Reread(node)),

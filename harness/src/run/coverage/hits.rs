@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use temblor_checkers::faults::FaultOp;
-use temblor_checkers::faults::evidence::{self, CrashEvidence};
+use temblor_checkers::faults::evidence::{self, CrashEvidence, LinkEvidence};
 use temblor_workloads::faults;
 
 use crate::run::conductor::Conductor;
@@ -33,12 +33,22 @@ impl Hits {
 
         let hit = self.0.entry(id).or_default();
         hit.is_crash |= has_killed || faults::find(&op.f).is_some_and(|fault| fault.ends_lives());
-        let links = op.cut.iter().chain(&op.links).flatten();
         match &op.node {
             Some(node) => hit.nodes.extend([node.clone()]),
-            None => hit.nodes.extend(op.nodes.iter().chain(links.flat_map(|(from, to)| [from, to])).cloned()),
+            None => hit.nodes.extend(op.nodes.iter().cloned().chain(ends_of_links(op, evidence))),
         }
     }
+}
+
+/// The ends of the links on which a fault had an effect, or of all its links if the evidence doesn't tell them apart.
+fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
+    let LinkEvidence { closed, blocked, bites, .. } = evidence::read(evidence);
+    let affected = [closed, blocked, bites].into_iter().flatten().flatten().filter(|(_, _, count)| *count > 0);
+    let mut links = Vec::from_iter(affected.map(|(from, to, _)| (from, to)));
+    if links.is_empty() {
+        links.extend(op.cut.iter().chain(&op.links).flatten().cloned());
+    }
+    links.into_iter().flat_map(|(from, to)| [from, to]).collect()
 }
 
 impl Conductor<'_> {

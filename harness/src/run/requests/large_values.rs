@@ -11,10 +11,12 @@ use temblor_workloads::workloads;
 
 use crate::run::client_op::Asked;
 use crate::run::envelope::Body;
-use crate::run::node_output::{self, Indication};
+use crate::run::node_output::{self, Indication, NodeOutput};
 
 /// The longest text of no number that a history keeps, in bytes.
 const UNKNOWN_MAX: usize = 1_000;
+/// The `f` of a delivery whose payload is not the one that was sent.
+const DAMAGED: &str = "damaged-delivery";
 
 /// The body of a request in a run of this plan, with large values in place of their numbers.
 pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
@@ -48,8 +50,7 @@ pub(super) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
 /// The reason why the indication can't be in a history.
 pub(crate) fn indication(raw: &RawValue, body: &Body<'_>, plan: &Plan) -> Result<Indication, String> {
     let is_delivery = body.kind == "deliver";
-    let has_large_messages = !plan.sizes.is_empty() && workloads::of_plan(plan).asks == Ask::Broadcast;
-    if !has_large_messages || !is_delivery && body.kind != "broadcast" {
+    if !has_large_messages(plan) || !is_delivery && body.kind != "broadcast" {
         return node_output::indication(raw, body);
     }
     if let Some(number) = body.message.filter(|number| is_delivery && plan.sizes.contains_key(number)) {
@@ -65,11 +66,26 @@ pub(crate) fn indication(raw: &RawValue, body: &Body<'_>, plan: &Plan) -> Result
         if let Some(number) = number {
             damaged["message"] = number.into();
         }
-        return Ok(Indication::Other("damaged-delivery".to_owned(), damaged));
+        return Ok(Indication::Other(DAMAGED.to_owned(), damaged));
     }
 
     let restored = serde_json::value::to_raw_value(&value).map_err(|error| error.to_string())?;
     node_output::indication(&restored, &serde_json::from_str(restored.get()).map_err(|error| error.to_string())?)
+}
+
+/// About how much of a node's line goes into the history, which keeps no payloads.
+pub(crate) fn recorded_bytes(line: &[u8], output: &NodeOutput, plan: &Plan) -> u64 {
+    let is_about_message = match output {
+        NodeOutput::Indication(Indication::Broadcast(_) | Indication::Deliver(..)) => true,
+        NodeOutput::Indication(Indication::Other(f, _)) => ["broadcast", "deliver", DAMAGED].contains(&f.as_str()),
+        _ => false,
+    };
+    let has_payload = line.len() > UNKNOWN_MAX && is_about_message && has_large_messages(plan);
+    (if has_payload { UNKNOWN_MAX } else { line.len() }) as u64
+}
+
+fn has_large_messages(plan: &Plan) -> bool {
+    !plan.sizes.is_empty() && workloads::of_plan(plan).asks == Ask::Broadcast
 }
 
 /// The number with which a text begins.
@@ -127,7 +143,7 @@ fn padded(number: u64, size: u32) -> String {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::{Asked, Indication, Plan, indication, padded, restore, wire_body};
+    use super::{Asked, Indication, NodeOutput, Plan, indication, padded, recorded_bytes, restore, wire_body};
     use crate::run::envelope;
 
     #[test]
@@ -151,6 +167,14 @@ mod tests {
         );
         assert_eq!(delivered(json!(payload[3..9])), damaged(json!({ "damage": payload[3..9] })));
         assert!(delivered(json!(17)).unwrap_err().contains("whole payload"));
+    }
+
+    #[test]
+    fn a_payload_does_not_count_as_a_flood_of_output() {
+        let plan = Plan { workload: "broadcast".to_owned(), sizes: [(17, 70_000)].into(), ..Plan::default() };
+        let counted = |indication| recorded_bytes(&[0; 70_000], &NodeOutput::Indication(indication), &plan);
+        assert_eq!(counted(Indication::Deliver(17, None)), 1_000);
+        assert_eq!(counted(Indication::Other("note".to_owned(), Value::Null)), 70_000);
     }
 
     #[test]

@@ -19,13 +19,25 @@ use super::traffic::Route;
 
 /// The most connections to remember; after that, the older half is dropped.
 const CONNECTIONS_MAX: usize = 1 << 16;
+/// When a loss ends, even a closed socket sends the rest of its data. Its FIN follows within this time, in ns.
+const CLOSING_NS: u64 = 20_000_000;
 
 /// All connections between machines.
 #[derive(Debug, Default)]
 pub struct Connections {
     all: BTreeMap<Ends, Connection>,
-    /// When a connection on each route was last opened or resumed, in ns, until the switch takes that.
-    pub(super) used: BTreeMap<Route, u64>,
+    /// When a connection on each route was last opened, in ns, until [`Connections::take_used`].
+    opened: BTreeMap<Route, u64>,
+    resuming: BTreeMap<Ends, Resumption>,
+}
+
+/// A connection whose packets pass again after a loss. It counts as resumed if it stays open.
+#[derive(Debug)]
+struct Resumption {
+    route: Route,
+    sent_ns: u64,
+    /// Until when it has to stay open, once a report has begun to wait for that.
+    until_ns: Option<u64>,
 }
 
 /// The key of a connection: its protocol, its lower end and its higher end.
@@ -42,8 +54,17 @@ struct Connection {
     is_reset: bool,
     /// Whether the connection was *dropped silently*: the accepter was reset, and the opener finds out only by sending.
     is_silent: bool,
-    /// Whether a packet of the opener has passed since the handshake, and since the last loss.
-    is_in_use: bool,
+    usage: Usage,
+}
+
+/// Whether packets of a connection's opener pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Usage {
+    /// None has passed since the handshake.
+    Unused,
+    InUse,
+    /// None has passed since a fault dropped a packet.
+    Interrupted,
 }
 
 /// The data sent by one end of a connection.
@@ -111,11 +132,16 @@ impl Connections {
     pub fn passed(&mut self, packet: &PacketHeaders) {
         let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return };
-        if !connection.is_in_use && connection.is_used_by(packet) {
-            connection.is_in_use = true;
+        if connection.usage != Usage::InUse && connection.is_used_by(packet) {
             let port = packet.segment.map(|_| packet.to.port);
             let route = Route { client: packet.from.machine, server: packet.to.machine, port };
-            self.used.insert(route, connection.ways[at].last_ns);
+            let sent_ns = connection.ways[at].last_ns;
+            if connection.usage == Usage::Unused {
+                self.opened.insert(route, sent_ns);
+            } else {
+                self.resuming.entry(ends).or_insert(Resumption { route, sent_ns, until_ns: None });
+            }
+            connection.usage = Usage::InUse;
         }
 
         let ways = &mut connection.ways;
@@ -145,6 +171,22 @@ impl Connections {
         }
     }
 
+    /// When a connection on each route was last opened or resumed, in ns, for those since the last call.
+    pub(super) fn take_used(&mut self, now_ns: u64) -> BTreeMap<Route, u64> {
+        let mut used = std::mem::take(&mut self.opened);
+        let stays_open =
+            |connection: &Connection| !connection.is_reset && !connection.ways.iter().any(|way| way.has_ended);
+        self.resuming.retain(|ends, Resumption { route, sent_ns, until_ns }| {
+            let is_decided = now_ns >= *until_ns.get_or_insert(now_ns + CLOSING_NS);
+            if is_decided && self.all.get(ends).is_some_and(stays_open) {
+                let latest_ns = used.entry(*route).or_default();
+                *latest_ns = (*latest_ns).max(*sent_ns);
+            }
+            !is_decided
+        });
+        used
+    }
+
     /// Whether a packet has data of the programs, and not only of a handshake.
     pub(super) fn has_data(&self, packet: &PacketHeaders) -> bool {
         let has_bytes =
@@ -164,7 +206,9 @@ impl Connections {
     pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return };
-        connection.is_in_use = false;
+        if connection.usage == Usage::InUse {
+            connection.usage = Usage::Interrupted;
+        }
 
         let way = &mut connection.ways[at];
         if packet.segment.is_some_and(|segment| segment.finishes || segment.resets) {
@@ -325,7 +369,7 @@ impl Way {
 
 impl Connection {
     fn new(opener: Endpoint) -> Self {
-        Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false, is_in_use: false }
+        Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false, usage: Usage::Unused }
     }
 
     /// When either end last sent a packet, in ns.
@@ -338,7 +382,7 @@ impl Connection {
         self.opener = opener;
         self.is_reset = false;
         self.is_silent = false;
-        self.is_in_use = false;
+        self.usage = Usage::Unused;
         for way in &mut self.ways {
             *way = Way { last_ns: way.last_ns, ..Way::default() };
         }

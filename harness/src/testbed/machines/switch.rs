@@ -443,7 +443,7 @@ impl Switch {
 
     /// What has happened to connections since the last call, if anything.
     pub(super) fn report_connections(&mut self) -> Option<ConnectionReport> {
-        let used = std::mem::take(&mut self.connections.used);
+        let used = self.connections.take_used(self.clock.now_ns());
         let met_data = std::mem::take(&mut self.met_data);
         (!used.is_empty() || !met_data.is_empty()).then_some(ConnectionReport { used, met_data })
     }

@@ -1,4 +1,4 @@
-//! The items that break each kind of connection that earlier runs have shown. They need no recording, and kill no node:
+//! The items that break each kind of connection. They need no recording, and kill no node:
 //! a restart would reset the client's state, which is what they test.
 
 use super::script::Script;
@@ -12,11 +12,20 @@ use crate::setting::ConnectionKind;
 const NO_CLIENT_UNDER_TEST: u32 = 22;
 /// The penalty for the connections of one server to another, which compete with the items about their disks.
 const BETWEEN_SERVERS: u32 = 8;
+/// The highest rank of the items that come before all others.
+const EARLY: u32 = 3;
 /// How long a break loses packets, in percent of the patience: in the first try, and in later ones.
 const LOSS: u64 = 80;
 const LATER_LOSS: (u64, u64) = (20, 250);
 /// The time with requests before the first fault, in percent of the patience.
 const LEAD: u64 = 20;
+
+impl Item {
+    /// Whether it is one of the first breaks of a client under test, which a search tries before anything else.
+    pub fn is_early(&self) -> bool {
+        self.is_of_connection() && self.rank <= EARLY
+    }
+}
 
 impl ItemPlanner {
     /// Tells the planner which connections the system's nodes have opened in earlier runs.
@@ -25,8 +34,11 @@ impl ItemPlanner {
     }
 
     pub(super) fn connection_items(&self) -> Vec<Item> {
-        let kinds = self.setting.observed_connections();
-        kinds.iter().filter_map(|kind| self.items_of_connection(kind)).flatten().collect()
+        // Until a run has ended, the description says whom the clients call.
+        let is_guess = !self.has_first_start && self.setting.features.connections.is_empty();
+        let kinds = if is_guess { self.setting.likely_connections() } else { self.setting.observed_connections() };
+        let items = kinds.iter().filter_map(|kind| self.items_of_connection(kind)).flatten();
+        items.filter(|item| !is_guess || item.is_early()).collect()
     }
 
     fn items_of_connection(&self, kind: &ConnectionKind) -> Option<Vec<Item>> {
@@ -42,7 +54,9 @@ impl ItemPlanner {
         // A leader has the most to lose with its connection.
         let place = Situation::plain(position, if role.leader { State::Leads } else { State::Follows });
         let connection = Connection::new(&self.setting, &self.targets, kind, &place.victim(&role.nodes))?;
-        let port = kind.port.map_or(String::new(), |port| format!(":{port}"));
+        // Without its port, an item keeps its name when a run has shown the connection.
+        let port =
+            kind.port.filter(|_| self.setting.has_sibling(kind)).map_or(String::new(), |port| format!(":{port}"));
         let situation = match self.setting.has_roles() {
             true => format!("{}: is connected to {}{port}", kind.client, kind.server),
             false => format!("is connected to its peers{port}"),
@@ -61,6 +75,8 @@ impl Script<'_> {
     /// Writes the plan of such an item.
     pub fn play_break(&mut self, connection: &Connection, shape: Shape) -> Breakage {
         self.open();
+        // A client counts as ready long before it has connected.
+        self.wait(connection.connected(), None);
         let begin_us = self.now_us;
         let loss = if self.round == 0 { LOSS } else { self.draft.log_uniform(LATER_LOSS.0, LATER_LOSS.1) };
         let breakage = self.draft.add_breakage(connection, shape, begin_us + self.draft.percent(LEAD), loss);

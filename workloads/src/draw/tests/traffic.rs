@@ -121,6 +121,19 @@ fn no_client_is_needed_for_a_quorum() {
 }
 
 #[test]
+fn the_first_breaks_need_no_earlier_run_and_keep_their_names() {
+    let names = |items: Vec<Item>| BTreeSet::from_iter(items.into_iter().map(|item| (item.situation, item.text)));
+    let mut unobserved = ItemPlanner::new(messaging(), wishes("all")).unwrap();
+    unobserved.has_first_start = false;
+    let early = connection_items(&planner("all")).into_iter().filter(Item::is_early).collect();
+    assert_eq!(names(connection_items(&unobserved)), names(early));
+    assert_eq!(connection_items(&unobserved).len(), 16);
+
+    unobserved.has_first_start = true;
+    assert_eq!(connection_items(&unobserved).len(), 0, "a run has shown no connection");
+}
+
+#[test]
 fn each_kind_of_connection_gets_the_breaks_that_the_allowed_faults_can_make() {
     for (nemesis, count, allowed) in [
         ("all", 22, &["delay", "partition", "reset-connections"][..]),

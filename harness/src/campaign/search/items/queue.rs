@@ -56,6 +56,11 @@ impl Queued<'_> {
         self.urgency <= Urgency::Missed
     }
 
+    /// Whether it is the first try of an item that comes before the recordings.
+    pub fn is_early(&self) -> bool {
+        self.item.is_early() && self.is_open() && self.tries == 0
+    }
+
     /// Its share of the time. A recording with a long prelude costs as much as a chain, so it waits for its rank among the items.
     pub fn work(&self) -> Work {
         if self.item.is_recording() && self.item.is_short() && self.is_open() { Work::Recordings } else { Work::Items }
@@ -158,8 +163,8 @@ impl<'a> Queue<'a> {
             // Its owner goes by ranks and levels, so a random item is the least likely to be done twice.
             let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
             chosen = pool[self.chance.random_range(0..pool.len())];
-        } else if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() {
-            // Urgent items and recordings keep their order.
+        } else if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() && !chosen.is_early() {
+            // Urgent items, early ones and recordings keep their order.
             self.picks += 1;
             if self.picks.is_multiple_of(2) {
                 chosen = self.draw(fits).unwrap_or(chosen);

@@ -85,7 +85,10 @@ impl Source for Schedule {
             let chosen = match work {
                 Work::RandomPlans if turn.left > RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell) => return Ok(None),
                 Work::RandomPlans => None,
-                Work::Recordings | Work::Items => self.defaults.next(known, turn, &|queued| queued.work() == work),
+                Work::Recordings | Work::Items => {
+                    let early = self.defaults.next(known, turn, &|queued| queued.is_early());
+                    early.or_else(|| self.defaults.next(known, turn, &|queued| queued.work() == work))
+                }
                 Work::Values => self.next_of_values(known, turn),
             };
             if chosen.is_some() {

@@ -1,6 +1,6 @@
 //! Tests which resets and late frames the router derives from the packets of a connection.
 
-use super::{Connections, ResetTarget, later};
+use super::{CLOSING_NS, Connections, ResetTarget, later};
 use crate::testbed::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segment};
 
 const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
@@ -37,6 +37,24 @@ fn established() -> Connections {
 fn resets(sent: &[(usize, Vec<u8>)]) -> Vec<(usize, u32)> {
     let number = |frame: &[u8]| PacketHeaders::read(frame).and_then(|packet| packet.segment).unwrap();
     sent.iter().map(|(to, frame)| (*to, number(frame).sequence)).collect()
+}
+
+#[test]
+fn a_connection_has_resumed_only_if_it_stays_open() {
+    for (closes, resumed) in [(false, vec![7]), (true, vec![])] {
+        let mut connections = established();
+        assert_eq!(connections.take_used(0).len(), 1);
+
+        let mut data = packet(CLIENT, SERVER, 111, 5, Some(0));
+        connections.lost(&data, &[]);
+        connections.note(&data, 7);
+        connections.passed(&data);
+        assert!(connections.take_used(8).is_empty());
+
+        data.segment.as_mut().unwrap().finishes = closes;
+        connections.passed(&data);
+        assert_eq!(Vec::from_iter(connections.take_used(8 + CLOSING_NS).into_values()), resumed);
+    }
 }
 
 #[test]
