@@ -19,7 +19,7 @@ const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\nversion = ['echo
 
 /// Another value for each key.
 const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion = ['echo', '1']\nnodes = 4\nmin-nodes = 4\n\
-    max-nodes = 2\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
+    max-nodes = 2\nserver = false\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
     file = { path = '{data}/g', text = 'a', others = 'b', mode = '400' }\nupgrade.downgrade = true\n\
     replicas.command = ['true']\n\
     membership.remove = ['true']\nsetup = [{ command = ['sh'] }]\nrole.more.process = [{ name = 'm', command = ['true'] }]\n\
