@@ -54,6 +54,8 @@ struct Connection {
     is_reset: bool,
     /// Whether the connection was *dropped silently*: the accepter was reset, and the opener finds out only by sending.
     is_silent: bool,
+    /// Whether its SYN was seen. Otherwise `opener` is only the end that was heard first.
+    is_opener_known: bool,
     usage: Usage,
 }
 
@@ -369,7 +371,14 @@ impl Way {
 
 impl Connection {
     fn new(opener: Endpoint) -> Self {
-        Self { opener, ways: [Way::default(), Way::default()], is_reset: false, is_silent: false, usage: Usage::Unused }
+        Self {
+            opener,
+            ways: [Way::default(), Way::default()],
+            is_reset: false,
+            is_silent: false,
+            is_opener_known: false,
+            usage: Usage::Unused,
+        }
     }
 
     /// When either end last sent a packet, in ns.
@@ -382,6 +391,7 @@ impl Connection {
         self.opener = opener;
         self.is_reset = false;
         self.is_silent = false;
+        self.is_opener_known = true;
         self.usage = Usage::Unused;
         for way in &mut self.ways {
             *way = Way { last_ns: way.last_ns, ..Way::default() };
@@ -407,7 +417,9 @@ impl Connection {
     /// Whether a packet shows that the opener uses the connection.
     fn is_used_by(&self, packet: &PacketHeaders) -> bool {
         let goes_on = match packet.segment {
-            Some(segment) => self.is_open() && !segment.opens && !segment.resets && !segment.finishes,
+            Some(segment) => {
+                self.is_opener_known && self.is_open() && !segment.opens && !segment.resets && !segment.finishes
+            }
             None => i32::from(packet.protocol) == IPPROTO_UDP,
         };
         goes_on && packet.from == self.opener

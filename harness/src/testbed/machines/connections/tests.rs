@@ -58,6 +58,17 @@ fn a_connection_has_resumed_only_if_it_stays_open() {
 }
 
 #[test]
+fn a_connection_without_a_handshake_has_no_client() {
+    let mut connections = Connections::default();
+    for (from, to) in [(SERVER, CLIENT), (CLIENT, SERVER), (SERVER, CLIENT)] {
+        let data = packet(from, to, 1, 5, Some(1));
+        connections.note(&data, 0);
+        connections.passed(&data);
+    }
+    assert!(connections.take_used(0).is_empty());
+}
+
+#[test]
 fn each_end_is_reset_by_the_number_that_it_expects() {
     for (target, expected) in [
         (ResetTarget::Both, vec![(0, 111), (1, 0)]),
