@@ -40,10 +40,11 @@ def call(line, headers=""):
 
 def post_through_gateway():
     """Retries only if a gateway had no reply for it."""
+    call("GET /orders")  # The server may not listen yet.
     for _ in range(2):
         connection = http.client.HTTPConnection(sys.argv[1], timeout=0.5)
         with contextlib.suppress(OSError, http.client.HTTPException):
-            connection.request("POST", "/orders/1")
+            connection.request("POST", f"/orders/{os.environ['TEMBLOR_SEED']}")
             if connection.getresponse().status in (502, 504):
                 continue
         return
