@@ -16,7 +16,7 @@ measurements=(
   "ground-truth ground_truth"
   "from-logs ground_truth logs 300 7001"
   "diagnosis ground_truth diagnosis 140 2000"
-  "blame ground_truth blame 126 1000"
+  "blame ground_truth blame 49 1000"
   "isolation ground_truth shrink 30 1000"
   "search-pace-etcd search 5 etcd"
   "search-pace-zookeeper search 5 zookeeper"
