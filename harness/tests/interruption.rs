@@ -93,7 +93,12 @@ fn the_first_interrupt_heals_drains_and_judges() {
         assert!(ended.out.contains("INCONCLUSIVE") && ended.out.contains("interrupted"), "{}", ended.out);
         assert!([INTERRUPTED, HEALED, DRAINED].iter().all(|word| in_history(&temblor, word)));
         let again = temblor.run("check results/latest").expect(3);
-        assert!(again.out.ends_with(&ended.out), "{} is not the end of {}", ended.out, again.out);
+
+        // `check` has a line for each property that was not promised and did not hold, where `run` has one for all.
+        let summary = Vec::from_iter(ended.out.lines().filter(|line| !line.contains("not promised")));
+        let repeated = Vec::from_iter(again.out.lines().filter(|line| summary.contains(line) && !line.is_empty()));
+        let expected = Vec::from_iter(summary.iter().copied().filter(|line| !line.is_empty()));
+        assert_eq!(repeated, expected, "{}", again.out);
     }
 }
 
