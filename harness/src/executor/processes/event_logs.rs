@@ -14,16 +14,17 @@
 //! a node's supervisor. The *conductor* writes the history during the run. Each of a node's `logs` pairs the position
 //! of the daemon that writes it with its reader.
 
+mod notes;
+mod stop;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::Duration;
 
 use serde_json::json;
 use temblor_checkers::applied::INSTALLED;
 
 use super::ProcessExecutor;
 use super::demand::Probes;
-use super::events::ControllerEvent;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
 use crate::store::event_logs::flushes::{Batch, Flushes};
@@ -32,10 +33,6 @@ use crate::store::event_logs::quotes::Quotes;
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending, EventLogs, Intact};
 use crate::systems::daemons::{Extent, Match, Process};
-use crate::testbed::machines::control::{END_OF_RUN, Request, Response};
-
-/// A machine gives its daemons 10 s after SIGTERM, and then responds.
-const STOP_LIMIT: Duration = Duration::from_secs(12);
 
 /// What the logs of a run have shown.
 #[derive(Default)]
@@ -407,98 +404,5 @@ impl ProcessExecutor<'_> {
         // A log that we stopped is `Flushed` at best: even a clean exit may come between a send and its line.
         let is_interrupted = self.collected.is_stopping && are_flushed;
         self.mark_logs(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
-    }
-
-    /// At the end of the run, sends SIGTERM to the nodes that log events, and reads what they flush.
-    pub(super) async fn stop_programs(&mut self) {
-        if self.collected.events.is_none() {
-            return;
-        }
-        self.collected.is_stopping = true;
-        let mut running = Vec::from_iter(0..self.node_handles.len());
-        running.retain(|&node| self.node_handles[node].life.is_some() && !self.logging_daemons(node).is_empty());
-        if !self.conductor.is_aborted() {
-            self.terminate_daemons(&running).await;
-        }
-        for node in running {
-            self.finish_logs(node);
-        }
-
-        if let Some(mut events) = self.collected.events.take() {
-            self.add_flushing(&mut events);
-            self.collected.events = Some(events);
-        }
-    }
-
-    /// Sends SIGTERM to the daemons of these nodes. Waits until they end, time runs out, or the user interrupts.
-    async fn terminate_daemons(&mut self, nodes: &[usize]) {
-        let mut awaited = BTreeSet::new();
-        for &node in nodes {
-            if self.node_handles[node].request(&Request::Terminate { fault: END_OF_RUN }) {
-                awaited.insert(node);
-            }
-        }
-
-        let deadline = tokio::time::Instant::now() + STOP_LIMIT;
-        let handled_interrupts = self.setup.interrupts.count();
-        while !awaited.is_empty() {
-            let event = tokio::select! {
-                event = tokio::time::timeout_at(deadline, self.events.recv()) => event.ok().flatten(),
-                () = self.setup.interrupts.beyond(handled_interrupts) => None,
-            };
-            match event {
-                Some(ControllerEvent::Responded { node, response }) => {
-                    self.node_handles[node].note_finished(&response);
-                    if matches!(response, Response::Terminated { .. }) {
-                        awaited.remove(&node);
-                    }
-                }
-                Some(ControllerEvent::Exited { node, .. }) => {
-                    self.node_handles[node].life = None;
-                    awaited.remove(&node);
-                }
-                Some(_) => {}
-                None => break,
-            }
-        }
-    }
-
-    /// Notes about what was read from the logs, and about the patterns that no line has matched.
-    pub(super) fn notes_on_logs(&mut self) -> Vec<String> {
-        let mut notes: Vec<String> = self.collected.unused.values().cloned().collect();
-        notes.extend(self.collected.probes.failure.clone());
-        let has_events = self.collected.events.is_some();
-        let setup = self.setup;
-        for (at, daemon) in setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
-            let files = format!("{}.{}", daemon.name, if has_events { "*log" } else { "log" });
-            for (node, name) in setup.plan.nodes.iter().enumerate() {
-                if has_events && self.logging_daemons(node).iter().any(|logging| logging.position == at) {
-                    notes.push(format!("{name}: nodes/{name}.{files}, {}", self.matches_of(at).of_node(node)));
-                }
-            }
-
-            let flushes = self.collected.flushes.get(&at).copied().unwrap_or_default();
-            if daemon.flushed == Some(true) && flushes.shows_buffering() {
-                notes.push(format!(
-                    "{} has `flushed = true`, but its lines came in batches, so it counts as buffered",
-                    daemon.name
-                ));
-            }
-
-            let matches = self.matches_of(at);
-            for (key, hint) in matches.unmatched() {
-                // If only claims to lead are collected, one matching pattern for the key is enough: a description may
-                // have one for each version of its program.
-                if matches.has(key) {
-                    if has_events {
-                        notes.push(format!("{hint}; other patterns of `{}` matched", key.name()));
-                    }
-                    continue;
-                }
-                let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
-                notes.push(format!("{hint}; compare it with nodes/*.{files}{advice}"));
-            }
-        }
-        notes
     }
 }

@@ -1,0 +1,67 @@
+//! Stops the daemons at the end of a run, so that they flush their logs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::super::ProcessExecutor;
+use super::super::events::ControllerEvent;
+use crate::testbed::machines::control::{END_OF_RUN, Request, Response};
+
+/// A machine gives its daemons 10 s after SIGTERM, and then responds.
+const STOP_LIMIT: Duration = Duration::from_secs(12);
+
+impl ProcessExecutor<'_> {
+    /// At the end of the run, sends SIGTERM to the nodes that log events, and reads what they flush.
+    pub(in super::super) async fn stop_programs(&mut self) {
+        if self.collected.events.is_none() {
+            return;
+        }
+        self.collected.is_stopping = true;
+        let mut running = Vec::from_iter(0..self.node_handles.len());
+        running.retain(|&node| self.node_handles[node].life.is_some() && !self.logging_daemons(node).is_empty());
+        if !self.conductor.is_aborted() {
+            self.terminate_daemons(&running).await;
+        }
+        for node in running {
+            self.finish_logs(node);
+        }
+
+        if let Some(mut events) = self.collected.events.take() {
+            self.add_flushing(&mut events);
+            self.collected.events = Some(events);
+        }
+    }
+
+    /// Sends SIGTERM to the daemons of these nodes. Waits until they end, time runs out, or the user interrupts.
+    async fn terminate_daemons(&mut self, nodes: &[usize]) {
+        let mut awaited = BTreeSet::new();
+        for &node in nodes {
+            if self.node_handles[node].request(&Request::Terminate { fault: END_OF_RUN }) {
+                awaited.insert(node);
+            }
+        }
+
+        let deadline = tokio::time::Instant::now() + STOP_LIMIT;
+        let handled_interrupts = self.setup.interrupts.count();
+        while !awaited.is_empty() {
+            let event = tokio::select! {
+                event = tokio::time::timeout_at(deadline, self.events.recv()) => event.ok().flatten(),
+                () = self.setup.interrupts.beyond(handled_interrupts) => None,
+            };
+            match event {
+                Some(ControllerEvent::Responded { node, response }) => {
+                    self.node_handles[node].note_finished(&response);
+                    if matches!(response, Response::Terminated { .. }) {
+                        awaited.remove(&node);
+                    }
+                }
+                Some(ControllerEvent::Exited { node, .. }) => {
+                    self.node_handles[node].life = None;
+                    awaited.remove(&node);
+                }
+                Some(_) => {}
+                None => break,
+            }
+        }
+    }
+}
