@@ -47,17 +47,18 @@ pub(super) struct Loss<'a> {
 
 impl<'a> Loss<'a> {
     /// `None` for other violations, and if the trace shows what became of the message's frames.
-    pub fn find(
-        Material { property, witness, evidence, frames, roster, .. }: Material<'_>,
-        messages: &'a Messages,
-    ) -> Option<Self> {
+    pub fn find(material: Material<'_>, messages: &'a Messages) -> Option<Self> {
+        let Material { property, witness, evidence, frames, roster, .. } = material;
+        if !frames.arrived.is_empty() || !frames.lost.is_empty() {
+            return None;
+        }
         let message = match (property, witness.shape.as_str()) {
             ("fifo-order", "gap") => witness.messages.get(1),
             ("causal-order", "gap") | ("fifo-order", "deaf" | "overdue") => witness.messages.first(),
             ("validity" | "agreement" | "uniform-agreement", _) => witness.messages.first(),
             _ => None,
         };
-        let journey = messages.get(*message?).filter(|_| frames.arrived.is_empty() && frames.lost.is_empty())?;
+        let journey = messages.get(*message?)?;
         let send = journey.sent?;
 
         let named = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
@@ -120,12 +121,12 @@ impl<'a> Loss<'a> {
         if self.brokers.is_empty() {
             return named;
         }
-        let crashed = cause.filter(|(_, fault)| is_crash(fault)).map(|(suspect, _)| suspect);
-        let crashed_among = |nodes: &BTreeSet<usize>| crashed?.nodes.intersection(nodes).next().copied();
+        let crash = cause.filter(|(_, fault)| is_crash(fault)).map(|(suspect, _)| suspect);
+        let crashed_among = |nodes: &BTreeSet<usize>| crash?.nodes.intersection(nodes).next().copied();
 
         // A broker that forgets takes a message only from those that have not fetched it yet.
-        let crashed_broker = crashed_among(&self.brokers)
-            .filter(|_| crashed.is_some_and(|it| it.begin_ns + LATENESS_NS >= self.send.time));
+        let has_crashed_since = crash.is_some_and(|crash| crash.begin_ns + LATENESS_NS >= self.send.time);
+        let crashed_broker = if has_crashed_since { crashed_among(&self.brokers) } else { None };
         if !self.journey.delivered_ns.is_empty() {
             return crashed_broker.or(named.filter(|node| self.lacking.contains(node)));
         }
@@ -135,7 +136,8 @@ impl<'a> Loss<'a> {
         if let Some(deaf) = self.lone_deaf_receiver() {
             return Some(deaf);
         }
-        if let Some(node) = crashed_broker.or(crashed_among(&self.lacking).filter(|_| !self.is_shared)) {
+        let crashed_receiver = if self.is_shared { None } else { crashed_among(&self.lacking) };
+        if let Some(node) = crashed_broker.or(crashed_receiver) {
             return Some(node);
         }
 
@@ -148,14 +150,11 @@ impl<'a> Loss<'a> {
     }
 
     fn node_weight(&self, node: usize, suspect: &Suspect) -> f64 {
-        let has_left_sender_ns =
-            self.journey.delivered_ns.iter().filter(|(at, _)| **at != self.send.node).map(|(_, ns)| *ns);
-        let has_left_sender = has_left_sender_ns.chain(self.journey.acknowledged_ns).any(|ns| ns < suspect.begin_ns);
         if self.brokers.contains(&node) {
             1.0
         } else if node == self.send.node {
             // Between peers, the sender is needed until each has the message.
-            let is_done = !self.brokers.is_empty() && (has_left_sender || !self.journey.delivered_ns.is_empty());
+            let is_done = !self.brokers.is_empty() && self.has_reached_broker(suspect.begin_ns);
             if is_done { OFF_PATH } else { 1.0 }
         } else if self.lacking.contains(&node) {
             if self.is_shared { PARTLY_ON_PATH } else { 1.0 }
@@ -165,6 +164,11 @@ impl<'a> Loss<'a> {
         } else {
             OFF_PATH
         }
+    }
+
+    /// Whether a broker had acknowledged the message before this time, or has ever passed it on.
+    fn has_reached_broker(&self, before_ns: u64) -> bool {
+        !self.journey.delivered_ns.is_empty() || self.journey.acknowledged_ns.is_some_and(|ns| ns < before_ns)
     }
 
     /// How many messages of the same sender were sent between this time and the lost one, and reached a node that lacks that.
@@ -186,7 +190,7 @@ impl<'a> Loss<'a> {
     /// The only receiver, if it never delivered a later message of the sender.
     fn lone_deaf_receiver(&self) -> Option<usize> {
         let is_deaf = self.lacking.len() == 1 && self.overtaken_ns.is_none();
-        self.lacking.first().copied().filter(|_| is_deaf)
+        if is_deaf { self.lacking.first().copied() } else { None }
     }
 
     /// Whether a fault kept the sender from reaching a broker when it sent the message.
