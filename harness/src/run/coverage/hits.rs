@@ -53,16 +53,23 @@ fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
 
 impl Conductor<'_> {
     pub(super) fn faults_by_role(&self) -> RoleFaults {
-        let roles = &self.task.header.roles;
+        // A role that only sends background requests is not in the plan, and no fault can hit it.
+        let is_planned = |nodes: &[String]| nodes.iter().any(|node| self.task.plan.nodes.contains(node));
+        let roles = Vec::from_iter(self.task.header.roles.iter().filter(|role| is_planned(&role.nodes)));
+        if roles.len() < 2 {
+            return RoleFaults::default();
+        }
+
         let mut counts = BTreeMap::new();
-        for role in roles.iter().filter(|_| roles.len() > 1) {
-            let hits =
-                self.recorder.hits.0.values().filter(|hit| role.nodes.iter().any(|node| hit.nodes.contains(node)));
-            let crashes = hits.clone().filter(|hit| hit.is_crash).count() as u64;
-            counts.insert(
-                role.name.clone(),
-                RoleCounts { faults: hits.count() as u64, crashes, may_crash: role.faulty_max > 0 },
-            );
+        for role in roles {
+            let mut own = RoleCounts { may_crash: role.faulty_max > 0, ..RoleCounts::default() };
+            for hit in self.recorder.hits.0.values() {
+                if role.nodes.iter().any(|node| hit.nodes.contains(node)) {
+                    own.faults += 1;
+                    own.crashes += u64::from(hit.is_crash);
+                }
+            }
+            counts.insert(role.name.clone(), own);
         }
         RoleFaults(counts)
     }
