@@ -95,7 +95,7 @@ pub(super) struct ListState {
 /// The kinds of work that share the time of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
-    Recordings,
+    /// A recording is an item too. Its rank says when the items that it yields would be next.
     Items,
     RandomPlans,
     /// The recordings and items of drawn variants.
@@ -206,8 +206,8 @@ impl Chosen {
 
     /// Whether the run is work that a system's first workload does on behalf of all.
     pub(crate) fn is_for_all_workloads(&self) -> bool {
-        let is_of_calls = self.items.as_ref().is_some_and(|(items, _)| items[0].is_of_calls());
-        matches!(self.work, Work::Recordings | Work::Values) && !is_of_calls
+        let Some(item) = self.items.as_ref().map(|(items, _)| &items[0]) else { return false };
+        (item.is_recording() && item.is_short() || self.work == Work::Values) && !item.is_of_calls()
     }
 
     /// Whether it is the first full run of a suspect, which the deadline does not cut short.

@@ -64,7 +64,10 @@ impl<'a> Script<'a> {
             return ChainPosition::Alone;
         }
 
-        let is_first = !prelude.is_short() || self.situation.needs_fresh_nodes() && self.crash().is_none();
+        // An action or a start works through all earlier data, so only a new cluster repeats the calls of the recording.
+        let counts_calls = injection.nth > 1 && self.situation.is_rare_work();
+        let is_first =
+            !prelude.is_short() || counts_calls || self.situation.needs_fresh_nodes() && self.crash().is_none();
         // Much data would slow down every later episode.
         let is_last = !prelude.is_short()
             || *state == State::Leaves

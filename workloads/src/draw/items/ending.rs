@@ -8,6 +8,8 @@ use crate::setting::Role;
 
 /// So many requests come during a stall or a cut.
 const DURING: u64 = 30;
+/// The time for the leadership to move on to the victim, in percent of the patience.
+const HAND_OVER: u64 = 100;
 /// So many small records fill a page. A full disk only refuses a write that needs a new one.
 pub(super) const PAGE_OF_WRITES: u64 = 150;
 
@@ -62,22 +64,30 @@ impl Script<'_> {
         let role = if elects && !has_leader_action { Role::Any } else { Role::Leader };
         let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == role).cloned());
 
+        if actions.is_empty() || !self.situation.allows_damage() || self.nodes().len() == 1 {
+            return;
+        }
+
         let victim = self.victim.clone();
-        let rounds = if self.situation.allows_damage() { self.nodes().len() - 1 } else { 0 };
         // Such an action may also be maintenance, and repair damage that only the next start would meet.
-        if !has_leader_action && rounds > 0 && !actions.is_empty() {
+        if !has_leader_action {
             self.restart(&victim);
             self.serve();
         }
 
-        for action in (0..rounds).flat_map(|_| &actions) {
-            let id = if has_leader_action {
-                let peer = Some(victim.clone());
-                self.add(self.now(), None, Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer })
-            } else {
-                self.act(&action.name, &victim)
+        for action in &actions {
+            let on = |node: &str| {
+                let peer = has_leader_action.then(|| victim.clone());
+                Kind::Action { name: action.name.clone(), node: node.to_owned(), peer }
             };
-            self.wait(Condition::Fault(id), None);
+            // The action is repeated whenever another node wins. A victim that wins stays the leader for the final reads.
+            let others = self.others();
+            let repeats =
+                Vec::from_iter(others.iter().map(|node| self.add(self.at_node(LEADER, node), None, on(node))));
+            let first = self.add(self.now(), None, on(if has_leader_action { LEADER } else { &victim }));
+            self.wait(Condition::Fault(first), None);
+            self.wait_for(Vec::new(), self.draft.percent(HAND_OVER));
+            repeats.into_iter().for_each(|id| self.lift(id));
             self.serve();
         }
     }

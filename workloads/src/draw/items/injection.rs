@@ -89,6 +89,12 @@ impl Injection {
         self.step.is_none() && self.ends_the_wait()
     }
 
+    /// Whether it is a crash before the last of several writes to a file.
+    pub fn precedes_last_write(&self) -> bool {
+        let is_last = self.nth > 1 && self.step.as_ref().is_some_and(|step| step.times == self.nth);
+        is_last && self.mode == Mode::CrashBefore && self.call() == Some(Call::Write)
+    }
+
     /// Whether the situation is over once it has struck.
     pub fn ends_the_wait(&self) -> bool {
         !matches!(self.mode, Mode::Action(_))

@@ -302,6 +302,11 @@ impl Listing<'_> {
                 rank = priority::OF_DECIDING_COPY;
             }
 
+            // An action that stops just short of its end has done all its work, but has not recorded that.
+            if matches!(situation.state, State::Acts(_)) && injection.precedes_last_write() {
+                rank = priority::BEFORE_COMPLETION;
+            }
+
             // A search uses the position to chain several items in one run, and the classes to measure coverage.
             items.push(Item {
                 position: script.chain_position(&injection),
@@ -421,8 +426,7 @@ impl Listing<'_> {
         if is_service(situation) || situation.state == State::BacksUp {
             0
         } else if self.situations_with(&step.event).any(is_service) {
-            let is_rare_work = situation.is_start() || matches!(situation.state, State::Acts(_));
-            if is_rare_work { ORDINARY_IN_RARE_WORK } else { priority::ORDINARY }
+            if situation.is_rare_work() { ORDINARY_IN_RARE_WORK } else { priority::ORDINARY }
         } else if self.is_shared(situation, step) {
             priority::SHARED
         } else {

@@ -147,6 +147,11 @@ impl Item {
         matches!(self.task, Task::Record | Task::Call(None, _))
     }
 
+    /// Whether it is one of the few best items, which even the shortest search should try.
+    pub fn is_promising(&self) -> bool {
+        self.rank < if self.is_recording() { priority::PROMISING_RECORDING } else { priority::PROMISING }
+    }
+
     /// Whether it is about remote calls.
     pub fn is_of_calls(&self) -> bool {
         matches!(self.task, Task::Call(..))

@@ -34,6 +34,10 @@ const AT_OTHER_CALL: u32 = 34;
 /// Logs are read at intervals, so a fault hits a line less precisely than a call.
 const AT_OTHER_EVENT: u32 = 40;
 
+/// The items below the first rank come before random plans catch up, and so do the recordings below the second.
+pub(super) const PROMISING: u32 = FAILED_SYNC;
+pub(super) const PROMISING_RECORDING: u32 = AT_MILESTONE;
+
 /// The penalty for a step that a node also takes in ordinary service, where random plans hit it.
 pub(super) const ORDINARY: u32 = 16;
 /// The penalty for a step that other situations have too.
@@ -45,6 +49,8 @@ const PER_LATER_OCCURRENCE: u32 = 3;
 
 /// The most basic test of durability: the power fails just after a write that no other follower has.
 pub(super) const OF_DECIDING_COPY: u32 = BETWEEN_PARTS;
+/// Work in several parts is all but done, so a recovery has to resume it with the most data already changed.
+pub(super) const BEFORE_COMPLETION: u32 = BETWEEN_PARTS;
 /// A leader that is slow or half cut off may go on acting as one, while any other node only falls behind.
 pub(super) const STALE_LEADER_BONUS: u32 = 8;
 

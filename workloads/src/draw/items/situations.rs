@@ -35,6 +35,8 @@ const OPENING: u64 = 12;
 /// patience.
 const LINGER: u64 = 100;
 const LONG: u64 = 1_000;
+/// How long a node may take to write its latest changes in the background, in percent of the patience.
+const FLUSH: u64 = 30;
 /// The wait for an event ends when its fault is lifted, so this bound is never reached, us.
 const FOR_EVER_US: u64 = 3_600_000_000;
 
@@ -105,6 +107,11 @@ impl Situation {
     /// Whether the situation begins with a start of the victim.
     pub fn is_start(&self) -> bool {
         matches!(self.state, State::Recovers | State::Joins | State::FirstStart)
+    }
+
+    /// Whether the victim starts or runs an action, which random plans seldom interrupt.
+    pub fn is_rare_work(&self) -> bool {
+        self.is_start() || matches!(self.state, State::Acts(_))
     }
 
     /// Whether the victim's files may be damaged afterwards. A majority without it has to have every write.
@@ -242,7 +249,12 @@ impl Script<'_> {
 
     /// The next such event of the victim.
     pub fn at(&self, event: &str) -> When {
-        next(event, Some(&self.victim), self.now_us..self.now_us + FOR_EVER_US)
+        self.at_node(event, &self.victim)
+    }
+
+    /// The next such event of this node.
+    pub fn at_node(&self, event: &str, node: &str) -> When {
+        next(event, Some(node), self.now_us..self.now_us + FOR_EVER_US)
     }
 
     /// The moment from which the victim's calls count.
@@ -357,7 +369,11 @@ impl Script<'_> {
                 // Wait until the other nodes have given the minority up.
                 self.wait_for(Vec::new(), self.draft.percent(ABSENCE));
             }
-            State::Acts(_) => self.delete(),
+            State::Acts(_) => {
+                self.delete();
+                // Background writes of the prelude would shift the count of the action's calls.
+                self.wait_for(Vec::new(), self.draft.percent(FLUSH));
+            }
             State::Recovers => {
                 let target = self.allowed(&["kill"])?;
                 let id = self.add(self.now(), target.aim, Kind::Kill { node: self.victim.clone() });

@@ -1,6 +1,8 @@
 //! The worklist of a real system as a source of plans.
 
 mod inheritance;
+#[cfg(test)]
+mod known_bugs;
 mod queue;
 mod results;
 mod schedule;
@@ -30,7 +32,7 @@ use crate::executor::processes::{self, Capture};
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
 use crate::runner::sources::screening::{Findings, Screener};
-use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
+use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Results, Row, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
 use queue::{Queue, Queued};
 pub(super) use schedule::Schedule;
@@ -283,12 +285,20 @@ impl Worklist {
         known.lists.get(&self.name).is_some_and(|list| list.taken.values().any(|is_recording| *is_recording))
     }
 
+    /// The situations that fail without any fault. Their items would fail too, and waste the rest of a chain.
+    fn failing_situations(&self, results: &Results) -> BTreeSet<&str> {
+        let has_failed = |key: &str| results.outcome(key, &self.context.build) == (Outcome::Failed, false);
+        let failed = self.items.iter().filter(|listed| listed.item.is_recording() && has_failed(&listed.entry.key));
+        failed.map(|listed| listed.item.situation.as_str()).collect()
+    }
+
     /// The items that may run now.
     fn queue(&self, known: &Knowledge, seed: u64) -> Queue<'_> {
         let results = &known.learned.worklists[&self.name].results;
         let ListState { taken, alone, .. } = &known.lists[&self.name];
         let mut queue = Queue::new(self.picks, seed);
         queue.has_other_requests = !self.context.is_first_workload;
+        let failing = self.failing_situations(results);
         for (at, Listed { entry, item, claim, goal }) in self.items.iter().enumerate() {
             let urgency = results.urgency(entry, &self.context).filter(|_| !taken.contains_key(&entry.key));
             queue.count(item, urgency);
@@ -299,7 +309,8 @@ impl Worklist {
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
                 _ => continue,
             };
-            let is_alone = urgency == Urgency::Missed || alone.contains(&entry.key);
+            let is_alone =
+                urgency == Urgency::Missed || alone.contains(&entry.key) || failing.contains(&*item.situation);
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
             queue.waiting.push(Queued { at, item, claim: *claim, goal: goal.as_ref(), urgency, tries, position });
@@ -362,7 +373,7 @@ impl Worklist {
         let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
         plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
         Some(Chosen {
-            work: if self.value.is_some() { Work::Values } else { chain[0].work() },
+            work: if self.value.is_some() { Work::Values } else { Work::Items },
             capture: self.capture(item, goal, &drawn).into(),
             goal: goal.cloned(),
             items: Some((items, drawn)),

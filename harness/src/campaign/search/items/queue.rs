@@ -11,7 +11,6 @@ use temblor_workloads::generator::Generator;
 
 use super::Wanted;
 use crate::campaign::search::ownership::Claim;
-use crate::campaign::search::source::Work;
 use crate::campaign::search::suspects::Goal;
 use crate::runner::sources::worklist::Urgency;
 
@@ -61,9 +60,14 @@ impl Queued<'_> {
         self.item.is_early() && self.is_open() && self.tries == 0
     }
 
-    /// Its share of the time. A recording with a long prelude costs as much as a chain, so it waits for its rank among the items.
-    pub fn work(&self) -> Work {
-        if self.item.is_recording() && self.item.is_short() && self.is_open() { Work::Recordings } else { Work::Items }
+    /// Whether it is the first try of one of the best items.
+    pub fn is_promising(&self) -> bool {
+        self.item.is_promising() && self.is_open() && self.tries == 0
+    }
+
+    /// Whether it is a first recording with a short prelude, which the first workload makes on behalf of all.
+    pub fn is_shared_recording(&self) -> bool {
+        self.item.is_recording() && self.item.is_short() && self.is_open()
     }
 
     /// The item's sort key if it is at this level.
@@ -118,7 +122,7 @@ impl<'a> Queue<'a> {
     pub fn keep(&mut self, wanted: Wanted<'_>) {
         // The first workload tries most items, so their steps should be counted with its requests.
         let may_record = !self.has_other_requests || self.waiting.iter().all(|queued| queued.item.is_recording());
-        let is_left = |queued: &Queued<'_>| queued.work() == Work::Recordings && queued.urgency != Urgency::Unfinished;
+        let is_left = |queued: &Queued<'_>| queued.is_shared_recording() && queued.urgency != Urgency::Unfinished;
         self.waiting.retain(|queued| wanted(queued) && (may_record || !is_left(queued)));
     }
 

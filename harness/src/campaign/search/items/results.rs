@@ -327,7 +327,7 @@ mod tests {
         planner.has_disks = true;
 
         let items = planner.list(&[("follows".to_owned(), Vec::new())].into());
-        for (text, actions) in [("power loss at the last step", 2), ("record its steps", 0)] {
+        for (text, actions) in [("power loss at the last step", 3), ("record its steps", 0)] {
             let item = items.iter().find(|item| item.situation == "follows" && item.text == text).unwrap();
             let plan = planner.draw(std::slice::from_ref(item), 0, 1).unwrap().plan;
             assert_eq!(
@@ -338,7 +338,13 @@ mod tests {
 
             // An action could repair what the second start would meet.
             let before_actions = plan.faults.iter().take_while(|fault| !fault.is_meant_by("stream-step-down"));
-            assert_eq!(before_actions.count(), actions, "{text}");
+            assert_eq!(before_actions.count(), actions.min(2), "{text}");
+
+            // Only another node's victory repeats the action, so a victim that has won goes on leading.
+            let faults = serde_json::to_value(&plan.faults).unwrap();
+            let awaited = faults.as_array().unwrap().iter().map(|fault| &fault["when"]["after"]["seen"]["next"]);
+            let winners = Vec::from_iter(awaited.filter(|next| next["event"] == "leader").map(|next| &next["node"]));
+            assert_eq!(winners, ["n1", "n2"][..actions.min(2)], "{text}");
         }
     }
 

@@ -15,10 +15,10 @@ use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::screening::Screener;
 use crate::runner::sources::worklist::{Row, Urgency};
 
-/// The relative shares of the time. Recordings are soon done, and the other numbers are then percentages. Random plans wait less
-/// than items, so they use more than their share of the processors.
-const SHARES: [(Work, u32); 4] =
-    [(Work::Recordings, 33), (Work::Items, 75), (Work::RandomPlans, 20), (Work::Values, 5)];
+/// The shares of the time, in percent. Random plans wait less than items, so they use more than their share of the processors.
+const SHARES: [(Work, u32); 3] = [(Work::Items, 75), (Work::RandomPlans, 20), (Work::Values, 5)];
+/// Up to this much, random plans get as much time as items. They find other bugs, and a short search would hardly try any.
+const HEAD_START: Duration = Duration::from_secs(600);
 /// With less time left than so many short runs take, a random plan may not fit any more.
 const RUNS_FOR_RANDOM_PLAN: u32 = 3;
 
@@ -50,6 +50,22 @@ impl Schedule {
         self.defaults.state(known).spent.entry(work).or_default()
     }
 
+    /// Whether random plans have had less time than items, and less than their head start.
+    fn owes_head_start(&self, known: &mut Knowledge) -> bool {
+        let owed = HEAD_START.min(*self.spent(known, Work::Items));
+        *self.spent(known, Work::RandomPlans) < owed
+    }
+
+    /// The few items that come before the head start of random plans.
+    fn next_promising(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
+        // The steps were counted with the requests of the first workload.
+        let has_same_counts = self.defaults.context.is_first_workload;
+        let is_wanted = |queued: &Queued<'_>| queued.is_promising() && (has_same_counts || !queued.item.counts_steps());
+
+        let early = self.defaults.next(known, turn, &|queued| queued.is_early());
+        early.or_else(|| self.defaults.next(known, turn, &is_wanted))
+    }
+
     fn next_of_values(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
         for _ in 0..self.values.len() {
             self.values.rotate_left(1);
@@ -79,16 +95,18 @@ impl Source for Schedule {
             return Ok(Some(chosen));
         }
 
+        let fits_random_plan = turn.left > RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell);
         let mut shares = SHARES;
         shares.sort_by_key(|(work, share)| *self.spent(known, *work) / *share);
         for (work, _) in shares {
             let chosen = match work {
-                Work::RandomPlans if turn.left > RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell) => return Ok(None),
+                Work::RandomPlans if fits_random_plan => return Ok(None),
                 Work::RandomPlans => None,
-                Work::Recordings | Work::Items => {
-                    let early = self.defaults.next(known, turn, &|queued| queued.is_early());
-                    early.or_else(|| self.defaults.next(known, turn, &|queued| queued.work() == work))
-                }
+                Work::Items => match self.next_promising(known, turn) {
+                    Some(chosen) => Some(chosen),
+                    None if fits_random_plan && self.owes_head_start(known) => return Ok(None),
+                    None => self.defaults.next(known, turn, &|_| true),
+                },
                 Work::Values => self.next_of_values(known, turn),
             };
             if chosen.is_some() {

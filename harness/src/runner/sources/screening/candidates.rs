@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_workloads::draw::items::{CrashState, DiskSummary, Item, ItemPlanner};
-use temblor_workloads::plan::{Crash, IoPoint};
+use temblor_workloads::plan::{Call, Crash, IoPoint};
 
 use super::kinds::Example;
 use crate::executor::processes::Captured;
@@ -51,13 +51,20 @@ pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item)
         let depth = *depths.entry(class.clone()).and_modify(|depth| *depth += 1).or_insert(0);
         all.push(Candidate { point, state, class, depth });
     };
-    for (at, point) in captured.points.points.iter().enumerate() {
-        let call = &captured.points.calls[point.call];
+    let points = || captured.points.points.iter().map(|point| (point, &captured.points.calls[point.call])).enumerate();
+
+    // Tears come first, since the worklist tries only one of each, and has a crash at every step anyway.
+    let calls = captured.points.calls.iter().map(|of| (of.call, &*of.path, of.tearable.is_some()));
+    let of_new_files = first_tears_of_new_files(calls);
+    for (at, (point, call)) in points().filter(|(_, (_, call))| may_lose_power && call.tearable.is_some()) {
+        let age = if of_new_files.contains(&point.call) { "new" } else { "old" };
+        for number in 0..TEARS {
+            add(Some(at), CrashState::torn(&call.point(), number), format!("tear {number} {age} {}", call.label()));
+        }
+    }
+    for (at, (point, call)) in points() {
         for &crash in &crashes {
             add(Some(at), CrashState::AtCall { at: call.point(), crash }, format!("{crash:?} {}", point.kind));
-        }
-        for number in (0..TEARS).filter(|_| may_lose_power && call.tearable.is_some()) {
-            add(Some(at), CrashState::torn(&call.point(), number), format!("tear {number} {}", call.label()));
         }
     }
     if let Some(last) = captured.points.calls.last() {
@@ -73,6 +80,21 @@ pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item)
         }
     }
     all
+}
+
+/// The position of the first call that can tear each newly created file. Such a file has no earlier content to fall back on.
+/// Each call comes with its file, and whether a write can be torn there.
+fn first_tears_of_new_files<'a>(calls: impl Iterator<Item = (Call, &'a str, bool)>) -> BTreeSet<usize> {
+    let mut new_files = BTreeSet::new();
+    let mut positions = BTreeSet::new();
+    for (position, (call, path, can_tear)) in calls.enumerate() {
+        if call == Call::Create {
+            new_files.insert(path);
+        } else if can_tear && new_files.remove(path) {
+            positions.insert(position);
+        }
+    }
+    positions
 }
 
 impl Candidate {
@@ -119,4 +141,22 @@ fn after(call: &RecordedCall) -> IoPoint {
     let mut point = call.point();
     point.after = true;
     point
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Call, first_tears_of_new_files};
+
+    #[test]
+    fn only_the_first_tear_after_its_creation_is_that_of_a_new_file() {
+        let calls = [
+            (Call::Sync, "old", true),
+            (Call::Create, "new", false),
+            (Call::Write, "new", false),
+            (Call::Sync, "old", true),
+            (Call::Sync, "new", true),
+            (Call::Sync, "new", true),
+        ];
+        assert_eq!(first_tears_of_new_files(calls.into_iter()), [4].into());
+    }
 }
