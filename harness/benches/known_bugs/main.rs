@@ -3,6 +3,8 @@
 //! Each search is a `temblor run --for` from a fresh seed, with nothing learned. It ends when a witness fits the published cause, or after
 //! 15 minutes. A search fills the machine, so they run one after the other. Each plan that failed then runs on the control.
 //! NAME is a part of the names of some bugs. `TEMBLOR_PROGRAM` names another temblor, such as a release to compare with.
+//!
+//! `-- listed 1 10` searches for the bugs that `docs/findings.md` lists, and fails if it finds too few.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -26,6 +28,11 @@ use temblor::runner::generator::fresh_seed;
 
 use bugs::{BUGS, Bug, Control, Package, Source, Violation};
 use packages::installed;
+
+/// The name that selects the bugs in the table of `docs/findings.md`.
+const LISTED: &str = "listed";
+/// The least share of those searches that must succeed: 16 of 18. One bug is usually missed, and another one may be by chance.
+const LEAST_FOUND: f64 = 0.88;
 
 /// What a run shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,25 +60,35 @@ fn main() -> Result<()> {
     let number = |at: usize, usual: u64| words.get(at).map_or(Ok(usual), |word| word.parse::<u64>());
     let (searches, minutes) =
         (number(1, 3).context("SEARCHES is not a number")?, number(2, 15).context("MINUTES is not a number")?);
-    let bugs: Vec<&Bug> = BUGS
-        .iter()
-        .chain(membership::BUGS)
-        .chain(single_steps::BUGS)
-        .filter(|bug| words.first().is_none_or(|name| bug.name.contains(name)))
-        .collect();
+    let name = words.first().map_or("", String::as_str);
+    let is_selected = |bug: &&Bug| if name == LISTED { is_listed(bug) } else { bug.name.contains(name) };
+    let bugs = Vec::from_iter(BUGS.iter().chain(membership::BUGS).chain(single_steps::BUGS).filter(is_selected));
     ensure!(!bugs.is_empty(), "no bug has this name");
     println!(
         "| bug | version | `temblor run` | runs until found | minutes | items a minute | control | the bug in the control |\n|{}",
         " --- |".repeat(8)
     );
-    for bug in bugs {
-        println!("{}", row(bug, searches, Duration::from_secs(60 * minutes))?);
+    let mut found = 0;
+    for bug in &bugs {
+        let (row, finds) = row(bug, searches, Duration::from_secs(60 * minutes))?;
+        println!("{row}");
+        found += finds;
     }
-    println!("The runs are in {}.", scratch().display());
+
+    let total = bugs.len() * searches as usize;
+    println!("{found} of {total} searches found their bug. The runs are in {}.", scratch().display());
+    ensure!(name != LISTED || found as f64 >= LEAST_FOUND * total as f64, "the search has lost known bugs");
     Ok(())
 }
 
-fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<String> {
+/// Whether the table of known bugs has a row with this bug's report and arguments.
+fn is_listed(bug: &Bug) -> bool {
+    let (link, run) = (format!("]({})", bug.address), format!("| `{}` |", bug.run));
+    include_str!("../../docs/findings.md").lines().any(|row| row.contains(&link) && row.contains(&run))
+}
+
+/// The row of a bug, and how many of its searches found it.
+fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<(String, usize)> {
     let affected = installed(bug.affected, &scratch())?;
     let (fixed, control) = match bug.control {
         Control::Version(package @ Package { source: Source::Suite(suite, _), .. }) => {
@@ -99,12 +116,13 @@ fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<String> {
     let (others, in_controls) =
         (besides(done.iter().map(|search| search.others).sum()), besides(count(Finding::AnotherViolation)));
     let Bug { name, address, run, affected, .. } = bug;
-    Ok(format!(
+    let row = format!(
         "| [{name}]({address}) | {} | `{run}` | {runs}{others} | {minutes} | {paces} | {control} | {} of {}{in_controls} |",
         affected.version,
         count(Finding::TheBug),
         controls.len()
-    ))
+    );
+    Ok((row, controls.len()))
 }
 
 fn search(bug: &Bug, seed: u64, budget: Duration, affected: &Path, fixed: &Path) -> Result<Search> {
