@@ -111,7 +111,7 @@ fn every_piece_of_the_page_is_read_and_fits_the_schema() {
     let alone = blocks().filter(|block| !block.contains("\"format\"")).map(str::to_owned);
     let cells = PAGE.lines().filter(|line| line.starts_with("| `{")).filter_map(|line| line.split('`').nth(1));
     let pieces: Vec<String> = alone.chain(cells.map(str::to_owned)).collect();
-    assert_eq!(pieces.len(), 8 + 8 + 4 + 44);
+    assert_eq!(pieces.len(), 8 + 8 + 5 + 44);
     for piece in pieces {
         let text = plan_around(serde_json::from_str(&piece).unwrap()).to_string();
         Plan::parse(&text).unwrap_or_else(|error| panic!("{error}\n{piece}"));
@@ -128,7 +128,7 @@ fn plan_around(piece: Value) -> Value {
     let (mut operations, mut rules) = (vec![broadcast(1), broadcast(17)], vec![]);
     let mut faults = vec![fault(1, json!({ "at_us": 0 }), kill())];
     let mut scenes = vec![];
-    if has(&["served", "answered", "connected"]) || piece["fault"].is_number() {
+    if has(&["served", "answered", "connected", "leads"]) || piece["fault"].is_number() {
         scenes.push(json!({ "at_us": 0, "wait_us": 1, "until": [piece] }));
     } else if has(&["on_deliver"]) {
         rules.push(piece);

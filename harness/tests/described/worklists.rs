@@ -13,6 +13,7 @@ pub fn trials() -> Vec<Trial> {
         trial("the workloads that can feed the required properties take turns", turns).and([Need::Fuse]),
         trial("a search ends although a node hangs, and names what it waited for", hang),
         trial("scenes wait for a fault, lift it, and drop one whose event never came", conditions).and([Need::Fuse]),
+        trial("a scene skips a fault only if its node leads", skips),
         trial("shards of a search lose nothing in one folder, and merge unites what they learned", shards),
     ]
 }
@@ -97,6 +98,21 @@ fn conditions() {
     assert_eq!(Vec::from_iter(done), ["kill", "crash-at-io", "restart", "heal", "drained"]);
     temblor.write_plan("store.toml --time-limit 1s", &json!({ "scenes": scenes }));
     temblor.run_in_time("run store.toml --plan plan.json", 0);
+}
+
+fn skips() {
+    let temblor = Temblor::new();
+    let pause = |id: u64| json!({ "id": id, "when": { "at_us": id * 1_000 }, "for_us": 50_000, "fault": { "pause": { "node": "n3" } } });
+    let unless_it_leads =
+        |id: u64, node: &str| json!({ "at_us": id * 1_000, "wait_us": 0, "until": [{ "leads": node }], "skips": [id] });
+    let first = json!({ "at_us": 0, "wait_us": 10_000_000, "leader": "n1" });
+    let scenes = json!([first, unless_it_leads(1, "n1"), unless_it_leads(2, "n2")]);
+    temblor.write_plan("raft --nodes 3 --time-limit 2s", &json!({ "faults": [pause(1), pause(2)], "scenes": scenes }));
+    temblor.run("run raft -x sim --plan plan.json").expect(0);
+
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    let begun = ops.iter().filter(|op| op["f"] == "pause" && op["type"] == "invoke");
+    assert_eq!(Vec::from_iter(begun.map(|op| &op["value"]["id"])), [2]);
 }
 
 fn shards() {

@@ -26,6 +26,9 @@ pub struct Scene {
     /// The ids of the faults that end when it begins. Those that have not begun by then are dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lifts: Vec<u32>,
+    /// The ids of later faults that are dropped if a condition in `until` holds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skips: Vec<u32>,
     /// The check of the replicas after the wait. If it fails, the rest of the plan is skipped, and the end of the run judges them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<SceneCheck>,
@@ -65,19 +68,21 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         port: Option<u16>,
     },
+    /// Of the nodes of its role, this one has claimed last to lead.
+    Leads(String),
 }
 
 impl Scene {
     /// One that waits until the system works.
     pub(crate) fn new(at_us: u64, wait_us: u64, leader: Option<String>) -> Self {
-        Self { at_us, wait_us, leader, until: None, lifts: Vec::new(), check: None }
+        Self { at_us, wait_us, leader, until: None, lifts: Vec::new(), skips: Vec::new(), check: None }
     }
 
     /// The nodes that it names.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         let named = self.until.iter().flatten().flat_map(|condition| match condition {
             Condition::Served(nodes) | Condition::Answered(nodes) => &nodes[..],
-            Condition::Connected { node, .. } => std::slice::from_ref(node),
+            Condition::Connected { node, .. } | Condition::Leads(node) => std::slice::from_ref(node),
             Condition::Tested | Condition::Ready | Condition::Fault(_) => &[],
         });
         named.chain(&self.leader)
@@ -86,13 +91,14 @@ impl Scene {
     /// Forgets all other nodes and faults. If nothing is left to wait for, it begins at once.
     pub(crate) fn retain(&mut self, nodes: &BTreeSet<String>, faults: &BTreeSet<u32>) {
         self.lifts.retain(|id| faults.contains(id));
+        self.skips.retain(|id| faults.contains(id));
         let Some(until) = self.until.as_mut().filter(|until| !until.is_empty()) else { return };
         until.retain_mut(|condition| match condition {
             Condition::Served(named) | Condition::Answered(named) => {
                 named.retain(|node| nodes.contains(node));
                 !named.is_empty()
             }
-            Condition::Connected { node, .. } => nodes.contains(node),
+            Condition::Connected { node, .. } | Condition::Leads(node) => nodes.contains(node),
             Condition::Fault(id) => faults.contains(id),
             Condition::Tested | Condition::Ready => true,
         });

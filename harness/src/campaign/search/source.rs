@@ -118,6 +118,8 @@ pub(crate) struct Turn<'a> {
 pub(crate) struct Chosen {
     pub choice: Choice,
     pub work: Work,
+    /// Whether it is a first recording with a short prelude.
+    pub is_shared_recording: bool,
     /// Whether the system is meant to get more requests than it can serve.
     pub saturates: bool,
     /// How long the run probably takes.
@@ -174,6 +176,7 @@ impl Chosen {
             expected: Duration::from_micros(choice.plan.length_us) + overhead,
             choice,
             work: Work::RandomPlans,
+            is_shared_recording: false,
             saturates: false,
             was_cut: false,
             items: None,
@@ -206,8 +209,8 @@ impl Chosen {
 
     /// Whether the run is work that a system's first workload does on behalf of all.
     pub(crate) fn is_for_all_workloads(&self) -> bool {
-        let Some(item) = self.items.as_ref().map(|(items, _)| &items[0]) else { return false };
-        (item.is_recording() && item.is_short() || self.work == Work::Values) && !item.is_of_calls()
+        let is_of_calls = self.items.as_ref().is_some_and(|(items, _)| items[0].is_of_calls());
+        (self.is_shared_recording || self.work == Work::Values) && !is_of_calls
     }
 
     /// Whether it is the first full run of a suspect, which the deadline does not cut short.

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use temblor_workloads::plan::{Condition, Scene};
+use temblor_workloads::plan::Condition;
 
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
@@ -35,6 +35,10 @@ impl Conductor<'_> {
             }
 
             Condition::Connected { node, port } => self.connections.has_connected(self.cluster().meant(node), *port),
+            Condition::Leads(name) => {
+                let node = self.cluster().meant(name);
+                self.cluster().leader_of(self.layout.role_of(node)) == Some(node)
+            }
 
             // The user's tests that serve as load have run.
             Condition::Tested => self.has_run_its_load(),
@@ -94,9 +98,9 @@ impl Conductor<'_> {
         self.phases.probe_rounds += 1;
     }
 
-    /// Lifts the faults that end with the beginning of this scene.
-    pub(super) fn lift_with_scene(&mut self, scene: &Scene) {
-        for id in &scene.lifts {
+    /// Lifts the faults with these ids. Those that have not begun are dropped.
+    pub(super) fn lift_or_drop(&mut self, ids: &[u32]) {
+        for id in ids {
             // The fault may still be waiting for its trigger.
             self.cancel_wait(*id);
             if self.phases.scenes.faults.lifted.insert(*id) {

@@ -287,7 +287,8 @@ impl Conductor<'_> {
         let scene = &self.task.plan.scenes[self.phases.scenes.begun];
         let is_expired = self.now_ns >= wait.until_ns;
 
-        if until.iter().any(|condition| self.holds(condition, wait.since)) || self.awaits_only_removed_faults(until) {
+        let is_met = until.iter().any(|condition| self.holds(condition, wait.since));
+        if is_met || self.awaits_only_removed_faults(until) {
             // This scene ends (`lifts`) a fault once the user's tests have run under it. Report a test that hung.
             if until.contains(&Condition::Tested)
                 && !scene.lifts.is_empty()
@@ -297,6 +298,9 @@ impl Conductor<'_> {
                     "{test} was still waiting at its limit, so the fault was lifted; its client may have no timeout"
                 );
                 self.report.notes.push(note);
+            }
+            if is_met {
+                self.lift_or_drop(&scene.skips);
             }
             return self.end_wait(wait);
         }
@@ -433,7 +437,7 @@ impl Conductor<'_> {
         // All later times of the plan shift by the length of the wait.
         self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
         self.schedule.begin_scene(self.now_ns);
-        self.lift_with_scene(scene);
+        self.lift_or_drop(&scene.lifts);
         self.play_from(scene.at_us);
     }
 

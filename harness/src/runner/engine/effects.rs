@@ -41,7 +41,9 @@ impl Effects {
 
     /// The faults of its plan that did not happen.
     pub fn missed<'p>(&self, plan: &'p Plan) -> Vec<&'p Fault> {
-        plan.faults.iter().filter(|fault| !self.has(fault)).collect()
+        // A fault that a scene may skip is only there in case it is needed.
+        let is_optional = |fault: &Fault| plan.scenes.iter().any(|scene| scene.skips.contains(&fault.id));
+        plan.faults.iter().filter(|fault| !self.has(fault) && !is_optional(fault)).collect()
     }
 
     pub fn has(&self, fault: &Fault) -> bool {

@@ -8,8 +8,6 @@ use crate::setting::Role;
 
 /// So many requests come during a stall or a cut.
 const DURING: u64 = 30;
-/// The time for the leadership to move on to the victim, in percent of the patience.
-const HAND_OVER: u64 = 100;
 /// So many small records fill a page. A full disk only refuses a write that needs a new one.
 pub(super) const PAGE_OF_WRITES: u64 = 150;
 
@@ -41,23 +39,27 @@ impl Script<'_> {
         down.into_iter().for_each(|id| self.lift(id));
         self.serve();
         // Now the best copies lag. Without the rest, only the victim has all writes, and has to lead.
+        let mut has_restarted = false;
         if !rest.is_empty() {
             self.isolate_only(&rest);
             self.serve();
         } else if mode.is_some_and(Mode::loses_data) {
-            self.hand_over();
+            has_restarted = self.hand_over();
         }
         // A recovery may leave damage that only the next one meets.
         if mode.is_some_and(|mode| {
             mode.loses_data() || matches!(mode, Mode::Exact(_)) || mode.crashes() && self.nodes().len() == 1
         }) {
             self.isolate_only(&[]);
-            self.restart(&victim[0]);
+            if !has_restarted {
+                self.restart(&victim[0]);
+            }
         }
     }
 
     /// Runs the actions that may move the leadership. Where no node may be taken away, only they can make the victim lead.
-    fn hand_over(&mut self) {
+    /// Returns whether it has restarted the victim first.
+    fn hand_over(&mut self) -> bool {
         // An action that any node accepts can still ask the leader to step down.
         let has_leader_action = self.draft.actions.iter().any(|action| action.on == Role::Leader);
         let elects = self.has_failover() && self.draft.setting.leader;
@@ -65,7 +67,7 @@ impl Script<'_> {
         let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == role).cloned());
 
         if actions.is_empty() || !self.situation.allows_damage() || self.nodes().len() == 1 {
-            return;
+            return false;
         }
 
         let victim = self.victim.clone();
@@ -75,21 +77,26 @@ impl Script<'_> {
             self.serve();
         }
 
-        for action in &actions {
-            let on = |node: &str| {
-                let peer = has_leader_action.then(|| victim.clone());
-                Kind::Action { name: action.name.clone(), node: node.to_owned(), peer }
+        // An election may go to any other node. Once the victim has won, the remaining rounds would only depose it.
+        let rounds = if self.nodes().len() > 2 { self.nodes().len() } else { 1 };
+        for (nth, action) in (0..rounds).flat_map(|_| &actions).enumerate() {
+            let is_optional = nth > 0 && self.draft.setting.leader;
+            if is_optional {
+                self.wait_for(vec![Condition::Leads(victim.clone())], 0);
+            }
+            let id = if has_leader_action {
+                let peer = Some(victim.clone());
+                self.add(self.now(), None, Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer })
+            } else {
+                self.act(&action.name, &victim)
             };
-            // The action is repeated whenever another node wins. A victim that wins stays the leader for the final reads.
-            let others = self.others();
-            let repeats =
-                Vec::from_iter(others.iter().map(|node| self.add(self.at_node(LEADER, node), None, on(node))));
-            let first = self.add(self.now(), None, on(if has_leader_action { LEADER } else { &victim }));
-            self.wait(Condition::Fault(first), None);
-            self.wait_for(Vec::new(), self.draft.percent(HAND_OVER));
-            repeats.into_iter().for_each(|id| self.lift(id));
+            if is_optional {
+                self.draft.plan.scenes.last_mut().expect("it was just added").skips.push(id);
+            }
+            self.wait(Condition::Fault(id), None);
             self.serve();
         }
+        !has_leader_action
     }
 
     /// Lets a fault have its time. Returns its id if it keeps the victim down.

@@ -249,12 +249,7 @@ impl Script<'_> {
 
     /// The next such event of the victim.
     pub fn at(&self, event: &str) -> When {
-        self.at_node(event, &self.victim)
-    }
-
-    /// The next such event of this node.
-    pub fn at_node(&self, event: &str, node: &str) -> When {
-        next(event, Some(node), self.now_us..self.now_us + FOR_EVER_US)
+        next(event, Some(&self.victim), self.now_us..self.now_us + FOR_EVER_US)
     }
 
     /// The moment from which the victim's calls count.

@@ -68,7 +68,7 @@ fn a_counted_call_of_an_action_needs_a_new_cluster() {
 }
 
 #[test]
-fn the_items_of_a_situation_that_fails_without_faults_run_alone() {
+fn the_items_of_a_situation_whose_recording_has_failed_run_alone() {
     let mut list = Worklist::new("etcd".to_owned(), Context::default(), planner(), Arc::default(), Arc::default());
     let items = recorded_items(&list.planner);
     let listed = items.iter().map(|item| list.list(item.clone(), &Progress::default(), &Findings::default()));

@@ -285,7 +285,7 @@ impl Worklist {
         known.lists.get(&self.name).is_some_and(|list| list.taken.values().any(|is_recording| *is_recording))
     }
 
-    /// The situations that fail without any fault. Their items would fail too, and waste the rest of a chain.
+    /// The situations whose recordings have failed. Their items would fail too, and waste the rest of a chain.
     fn failing_situations(&self, results: &Results) -> BTreeSet<&str> {
         let has_failed = |key: &str| results.outcome(key, &self.context.build) == (Outcome::Failed, false);
         let failed = self.items.iter().filter(|listed| listed.item.is_recording() && has_failed(&listed.entry.key));
@@ -309,8 +309,8 @@ impl Worklist {
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
                 _ => continue,
             };
-            let is_alone =
-                urgency == Urgency::Missed || alone.contains(&entry.key) || failing.contains(&*item.situation);
+            let is_doomed = !item.is_sweep() && failing.contains(&*item.situation);
+            let is_alone = urgency == Urgency::Missed || is_doomed || alone.contains(&entry.key);
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
             queue.waiting.push(Queued { at, item, claim: *claim, goal: goal.as_ref(), urgency, tries, position });
@@ -374,6 +374,7 @@ impl Worklist {
         plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
         Some(Chosen {
             work: if self.value.is_some() { Work::Values } else { Work::Items },
+            is_shared_recording: chain[0].is_shared_recording(),
             capture: self.capture(item, goal, &drawn).into(),
             goal: goal.cloned(),
             items: Some((items, drawn)),

@@ -219,6 +219,7 @@ mod tests {
 
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::{Item, ItemPlanner};
+    use temblor_workloads::plan::Condition;
 
     use super::{Chosen, Miss, Observed, Outcome, RunMark, Worklist, chains};
     use crate::config::options::SystemArgs;
@@ -340,11 +341,11 @@ mod tests {
             let before_actions = plan.faults.iter().take_while(|fault| !fault.is_meant_by("stream-step-down"));
             assert_eq!(before_actions.count(), actions.min(2), "{text}");
 
-            // Only another node's victory repeats the action, so a victim that has won goes on leading.
-            let faults = serde_json::to_value(&plan.faults).unwrap();
-            let awaited = faults.as_array().unwrap().iter().map(|fault| &fault["when"]["after"]["seen"]["next"]);
-            let winners = Vec::from_iter(awaited.filter(|next| next["event"] == "leader").map(|next| &next["node"]));
-            assert_eq!(winners, ["n1", "n2"][..actions.min(2)], "{text}");
+            // A victim that has won goes on leading: the further actions are skipped, and no restart follows them.
+            let checks = plan.scenes.iter().filter(|scene| scene.until == Some(vec![Condition::Leads("n3".into())]));
+            let skipped = Vec::from_iter(checks.flat_map(|scene| scene.skips.clone()));
+            let after_first = plan.faults.iter().skip_while(|fault| !fault.is_meant_by("stream-step-down")).skip(1);
+            assert_eq!(skipped, Vec::from_iter(after_first.map(|fault| fault.id)), "{text}");
         }
     }
 
