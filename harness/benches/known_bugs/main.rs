@@ -64,6 +64,7 @@ fn main() -> Result<()> {
     let is_selected = |bug: &&Bug| if name == LISTED { is_listed(bug) } else { bug.name.contains(name) };
     let bugs = Vec::from_iter(BUGS.iter().chain(membership::BUGS).chain(single_steps::BUGS).filter(is_selected));
     ensure!(!bugs.is_empty(), "no bug has this name");
+    ensure!(searches > 0, "SEARCHES must be at least 1");
     println!(
         "| bug | version | `temblor run` | runs until found | minutes | items a minute | control | the bug in the control |\n|{}",
         " --- |".repeat(8)
