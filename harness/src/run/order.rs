@@ -445,6 +445,15 @@ impl Lateness {
         Self { crowd_ns: 0, ..self }
     }
 
+    /// The longer wait of each kind.
+    pub(crate) fn max(self, other: Self) -> Self {
+        Self {
+            harness_ns: self.harness_ns.max(other.harness_ns),
+            node_ns: self.node_ns.max(other.node_ns),
+            crowd_ns: self.crowd_ns.max(other.crowd_ns),
+        }
+    }
+
     /// The longest of the three waits, in us.
     pub fn worst_us(self) -> u64 {
         self.harness_ns.max(self.node_ns).max(self.crowd_ns) / 1_000

@@ -49,9 +49,11 @@ impl Conductor<'_> {
             Phase::Main(_) => "the end of its plan",
             Phase::Waiting(_) => "the system, before its next scene",
             Phase::Healing { .. } | Phase::LagAfterHeal { .. } => "its faults to end",
-            Phase::Draining(_) | Phase::Demanding(_) | Phase::LagAfterDrain { .. } => {
-                "the system to serve and catch up after the heal"
-            }
+            Phase::Draining(_)
+            | Phase::LagBeforeDemand { .. }
+            | Phase::Demanding(_)
+            | Phase::LagAfterDemand(_)
+            | Phase::LagAfterDrain { .. } => "the system to serve and catch up after the heal",
             _ => "its final requests",
         };
         Awaited { what: what.to_owned(), is_overdue: false }

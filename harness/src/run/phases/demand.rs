@@ -15,6 +15,7 @@ use super::Phase;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
+use crate::run::order::Lateness;
 use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 
@@ -24,16 +25,18 @@ const PAUSE_MIN_NS: u64 = 50_000_000;
 const PAUSE_FACTOR: u64 = 10;
 
 /// The state of a demand.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(in crate::run) struct Demand {
     began_ns: u64,
     /// When the latest preview was requested, in ns.
     asked_ns: u64,
     /// When the next one is due, in ns.
     pub(super) poll_ns: u64,
-    /// What the drain has shown: whether its obligations were met, and whether it repeated an earlier one.
+    /// Whether the drain's obligations were met and, once the demand is over, its own.
     met: bool,
+    /// Whether the drain repeated an earlier one.
     again: bool,
+    drain_lateness: Lateness,
 }
 
 impl Conductor<'_> {
@@ -66,7 +69,10 @@ impl Conductor<'_> {
     }
 
     /// Begins the demand after a drain, and has fresh messages sent where temblor can do so.
-    pub(super) fn begin_demand(&mut self, met: bool, again: bool) {
+    pub(super) fn begin_demand(&mut self, met: bool, again: bool, lateness: Lateness) {
+        // The lag of the host's other processes only stands in for nodes that are starting.
+        let drain_lateness = if self.has_restarting_faults() { lateness } else { lateness.of_settled_nodes() };
+        self.start_measuring_lag();
         self.recorder.nemesis(Type::Info, DEMAND, &json!({}));
         if self.demands_deliveries() {
             let nodes = Vec::from_iter((0..self.nodes.len()).filter(|node| self.cluster().is_reachable_member(*node)));
@@ -83,8 +89,14 @@ impl Conductor<'_> {
         }
 
         let now_ns = self.now_ns;
-        self.phases.current =
-            Phase::Demanding(Demand { began_ns: now_ns, asked_ns: now_ns, poll_ns: now_ns, met, again });
+        self.phases.current = Phase::Demanding(Demand {
+            began_ns: now_ns,
+            asked_ns: now_ns,
+            poll_ns: now_ns,
+            met,
+            again,
+            drain_lateness,
+        });
     }
 
     /// Asks the executor what is still owed. `handle_owed` gets its answer.
@@ -117,9 +129,16 @@ impl Conductor<'_> {
         }
 
         let is_met = owed.is_some_and(|owed| !owed.lacks_delivery && !owed.lacks_leader);
-        let next = Phase::LagAfterDrain { met: demand.met && is_met, again: demand.again };
+        let next = Phase::LagAfterDemand(Demand { met: demand.met && is_met, ..*demand });
         self.recorder.nemesis(Type::Info, DEMAND, &json!({ "ended": true, "met": is_met }));
         self.await_lag_report(next);
+    }
+
+    /// Goes on as after any drain. The drain and the demand each give the system its time to settle, so their lags
+    /// don't add up.
+    pub(super) fn end_demand(&mut self, demand: Demand, lateness: Lateness) {
+        let worst = demand.drain_lateness.max(lateness.of_settled_nodes());
+        self.repeat_or_end_drain(worst, demand.met, demand.again);
     }
 
     /// Records a stretch without faults once it has ended, if it was longer than the time to settle.
@@ -142,5 +161,72 @@ impl Conductor<'_> {
         if during_us > self.task.bound_ms * 1_000 && is_judged && !self.is_over() {
             self.recorder.nemesis(Type::Info, FAULT_FREE, &json!({ "during_us": during_us }));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use temblor_checkers::logs::Owed;
+    use temblor_workloads::plan::Plan;
+
+    use crate::run::commands::Command;
+    use crate::run::conductor::{Conductor, Task};
+    use crate::run::inputs::Input;
+    use crate::run::order::{Event, Lateness, Order};
+    use crate::run::phases::Phase;
+    use crate::run::recorder::Recorder;
+
+    const MS: u64 = 1_000_000;
+
+    /// How many demands a run makes that lacks a delivery for good, with a second to settle. Its first drain and
+    /// its first demand have these lags.
+    fn demands(of_drain: Lateness, of_demand: Lateness) -> usize {
+        let plan = Plan::parse(r#"{"format":1,"algorithm":"own","seed":7,"nodes":["n1"],"length_us":1000}"#).unwrap();
+        let header = json!({ "format": 1, "system": "own", "nodes": ["n1"], "crashes": "stop", "faulty_max": 0,
+                             "ok": "taken", "promises": { "validity": "always" } });
+        let header = serde_json::from_value(header).unwrap();
+        let task = Task { plan: &plan, header: &header, bound_ms: 1_000, init_timeout_us: 1_000_000, is_real: false };
+        let mut conductor = Conductor::new(task, Recorder::begin(None, 0, &header).unwrap());
+        conductor.guarantees.watches_logs = true;
+        conductor.guarantees.logs.insert("deliver".to_owned(), vec!["n1".to_owned()]);
+        conductor.begin(0);
+        conductor.react(0, Event::Started(0));
+        conductor.react(0, Event::Ready { node: 0, reports_syncs: false });
+
+        let mut owed = Owed::default();
+        owed.lacks_delivery = true;
+        let mut demands = 0;
+        for now_ns in (0..2_000).map(|step| step * 10 * MS) {
+            while conductor.wake(now_ns) || conductor.look(now_ns) {}
+            let mut commands = conductor.commands();
+            while let Some(command) = commands.pop() {
+                if matches!(command, Command::Preview) {
+                    demands += 1;
+                    conductor.apply(now_ns, Input::Owed(Some(owed)));
+                } else if matches!(command.into_order(), Some(Order::Weigh)) {
+                    let lateness = match conductor.phases.current {
+                        Phase::LagBeforeDemand { again: false, .. } => of_drain,
+                        Phase::LagAfterDemand(demand) if !demand.again => of_demand,
+                        _ => Lateness::default(),
+                    };
+                    conductor.react(now_ns, Event::Weighed(lateness));
+                }
+            }
+        }
+        assert!(conductor.is_over());
+        demands
+    }
+
+    #[test]
+    fn the_lags_of_the_drain_and_of_the_demand_do_not_add_up() {
+        let lag = |ms| Lateness { node_ns: ms * MS, ..Lateness::default() };
+        let once = demands(lag(0), lag(0));
+        assert_eq!(demands(lag(330), lag(330)), once);
+        assert_eq!(demands(lag(340), lag(0)), 2 * once);
+        assert_eq!(demands(lag(0), lag(340)), 2 * once);
+
+        let crowd = Lateness { crowd_ns: 900 * MS, ..Lateness::default() };
+        assert_eq!(demands(crowd, crowd), once);
     }
 }

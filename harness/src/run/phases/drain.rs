@@ -175,7 +175,7 @@ impl Conductor<'_> {
         if (is_over && !self.watches_restarts() && !self.awaits_readiness()) || is_cluster_down {
             let met = drain.met_since.is_some();
             if self.makes_demand() && !is_cluster_down {
-                self.begin_demand(met, drain.again);
+                self.await_lag_report(Phase::LagBeforeDemand { met, again: drain.again });
             } else {
                 self.await_lag_report(Phase::LagAfterDrain { met, again: drain.again });
             }

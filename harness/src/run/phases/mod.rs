@@ -25,6 +25,7 @@ mod episode_keys;
 mod faulty_nodes;
 mod final_reads;
 mod first_start;
+mod heal;
 mod lateness;
 pub(super) mod obligations;
 mod overtime;
@@ -39,13 +40,12 @@ mod start;
 pub(super) mod state;
 
 use serde_json::json;
-use temblor_workloads::plan::Fault;
 
 use self::closing::Conclusion;
 use self::demand::Demand;
 use self::drain::Drain;
 use self::scenes::Wait;
-use super::conductor::{Conductor, Task};
+use super::conductor::Conductor;
 use super::nemesis::Nemesis;
 use super::nodes::state::Stage;
 use super::order::{Lateness, Order};
@@ -53,8 +53,6 @@ use super::recorder::Type;
 use super::requests::TIMEOUT_NS;
 use super::schedule::Schedule;
 
-/// The longest time until all faults are lifted, in ns; only a kernel that does not respond takes longer.
-const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;
 /// The longest time for reading a node, in ns: that of any request.
 pub(super) const READ_TIMEOUT_NS: u64 = TIMEOUT_NS;
 /// How many times a run may restart a time limit because the host was too busy.
@@ -94,8 +92,12 @@ pub(super) enum Phase {
     },
     /// The drain.
     Draining(Drain),
+    /// A demand is next. Awaits the lag report, and holds what the drain has shown, as `LagAfterDrain` does.
+    LagBeforeDemand { met: bool, again: bool },
     /// The demand, at the end of a drain.
     Demanding(Demand),
+    /// The demand is over. Awaits the lag report.
+    LagAfterDemand(Demand),
     /// The drain is over. Awaits the lag report.
     LagAfterDrain {
         /// Whether nothing is owed.
@@ -144,13 +146,6 @@ impl Phase {
                 | Self::Comparing(_, Some(_))
                 | Self::LagAfterComparison(Some(_))
         )
-    }
-}
-
-impl Task<'_> {
-    /// How long a restarted node may take to get ready after the heal, in ns.
-    pub(super) fn ready_ns(&self) -> u64 {
-        HEAL_TIMEOUT_NS.max(self.init_timeout_us.saturating_mul(1_000))
     }
 }
 
@@ -204,6 +199,8 @@ impl Conductor<'_> {
             Phase::Reading(until_ns, _) => (!self.requests.clients().are_reading(), *until_ns),
             Phase::LagAfterStart
             | Phase::LagAfterHeal { .. }
+            | Phase::LagBeforeDemand { .. }
+            | Phase::LagAfterDemand(_)
             | Phase::LagAfterDrain { .. }
             | Phase::LagAfterReads(_)
             | Phase::LagAfterRewrite(_)
@@ -270,6 +267,8 @@ impl Conductor<'_> {
             }
             phase @ (Phase::LagAfterStart
             | Phase::LagAfterHeal { .. }
+            | Phase::LagBeforeDemand { .. }
+            | Phase::LagAfterDemand(_)
             | Phase::LagAfterDrain { .. }
             | Phase::LagAfterReads(_)
             | Phase::LagAfterRewrite(_)
@@ -371,6 +370,8 @@ impl Conductor<'_> {
         match self.phases.current {
             Phase::LagAfterStart => self.extend_or_fail_start(lateness),
             Phase::LagAfterHeal { again } => self.extend_or_end_heal(lateness, again),
+            Phase::LagBeforeDemand { met, again } => self.begin_demand(met, again, lateness),
+            Phase::LagAfterDemand(demand) => self.end_demand(demand, lateness),
             Phase::LagAfterDrain { met, again } => self.repeat_or_end_drain(lateness, met, again),
             Phase::LagAfterReads(met) => {
                 // New obligations during the final reads need another drain: a node that had no CPU for seconds takes
@@ -385,22 +386,6 @@ impl Conductor<'_> {
             }
             _ => self.end_final_check(lateness),
         }
-    }
-
-    /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.
-    fn extend_or_end_heal(&mut self, lateness: Lateness, was_extended: bool) {
-        // The second time, only the lag of the harness and the nodes counts, not that of the host's other processes.
-        let lateness = if was_extended { lateness.of_settled_nodes() } else { lateness };
-        let is_excused = lateness.excuses(self.task.ready_ns());
-        if is_excused && !was_extended {
-            self.start_measuring_lag();
-            self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
-            return;
-        }
-
-        // Keep the lag if it excuses the node for not being ready.
-        self.phases.restart_lateness = is_excused.then_some(lateness);
-        self.begin_drain();
     }
 
     /// Repeats the drain if lag explains why obligations are not `met`. Otherwise begins the final reads.
@@ -469,34 +454,6 @@ impl Conductor<'_> {
         // Enter `Phase::Main`, from time 0 of the plan until its first scene or its end.
         self.play_from(0);
         self.advance_background();
-    }
-
-    /// Begins the heal: cuts off the nodes that the plan leaves faulty, stops the load, and lifts all other faults.
-    pub(super) fn heal(&mut self) {
-        self.leave_faulty_nodes_out();
-        self.stop_tests_at_heal();
-        self.stop_background();
-        self.sample_lateness();
-        self.with_nemesis(Nemesis::lift_all);
-
-        // Nodes that have to start get their start-up time, which a busy host may extend.
-        let mut span_ns = HEAL_TIMEOUT_NS;
-        if (self.must_recover() && self.has_restarting_faults()) || self.phases.is_in_first_start() {
-            self.start_measuring_lag();
-            span_ns = self.task.ready_ns();
-        }
-        if self.nemesis.has_membership_change() {
-            // The cluster has to recover before it can remove a node, and again before it can add one, which then has
-            // to start.
-            span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
-        }
-        self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
-    }
-
-    /// Whether a fault of the plan or of a script may lead to the restart of a node.
-    fn has_restarting_faults(&self) -> bool {
-        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
-        faults.any(|Fault { fault, .. }| fault.ends_lives() || fault.needs_disk() || fault.changes_version())
     }
 
     /// Whether this is the time in which faults come and go.

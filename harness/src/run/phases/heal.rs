@@ -1,0 +1,64 @@
+//! The heal: the phase after the plan in which all faults are lifted, and nodes are restarted.
+
+use temblor_workloads::plan::Fault;
+
+use super::Phase;
+use crate::run::conductor::{Conductor, Task};
+use crate::run::nemesis::Nemesis;
+use crate::run::order::Lateness;
+
+/// The longest time until all faults are lifted, in ns; only a kernel that does not respond takes longer.
+pub(super) const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;
+
+impl Task<'_> {
+    /// How long a restarted node may take to get ready after the heal, in ns.
+    pub(in crate::run) fn ready_ns(&self) -> u64 {
+        HEAL_TIMEOUT_NS.max(self.init_timeout_us.saturating_mul(1_000))
+    }
+}
+
+impl Conductor<'_> {
+    /// Begins the heal: cuts off the nodes that the plan leaves faulty, stops the load, and lifts all other faults.
+    pub(in crate::run) fn heal(&mut self) {
+        self.leave_faulty_nodes_out();
+        self.stop_tests_at_heal();
+        self.stop_background();
+        self.sample_lateness();
+        self.with_nemesis(Nemesis::lift_all);
+
+        // Nodes that have to start get their start-up time, which a busy host may extend.
+        let mut span_ns = HEAL_TIMEOUT_NS;
+        if (self.must_recover() && self.has_restarting_faults()) || self.phases.is_in_first_start() {
+            self.start_measuring_lag();
+            span_ns = self.task.ready_ns();
+        }
+        if self.nemesis.has_membership_change() {
+            // The cluster has to recover before it can remove a node, and again before it can add one, which then has
+            // to start.
+            span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
+        }
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
+    }
+
+    /// Whether a fault of the plan or of a script may lead to the restart of a node.
+    pub(super) fn has_restarting_faults(&self) -> bool {
+        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
+        faults.any(|Fault { fault, .. }| fault.ends_lives() || fault.needs_disk() || fault.changes_version())
+    }
+
+    /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.
+    pub(super) fn extend_or_end_heal(&mut self, lateness: Lateness, was_extended: bool) {
+        // The second time, only the lag of the harness and the nodes counts, not that of the host's other processes.
+        let lateness = if was_extended { lateness.of_settled_nodes() } else { lateness };
+        let is_excused = lateness.excuses(self.task.ready_ns());
+        if is_excused && !was_extended {
+            self.start_measuring_lag();
+            self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
+            return;
+        }
+
+        // Keep the lag if it excuses the node for not being ready.
+        self.phases.restart_lateness = is_excused.then_some(lateness);
+        self.begin_drain();
+    }
+}
