@@ -67,3 +67,21 @@ pub(crate) fn described(fault: &Fault) -> String {
 pub(crate) fn miss_in_words(fault: &Fault) -> String {
     format!("{} {}", described(fault), if fault.step().is_some() { "never came" } else { "had no effect" })
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{Effects, Plan};
+
+    #[test]
+    fn a_replay_does_not_miss_a_fault_that_a_scene_may_skip() {
+        let pause =
+            |id| json!({ "id": id, "when": { "at_us": 0 }, "for_us": 9, "fault": { "pause": { "node": "n1" } } });
+        let scene = json!({ "at_us": 0, "wait_us": 0, "until": [{ "leads": "n1" }], "skips": [2] });
+        let plan = json!({ "format": 1, "algorithm": "raft", "seed": 1, "nodes": ["n1"], "length_us": 100,
+                           "faults": [pause(1), pause(2)], "scenes": [scene] });
+        let plan = Plan::parse(&plan.to_string()).unwrap();
+        assert_eq!(Vec::from_iter(Effects::default().missed(&plan).iter().map(|fault| fault.id)), [1]);
+    }
+}

@@ -22,7 +22,7 @@ const SHOWN_BY: [(u32, &str, &str); 4] = [
 /// Two cores try about so many items in two minutes.
 const PROMISING_MAX: usize = 45;
 
-fn planner() -> ItemPlanner {
+pub(super) fn planner() -> ItemPlanner {
     let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&args, None).unwrap();
     let nemesis = vec!["all".to_owned()];

@@ -166,3 +166,27 @@ fn is_urgent(queued: &Queued<'_>) -> bool {
 fn is_owed(queued: &Queued<'_>) -> bool {
     queued.goal.is_some_and(Goal::is_owed)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::super::{Context, known_bugs};
+    use super::{Knowledge, Schedule, Work, Worklist};
+
+    #[test]
+    fn random_plans_keep_up_with_items_for_their_first_ten_minutes() {
+        let planner = known_bugs::planner();
+        let defaults = Worklist::new("etcd".to_owned(), Context::default(), planner, Arc::default(), Arc::default());
+        let schedule = Schedule { defaults, values: Vec::new(), fixed_overhead: None };
+
+        let cases = [(0, 0, false), (60, 59, true), (60, 60, false), (9_000, 599, true), (9_000, 600, false)];
+        for (items, random_plans, is_owed) in cases {
+            let mut known = Knowledge::default();
+            *schedule.spent(&mut known, Work::Items) = Duration::from_secs(items);
+            *schedule.spent(&mut known, Work::RandomPlans) = Duration::from_secs(random_plans);
+            assert_eq!(schedule.owes_head_start(&mut known), is_owed, "{items} s and {random_plans} s");
+        }
+    }
+}
