@@ -17,6 +17,8 @@ const EARLY: u32 = 3;
 /// How long a break loses packets, in percent of the patience: in the first try, and in later ones.
 const LOSS: u64 = 80;
 const LATER_LOSS: (u64, u64) = (20, 250);
+/// The same in the first try on a slow link. A long loss fills a client's window, and a short one leaves room for new messages.
+const LOSS_ON_SLOW_LINK: u64 = 25;
 /// The time with requests before the first fault, in percent of the patience.
 const LEAD: u64 = 20;
 
@@ -78,7 +80,11 @@ impl Script<'_> {
         // A client counts as ready long before it has connected.
         self.wait(connection.connected(), None);
         let begin_us = self.now_us;
-        let loss = if self.round == 0 { LOSS } else { self.draft.log_uniform(LATER_LOSS.0, LATER_LOSS.1) };
+        let loss = match (self.round, shape) {
+            (0, Shape::TwiceOnSlowLink(_)) => LOSS_ON_SLOW_LINK,
+            (0, _) => LOSS,
+            _ => self.draft.log_uniform(LATER_LOSS.0, LATER_LOSS.1),
+        };
         let breakage = self.draft.add_breakage(connection, shape, begin_us + self.draft.percent(LEAD), loss);
 
         // Requests at all nodes make traffic in both directions.

@@ -26,6 +26,7 @@ pub(super) enum Miss {
     NoEnding,
     NoData,
     NoReturn,
+    NotProven,
     HardlyTested,
     NoVerdict,
     OtherCall,
@@ -43,6 +44,7 @@ impl Miss {
             Self::NoEnding => "the nodes that had to serve after the fault did not do so in time",
             Self::NoData => "no data was in flight when the connection broke",
             Self::NoReturn => "the client did not connect again in time",
+            Self::NotProven => "its run did not prove that the client works again",
             Self::HardlyTested => "its run was hardly tested",
             Self::NoVerdict => "its run had no verdict",
             Self::OtherCall => "its fault may have hit another call",
@@ -82,6 +84,11 @@ impl Worklist {
             let mut outcome = Self::outcome(chosen, at, mark, observed);
             if blamed.is_some() && outcome == Err(Miss::UnreadWrites) && has_own_reads {
                 outcome = Ok(Outcome::Held);
+            }
+            // A client may connect again, and yet never get another message through.
+            let is_unproven = line.reached.as_ref().is_some_and(|reached| reached.excused_losses.is_some());
+            if outcome == Ok(Outcome::Held) && is_unproven && item.is_of_connection() {
+                outcome = Err(Miss::NotProven);
             }
             self.adapt_chains(outcome);
             let shows_steps = outcome.is_ok() || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
