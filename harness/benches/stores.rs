@@ -59,6 +59,10 @@ fn main() -> Result<()> {
             let begun = Instant::now();
             let runs = search(&flaws[flaw], is_reference, seed, most)?;
             let seconds = begun.elapsed().as_secs_f64();
+            // The table only comes at the end, after an hour or more.
+            let (side, cost) = (if is_reference { "reference" } else { "this build" }, runs.unwrap_or(most));
+            let outcome = if runs.is_some() { "found" } else { "not found" };
+            println!("{}, seed {seed}, {side}: {outcome} in {cost} runs and {seconds:.0} s", flaws[flaw].1);
             let result = Search { flaw, is_reference, is_found: runs.is_some(), runs: runs.unwrap_or(most), seconds };
             done.lock().expect("no search panics").push(result);
         }
