@@ -222,6 +222,7 @@ mod tests {
     fn the_lags_of_the_drain_and_of_the_demand_do_not_add_up() {
         let lag = |ms| Lateness { node_ns: ms * MS, ..Lateness::default() };
         let once = demands(lag(0), lag(0));
+        assert!(once > 0);
         assert_eq!(demands(lag(330), lag(330)), once);
         assert_eq!(demands(lag(340), lag(0)), 2 * once);
         assert_eq!(demands(lag(0), lag(340)), 2 * once);
