@@ -18,8 +18,8 @@ fn store(build: &str) -> Temblor {
     temblor
 }
 
-fn restart() -> Value {
-    json!({ "id": 1, "when": { "at_us": 500_000 }, "fault": { "restart": { "node": "n1" } } })
+fn restart(id: u32, at_us: u64) -> Value {
+    json!({ "id": id, "when": { "at_us": at_us }, "fault": { "restart": { "node": "n1" } } })
 }
 
 #[apply(trial!)]
@@ -28,14 +28,19 @@ fn a_crash_follows_its_step_to_a_new_name_and_a_real_fix_closes() {
     let temblor = store("moves aside");
     let at = json!({ "call": "rename", "file": "aside", "nth": 1, "after": true });
     let crash = json!({ "crash-at-io": { "node": "n1", "at": at, "crash": "kill" } });
-    let crash = json!({ "id": 2, "when": { "at_us": 500_001 }, "fault": crash });
-    let scene = json!({ "at_us": 600_000, "wait_us": 10_000_000, "until": [{ "fault": 2 }, "ready"] });
-    temblor.write_plan("store.toml --time-limit 1s", &json!({ "faults": [restart(), crash], "scenes": [scene] }));
+    // The node serves between two restarts. Otherwise random plans would stand in for this one, and might find the flaw first.
+    let faults =
+        [restart(1, 50_000), restart(2, 850_000), json!({ "id": 3, "when": { "at_us": 850_001 }, "fault": crash })];
+    let scenes = json!([
+        { "at_us": 100_000, "wait_us": 10_000_000, "until": ["ready"] },
+        { "at_us": 900_000, "wait_us": 10_000_000, "until": [{ "fault": 3 }, "ready"] },
+    ]);
+    temblor.write_plan("store.toml --time-limit 1s", &json!({ "faults": faults, "scenes": scenes }));
     temblor.violate_in_time("run store.toml --plan plan.json --beyond-model");
     temblor.run("regressions add").expect(0);
 
     temblor.write("build", "copies-and-moves aside");
-    assert_says(&temblor.run("regressions verify --close").expect(1), "moved to a neighbouring call");
+    assert_says(&temblor.run("regressions verify --close --new-plans 0").expect(1), "moved to a neighbouring call");
     temblor.shell("rm -r regressions/*.plans").expect(0);
 
     temblor.write("build", "moves backup");
