@@ -3,7 +3,7 @@
 use crate::campaign::settings::definition::Definition;
 use crate::config::options::Executor;
 use crate::host::info::available_memory;
-use crate::runner::out_of_memory::repeated_runs;
+use crate::runner::host_limits::repeated_runs;
 
 /// The bytes that a run is taken to need at least, and that a real system's cluster is taken to need until one run has ended.
 const RUN_MIN: u64 = 100_000_000;

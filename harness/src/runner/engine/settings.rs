@@ -14,7 +14,7 @@ use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute_capturing, open, open_as};
-use crate::runner::out_of_memory;
+use crate::runner::host_limits;
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
@@ -126,7 +126,7 @@ impl Runner {
         let spec = self.spec(plan, &path);
         let mut execute_in = |folder| block_on(execute_capturing(&spec, folder, interrupts, capture.as_deref_mut()));
         match self.settings.executor {
-            Executor::Processes => out_of_memory::execute(folder, interrupts, || self.open_at(plan, &path), execute_in),
+            Executor::Processes => host_limits::execute(folder, interrupts, || self.open_at(plan, &path), execute_in),
             Executor::Lockstep | Executor::Sim => execute_in(folder),
         }
     }

@@ -28,7 +28,7 @@ use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::{Sorted, sort};
-use crate::runner::out_of_memory;
+use crate::runner::host_limits;
 use crate::store::crashes::FIRST_START;
 use crate::store::folder::{RunFolder, move_run};
 use crate::store::ranking::{Violation, broken, violations};
@@ -179,7 +179,7 @@ impl<'a> Runs<'a> {
 
     /// Executes a plan and judges it.
     pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
-        let mut execution = out_of_memory::execute(
+        let mut execution = host_limits::execute(
             self.run_folder()?,
             interrupts,
             || self.run_folder(),

@@ -15,7 +15,7 @@ use super::{Store, Worker};
 use crate::executor::processes::{ReplyCache, Setup, Shortcut};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::execution::header;
-use crate::runner::out_of_memory;
+use crate::runner::host_limits;
 use crate::store::folder::RunFolder;
 
 /// Shortcuts are given up once their misses outnumber their hits by this much.
@@ -109,7 +109,7 @@ impl Worker<'_, '_> {
             interrupts: self.interrupts,
         };
         let reopened =
-            out_of_memory::beside_runs(self.interrupts, || shortcut.history(&setup, &continuation, &shortcuts.cache));
+            host_limits::beside_runs(self.interrupts, || shortcut.history(&setup, &continuation, &shortcuts.cache));
         let Some((history, is_cached)) = reopened else {
             return Ok(None);
         };

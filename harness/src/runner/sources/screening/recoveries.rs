@@ -11,7 +11,7 @@ use super::candidates::Candidate;
 use super::{Recording, Screener};
 use crate::executor::processes::{FailureKind, Interrupts, Recovery, RecoveryFailure, Setup, Solo};
 use crate::runner::execution::block_on;
-use crate::runner::out_of_memory;
+use crate::runner::host_limits;
 use crate::store::folder::RunFolder;
 use crate::testbed::disk::served::DiskState;
 
@@ -192,7 +192,7 @@ fn with_solo<T>(
         init_timeout_us: settings.init_timeout_us,
         interrupts: site.interrupts,
     };
-    out_of_memory::beside_runs(site.interrupts, || {
+    host_limits::beside_runs(site.interrupts, || {
         block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await })
     })
 }
