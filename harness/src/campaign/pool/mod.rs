@@ -21,6 +21,7 @@ mod exploring;
 mod failures;
 mod follow_ups;
 mod invalid_draws;
+mod kept_runs;
 pub(crate) mod memory_limit;
 mod pacing;
 mod repeats;
