@@ -55,14 +55,13 @@ impl Queued<'_> {
         self.urgency <= Urgency::Missed
     }
 
-    /// Whether it is the first try of an item that comes before the recordings.
-    pub fn is_early(&self) -> bool {
-        self.item.is_early() && self.is_open() && self.tries == 0
+    pub fn is_first_try(&self) -> bool {
+        self.is_open() && self.tries == 0
     }
 
-    /// Whether it is the first try of one of the best items.
-    pub fn is_promising(&self) -> bool {
-        self.item.is_promising() && self.is_open() && self.tries == 0
+    /// Whether it is the first try of an item that comes before the recordings.
+    fn is_early(&self) -> bool {
+        self.item.is_early() && self.is_first_try()
     }
 
     /// Whether it is a first recording with a short prelude, which the first workload makes on behalf of all.

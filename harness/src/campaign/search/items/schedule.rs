@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use temblor_workloads::draw::items::Item;
 
-use super::{Queued, Worklist, values};
+use super::{Listed, Queued, Worklist, values};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::search::source::{Chosen, Knowledge, Source, Turn, Work};
 use crate::campaign::search::suspects::Goal;
@@ -60,10 +61,38 @@ impl Schedule {
     fn next_promising(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
         // The steps were counted with the requests of the first workload.
         let has_same_counts = self.defaults.context.is_first_workload;
-        let is_wanted = |queued: &Queued<'_>| queued.is_promising() && (has_same_counts || !queued.item.counts_steps());
+        let is_promising = |item: &Item| item.is_promising() && (has_same_counts || !item.counts_steps());
+        self.next_first_try(known, turn, &Item::is_early).or_else(|| self.next_first_try(known, turn, &is_promising))
+    }
 
-        let early = self.defaults.next(known, turn, &|queued| queued.is_early());
-        early.or_else(|| self.defaults.next(known, turn, &is_wanted))
+    /// The first try of one of these items.
+    fn next_first_try(
+        &mut self,
+        known: &mut Knowledge,
+        turn: &Turn<'_>,
+        is_wanted: &dyn Fn(&Item) -> bool,
+    ) -> Option<Chosen> {
+        if !self.may_have_first_try(known, is_wanted) {
+            return None;
+        }
+        self.defaults.next(known, turn, &|queued| is_wanted(queued.item) && queued.is_first_try())
+    }
+
+    /// Whether the queue may have such a try. All workers wait while a queue is built, and these checks take far less time.
+    fn may_have_first_try(&self, known: &Knowledge, is_wanted: &dyn Fn(&Item) -> bool) -> bool {
+        let Worklist { name, context, items, .. } = &self.defaults;
+        let (results, taken) = (&known.learned.worklists[name].results, &known.lists[name].taken);
+        let is_open = |entry| results.urgency(entry, context).is_some_and(|urgency| urgency <= Urgency::Missed);
+        items.iter().any(|Listed { entry, item, goal, .. }| {
+            is_wanted(item) && !taken.contains_key(&entry.key) && (goal.is_some() || is_open(entry))
+        })
+    }
+
+    /// The same for an urgent item.
+    fn may_have_urgent(&self, known: &Knowledge) -> bool {
+        let Worklist { name, context, items, .. } = &self.defaults;
+        known.learned.worklists[name].results.has_unfinished(context)
+            || items.iter().flat_map(|listed| &listed.goal).any(|goal| goal.is_urgent)
     }
 
     fn next_of_values(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
@@ -89,8 +118,10 @@ impl Source for Schedule {
         if turn.is_first && !has_only_calls {
             return Ok(None);
         }
-        if let Some(chosen) =
-            self.defaults.next(known, turn, &|queued| is_urgent(queued) || has_only_calls && queued.is_open())
+        self.defaults.refresh(known, turn.cell);
+        if (has_only_calls || self.may_have_urgent(known))
+            && let Some(chosen) =
+                self.defaults.next(known, turn, &|queued| is_urgent(queued) || has_only_calls && queued.is_open())
         {
             return Ok(Some(chosen));
         }

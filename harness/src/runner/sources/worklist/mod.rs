@@ -107,6 +107,10 @@ fn is_zero(count: &u32) -> bool {
 }
 
 impl Tried {
+    fn is_unfinished(&self) -> bool {
+        self.cut || self.outcome == Outcome::NotTried
+    }
+
     /// The outcome, with `Blocked` restored from its stored form.
     fn outcome(&self) -> Outcome {
         if self.blocked > 0 && self.outcome == Outcome::NotMet { Outcome::Blocked } else { self.outcome }
@@ -164,6 +168,11 @@ impl Serialize for Results {
 }
 
 impl Results {
+    /// Whether some item's last run with this workload did not get to its end.
+    pub fn has_unfinished(&self, context: &Context) -> bool {
+        self.0.values().filter_map(|by_workload| by_workload.get(&context.workload)).any(Tried::is_unfinished)
+    }
+
     /// How much an item needs a run; `None` if this search should leave it alone.
     pub fn urgency(&self, entry: &Entry, context: &Context) -> Option<Urgency> {
         let Some(by_workload) = self.0.get(&entry.key) else { return Some(Urgency::Untried) };
@@ -172,7 +181,7 @@ impl Results {
         }
 
         if let Some(own) = by_workload.get(&context.workload) {
-            if own.cut || own.outcome == Outcome::NotTried {
+            if own.is_unfinished() {
                 return Some(Urgency::Unfinished);
             }
             // Only the workload that showed the failure may be able to show it again.
