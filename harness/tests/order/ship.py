@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """`ship.py collector` stores records, and `ship.py shipper ADDRESS STORY` sends each until it is acknowledged.
 
-The stories other than `right` lose records when the connection breaks: `keeps-last` sends only the newest one again,
-and `takes-backlog` forgets those that it has not sent again when the connection breaks a second time.
+Two stories lose records when the connection breaks: `keeps-last` sends only the newest one again, and `takes-backlog`
+forgets those that it has not sent again when the connection breaks a second time. `gets-stuck` loses nothing, but takes
+no new records after a break.
 """
 
 import contextlib
@@ -48,15 +49,17 @@ def ship(connection, records, unacknowledged):
 
 
 def shipper(address, story):
-    records, unacknowledged = new_records(), {}
+    records, unacknowledged, has_connected = new_records(), {}, False
     while True:
         with contextlib.suppress(OSError), socket.create_connection((address, 7000), SILENCE_S) as connection:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             backlog = list(unacknowledged)
-            if story != "right":
+            if story in ("keeps-last", "takes-backlog"):
                 unacknowledged.clear()
             again = backlog[-1:] if story == "keeps-last" else backlog
-            ship(connection, itertools.chain(again, records), unacknowledged)
+            new = [] if story == "gets-stuck" and has_connected else records
+            has_connected = True
+            ship(connection, itertools.chain(again, new), unacknowledged)
         time.sleep(0.05)
 
 
