@@ -194,6 +194,17 @@ fn a_campaign_repeats_a_suspended_run_and_says_why() {
 }
 
 #[apply(trial!)]
+fn a_short_series_repeats_a_suspended_run_like_a_campaign() {
+    let temblor = Temblor::new();
+    let running =
+        started(&temblor, "run fifo --nodes 3 --nemesis none --seed 4 --time-limit 3s --runs 2", (DELIVER, 4));
+    kill(controller(&temblor), Signal::SIGSTOP).expect("the controller is there");
+    let ended = running.end().expect(0);
+    assert!(ended.out_has("2 of 2 runs, 0 with a violation"), "{}", ended.said());
+    assert!(ended.said().contains("1 run on a late host: repeated, because"), "{}", ended.said());
+}
+
+#[apply(trial!)]
 fn a_plan_that_is_late_again_when_it_runs_alone_fails_a_campaign() {
     let temblor = Temblor::new();
     suspended(&temblor, 3).expect(3);

@@ -72,6 +72,17 @@ fn what_conducts_a_run_does_no_io() {
 }
 
 #[apply(trial!)]
+fn the_scheduler_does_no_io_and_reads_no_clock() {
+    for path in files(&root().join("harness/src/runner/engine/scheduler"), ".rs") {
+        let text = fs::read_to_string(&path).expect("a source file is UTF-8");
+        let io = ["tokio", "nix::", "fs::", "File", "std::net", "std::process", "std::thread", "Mutex"];
+        for outside in io.into_iter().chain(["Instant", "SystemTime", "elapsed", "sleep"]) {
+            assert!(!text.contains(outside), "{} knows {outside}", path.display());
+        }
+    }
+}
+
+#[apply(trial!)]
 fn no_modules_of_a_package_need_each_other() {
     for package in ["checkers", "node", "workloads", "harness"] {
         let mut needs = needs(&root().join(package).join("src"));

@@ -92,7 +92,7 @@ pub struct WishArgs {
     /// fault needs a served disk]. A plan calls the first two ext4-dioread-nolock and ext4
     #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
     pub disk: Option<Profile>,
-    /// Seed for all random choices [default: random]
+    /// Seed for all random choices [default: random; for shards, the date]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     #[command(flatten)]

@@ -28,10 +28,12 @@ impl Cgroups {
     /// The bytes that the strictest limit leaves; `None` if there is no limit.
     pub fn available_memory(&self) -> Option<u64> {
         // The kernel can drop the rest of what a group uses, which are copies of files.
-        let of_v2 = self.with_ancestors("").filter_map(|group| left(&group, "memory.max", ["anon", "shmem"]));
+        let counters = ["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable"];
+        // Above `memory.high`, the kernel slows a group down until nothing meets its deadlines.
+        let of_v2 = self.with_ancestors("").filter_map(|group| left(&group, &["memory.max", "memory.high"], &counters));
         let of_v1 = self
             .with_ancestors("memory")
-            .filter_map(|group| left(&group, "memory.limit_in_bytes", ["total_rss", "total_shmem"]));
+            .filter_map(|group| left(&group, &["memory.limit_in_bytes"], &["total_rss", "total_shmem"]));
         of_v2.chain(of_v1).min()
     }
 
@@ -40,6 +42,31 @@ impl Cgroups {
         let of_v2 = self.with_ancestors("").map(|group| group.join("memory.events"));
         let of_v1 = self.with_ancestors("memory").map(|group| group.join("memory.oom_control"));
         of_v2.chain(of_v1).find_map(|file| field(&read(&file), "oom_kill"))
+    }
+
+    /// The threads and processes that the strictest limit leaves; `None` if there is no limit.
+    pub fn available_tasks(&self) -> Option<u64> {
+        self.task_limits().map(|(limit, used)| limit.saturating_sub(used)).min()
+    }
+
+    /// The limit that leaves the fewest of them.
+    pub fn task_limit(&self) -> Option<u64> {
+        self.task_limits().min_by_key(|(limit, used)| limit.saturating_sub(*used)).map(|(limit, _)| limit)
+    }
+
+    /// Grows whenever the kernel refuses a thread or a process. Kernels differ in which group of the path counts that.
+    pub fn refused_tasks(&self) -> u64 {
+        self.task_groups().filter_map(|group| field(&read(&group.join("pids.events")), "max")).sum()
+    }
+
+    /// Each limit on tasks, with their number.
+    fn task_limits(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.task_groups()
+            .filter_map(|group| Some((number(&group.join("pids.max"))?, number(&group.join("pids.current"))?)))
+    }
+
+    fn task_groups(&self) -> impl Iterator<Item = PathBuf> {
+        self.with_ancestors("").chain(self.with_ancestors("pids"))
     }
 
     pub fn cpu_quota(&self) -> Option<CpuQuota> {
@@ -87,8 +114,8 @@ fn number(path: &Path) -> Option<u64> {
     read(path).trim().parse().ok()
 }
 
-fn left(group: &Path, limit_file: &str, counters: [&str; 2]) -> Option<u64> {
-    let limit = number(&group.join(limit_file))?;
+fn left(group: &Path, limit_files: &[&str], counters: &[&str]) -> Option<u64> {
+    let limit = limit_files.iter().filter_map(|name| number(&group.join(name))).min()?;
     let statistics = read(&group.join("memory.stat"));
     let used = counters.iter().filter_map(|name| field(&statistics, name));
     Some(used.fold(limit, u64::saturating_sub))
@@ -109,16 +136,43 @@ mod tests {
 
     use super::{Cgroups, CpuQuota};
 
-    /// The memory that is left, the kills and the quota, for a process in these groups.
-    fn read(membership: &str, files: &[(&str, &str)]) -> (Option<u64>, Option<u64>, Option<CpuQuota>) {
+    fn with_groups<T>(membership: &str, files: &[(&str, &str)], look: impl Fn(&Cgroups) -> T) -> T {
         let root = tempfile::tempdir().unwrap();
         for (name, text) in files {
             let path = root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        let groups = Cgroups { root: root.path().to_owned(), membership: membership.to_owned() };
-        (groups.available_memory(), groups.oom_kills(), groups.cpu_quota())
+        look(&Cgroups { root: root.path().to_owned(), membership: membership.to_owned() })
+    }
+
+    /// The memory that is left, the kills and the quota, for a process in these groups.
+    fn read(membership: &str, files: &[(&str, &str)]) -> (Option<u64>, Option<u64>, Option<CpuQuota>) {
+        with_groups(membership, files, |groups| (groups.available_memory(), groups.oom_kills(), groups.cpu_quota()))
+    }
+
+    #[test]
+    fn memory_high_counts_like_a_limit() {
+        let files =
+            [("a/memory.max", "max\n"), ("a/memory.high", "700\n"), ("a/memory.stat", "anon 300\npagetables 50\n")];
+        assert_eq!(read("0::/a\n", &files).0, Some(350));
+    }
+
+    #[test]
+    fn the_limit_that_leaves_the_fewest_tasks_counts() {
+        let files = [
+            ("a/pids.max", "1000\n"),
+            ("a/pids.current", "950\n"),
+            ("a/pids.events", "max 2\n"),
+            ("a/b/pids.max", "250\n"),
+            ("a/b/pids.current", "10\n"),
+            ("a/b/pids.events", "max 1\n"),
+            ("c/pids.max", "max\n"),
+            ("c/pids.current", "10\n"),
+        ];
+        let tasks = |groups: &Cgroups| (groups.available_tasks(), groups.task_limit(), groups.refused_tasks());
+        assert_eq!(with_groups("0::/a/b\n", &files, tasks), (Some(50), Some(1000), 3));
+        assert_eq!(with_groups("0::/c\n", &files, tasks), (None, None, 0));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use temblor_workloads::chance::{mix, of_bytes};
 
 use crate::host::cgroup::{Cgroups, field, read};
+use crate::host::limits::memory_of_host;
 use crate::host::text::counted;
 
 /// The first bytes of a program. The linker writes the build ID there, which is a hash of all the rest.
@@ -99,8 +100,7 @@ pub(crate) fn is_temblor() -> bool {
 
 /// The memory that this process can still get, in bytes, within the limits of the host and of its control groups.
 pub(crate) fn available_memory() -> Option<u64> {
-    let of_host = field(&read(Path::new("/proc/meminfo")), "MemAvailable:").map(|kilobytes| kilobytes << 10);
-    of_host.into_iter().chain(Cgroups::own().available_memory()).min()
+    memory_of_host().into_iter().chain(Cgroups::own().available_memory()).min()
 }
 
 /// How many processes the kernel has killed for lack of memory: in this control group, or else on the whole host.

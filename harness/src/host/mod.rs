@@ -8,6 +8,7 @@ pub mod exit;
 pub mod files;
 pub mod info;
 pub(crate) mod inotify;
+pub(crate) mod limits;
 pub(crate) mod load;
 pub(crate) mod memory;
 pub mod paths;

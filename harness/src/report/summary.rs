@@ -205,7 +205,7 @@ fn unexercised(verdict: &Verdict) -> String {
 }
 
 /// Whether any promised property could have failed.
-fn is_tested(verdict: &Verdict) -> bool {
+pub(crate) fn is_tested(verdict: &Verdict) -> bool {
     meaningful_promises(verdict).any(|property| property.exercised > 0) || meaningful_promises(verdict).next().is_none()
 }
 

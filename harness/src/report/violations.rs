@@ -120,6 +120,11 @@ pub(crate) fn own_error(run: &Path, violation: Violation<'_>) -> Option<String> 
     Some(format!("{}'s own error: \"{error}\"", witness.node.as_ref()?))
 }
 
+/// The sentence that names a limit on threads and processes, if the run has reached one.
+pub(crate) fn limit_of(run: &Path) -> Option<String> {
+    RunFile::read(run).into_facts().task_limit.map(|limit| harmless(&limit.note).to_string())
+}
+
 /// The notes that a run printed when it ended. They have the errors of nodes that did not start.
 pub(crate) fn notes_of(run: &Path) -> String {
     let notes = RunFile::read(run).notes.unwrap_or_default();

@@ -30,11 +30,11 @@ use crate::executor::processes::{
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
-use crate::host::text::counted;
 use crate::report::html;
 use crate::report::html::run::REPORT;
 use crate::report::verdict_json;
 use crate::run::coverage::behaviours::Observed;
+use crate::runner::host_limits;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
@@ -211,13 +211,12 @@ pub(crate) async fn execute_continued(
     let header = header(spec)?;
     let bound_ms = system.bound_ms(plan);
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
-    let earlier_oom_kills = info::oom_kills();
     // The two `None`s: tests can't request faults, and no disk is copied.
-    let mut ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
+    let mut ending =
+        host_limits::watch(Box::pin(executor::processes::run_in(&setup, None, Some(continuation), None))).await?;
 
     // Look up in the logs the error of each exit that a fault excuses.
     ending.facts.find_errors_of_exits(folder.path());
-    add_host_troubles(&mut ending, Some(earlier_oom_kills), None);
     if ending.facts.oom_kills > 0 {
         // Write `run.json` after all: the analysis of a crash looks there for out-of-memory kills.
         RunFile { run: Some(ending.facts.clone()), ..run_file(spec)? }.write(&folder)?;
@@ -289,13 +288,12 @@ async fn execute_as_is(
     // Watch whether a real system opens the files of `--bin` at all. If not, the verdict is not about them.
     let watch = if launch.real.is_some() { spec.foreign.map(BinWatch::begin) } else { None };
     let mut free_space = FreeSpace::of(folder.path());
-    let earlier_oom_kills = (executor == Executor::Processes).then(info::oom_kills);
 
     let ended = match executor {
         Executor::Processes => {
             // `setting` lists the faults that a real system's tests may request. `None`: no crash points are used.
             let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
-            executor::processes::run_in(&setup, setting, None, capture).await
+            host_limits::watch(Box::pin(executor::processes::run_in(&setup, setting, None, capture))).await
         }
         Executor::Lockstep => virtual_time::run_in(&setup, lockstep(&setup)),
         Executor::Sim => virtual_time::run_in(&setup, system.simulated(&plan.nodes)?),
@@ -305,7 +303,7 @@ async fn execute_as_is(
     let mut ended = ended.map_err(|error| handle_failed_run(error, &folder))?;
     // Look up in the logs the error of each exit that a fault excuses.
     ended.facts.find_errors_of_exits(folder.path());
-    add_host_troubles(&mut ended, earlier_oom_kills, watch.as_ref());
+    ended.notes.extend(watch.iter().flat_map(BinWatch::refusals));
 
     // The facts are written now, in case judging fails or is killed.
     file.run = Some(ended.facts.clone());
@@ -370,16 +368,6 @@ fn finish_folder(spec: &RunSpec<'_>, folder: &RunFolder, history: &History, verd
         punch_holes(&folder.file("nodes"));
     }
     failures
-}
-
-/// Records the processes that the kernel killed for lack of memory, and the files that it refused to watch.
-fn add_host_troubles(ending: &mut Ending, earlier_oom_kills: Option<u64>, watch: Option<&BinWatch>) {
-    ending.facts.oom_kills = earlier_oom_kills.map_or(0, |earlier| info::oom_kills().saturating_sub(earlier));
-    if ending.facts.oom_kills > 0 {
-        let processes = counted(ending.facts.oom_kills, "process", "processes");
-        ending.notes.push(format!("the kernel killed {processes} for lack of memory during this run"));
-    }
-    ending.notes.extend(watch.into_iter().flat_map(BinWatch::refusals));
 }
 
 impl ExecutedRun {

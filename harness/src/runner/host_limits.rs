@@ -1,95 +1,113 @@
-//! Repeats a run alone if the runs beside it may have used up its memory.
+//! Whether a run has met a limit of the host, and whether that can explain all that is wrong with it.
 //!
-//! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill says nothing about
-//! the system, unless it happens again on an otherwise empty host. This holds for replays, shrinking and
-//! explorations too, so all runs on real processes pass through here.
+//! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill, or a refused
+//! thread, says nothing about the system unless it happens again on an otherwise empty host.
 
-use std::sync::{Mutex, MutexGuard};
-use std::thread;
-use std::time::Duration;
+use std::fmt;
+use std::pin::Pin;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::table::{self, PropertyKind};
 
-use super::execution::ExecutedRun;
-use crate::executor::processes::Interrupts;
+use crate::executor::processes::Ending;
 use crate::host::exit::Exit;
-use crate::host::terminal::note;
+use crate::host::info::oom_kills;
+use crate::host::limits::{Limit, TaskWatch};
+use crate::host::text::counted;
 use crate::store::crashes::crash_behind;
-use crate::store::folder::RunFolder;
 use crate::store::ranking::{Violation, is_outage, violations};
 use crate::store::record::RunRecord;
+use crate::store::record::facts::ReachedLimit;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// How often a waiting run checks whether it may begin.
-const INTERVAL: Duration = Duration::from_millis(20);
+/// How often a run looks whether a limit on tasks was reached.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// How the C library, shells, Python, Java and Go say that they got no thread or process.
+const REFUSALS: [&str; 6] = [
+    "resource temporarily unavailable",
+    "cannot fork",
+    "can't start new thread",
+    "unable to create native thread",
+    "unable to create new native thread",
+    "failed to create new os thread",
+];
+/// The properties of liveness that a wrong value violates, and not only a missing one.
+const OF_VALUES: [&str; 3] = ["counter-sums", "transfers-survive", "replicas-agree"];
 
-static RUNS: Mutex<Runs> = Mutex::new(Runs { running: 0, begun: 0, reservations: 0, repeated: 0 });
-
-/// The runs of this process on real processes.
-struct Runs {
-    running: usize,
-    begun: u64,
-    /// The runs that are alone, or wait to be. No other run begins meanwhile.
-    reservations: usize,
-    repeated: u64,
+/// A limit on tasks that was reached. It is also the context of a run's error, which the limit may have caused.
+#[derive(Debug)]
+struct TaskLimit {
+    /// The time of the last look before.
+    since: SystemTime,
+    words: String,
 }
 
-/// Counts a run as running for as long as it lives.
-struct Permit {
-    /// The number of runs that had begun with this one.
-    begun: u64,
-    had_company: bool,
-}
-
-/// Keeps new runs from beginning for as long as it lives.
-struct Reservation;
-
-/// How many runs were repeated so far.
-pub(crate) fn repeated_runs() -> u64 {
-    runs().repeated
-}
-
-/// Does other work that starts nodes. It counts as a run beside the others, and waits while one is repeated.
-pub(super) fn beside_runs<T>(interrupts: &Interrupts, work: impl FnOnce() -> T) -> T {
-    let _permit = Permit::when(|runs| runs.reservations == 0, interrupts);
-    work()
-}
-
-/// Executes a run in its folder. If it has to be repeated, `reopen` makes the folder anew.
-pub(super) fn execute(
-    folder: RunFolder,
-    interrupts: &Interrupts,
-    reopen: impl FnOnce() -> Result<RunFolder>,
-    mut execute_in: impl FnMut(RunFolder) -> Result<ExecutedRun>,
-) -> Result<ExecutedRun> {
-    let permit = Permit::when(|runs| runs.reservations == 0, interrupts);
-    let first = execute_in(folder)?;
-    if !permit.has_had_company() || !may_have_lacked_memory(&first.record) {
-        return Ok(first);
+impl fmt::Display for TaskLimit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} was reached during this run", self.words)
     }
-
-    let _reservation = Reservation::new();
-    drop(permit);
-    note("the kernel killed a process for lack of memory; repeating an affected run alone");
-
-    // After an interrupt, the repetition ends at once and has no verdict.
-    let _alone = Permit::when(|runs| runs.running == 0, interrupts);
-    let path = first.record.path();
-    std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
-    let second = execute_in(reopen()?)?;
-    if may_have_lacked_memory(&second.record) {
-        note("the repeated run was out of memory too, although it ran alone");
-    }
-    Ok(second)
 }
 
-/// Whether a run is not clean, and the OOM kills during it can explain all that is wrong.
-fn may_have_lacked_memory(run: &RunRecord) -> bool {
-    if run.facts().oom_kills == 0 || Exit::from(run.verdict()) == Exit::Clean {
-        return false;
+/// Awaits a run on real processes, and adds the limits that were reached meanwhile to its facts and notes. The run is
+/// boxed, because further copies of it would overflow the stack of a test's thread.
+pub(super) async fn watch(run: Pin<Box<impl Future<Output = Result<Ending>>>>) -> Result<Ending> {
+    let earlier_kills = oom_kills();
+    let (ending, task_limit) = watch_tasks(run).await;
+    let mut ending = match (ending, task_limit) {
+        (Ok(ending), None) => ending,
+        (Ok(mut ending), Some(limit)) => {
+            let since_ms = limit.since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
+            let run_ms = since_ms - ending.facts.began_unix_ms.unwrap_or(since_ms);
+            let time_ns = run_ms.max(0) as u64 * 1_000_000;
+            ending.facts.task_limit = Some(ReachedLimit { time_ns, note: limit.to_string() });
+            ending.notes.push(limit.to_string());
+            ending
+        }
+        (Err(error), None) => return Err(error),
+        (Err(error), Some(limit)) => return Err(error.context(limit)),
+    };
+
+    ending.facts.oom_kills = oom_kills().saturating_sub(earlier_kills);
+    if ending.facts.oom_kills > 0 {
+        let processes = counted(ending.facts.oom_kills, "process", "processes");
+        ending.notes.push(format!("the kernel killed {processes} for lack of memory during this run"));
     }
+    Ok(ending)
+}
+
+async fn watch_tasks<T>(mut run: impl Future<Output = T> + Unpin) -> (T, Option<TaskLimit>) {
+    let mut since = SystemTime::now();
+    let Some(mut watch) = TaskWatch::begin() else { return (run.await, None) };
+    loop {
+        let ended = tokio::time::timeout(INTERVAL, &mut run).await.ok();
+        let now = SystemTime::now();
+        match (ended, watch.look().map(|words| TaskLimit { since, words })) {
+            (Some(ended), limit) => return (ended, limit),
+            (None, Some(limit)) => return (run.await, Some(limit)),
+            (None, None) => since = now,
+        }
+    }
+}
+
+/// The limit that may have caused a run's error.
+pub(crate) fn limit_behind_error(error: &anyhow::Error) -> Option<Limit> {
+    error.is::<TaskLimit>().then_some(Limit::Tasks)
+}
+
+/// The limit that can explain all that is wrong with a run, unless the run is clean.
+pub(crate) fn limit_behind(run: &RunRecord) -> Option<Limit> {
+    if Exit::from(run.verdict()) == Exit::Clean {
+        return None;
+    }
+    if run.facts().oom_kills > 0 && follows_from_oom_kills(run) {
+        return Some(Limit::Memory);
+    }
+    run.facts().task_limit.as_ref().filter(|limit| follows_from_task_limit(run, limit.time_ns)).map(|_| Limit::Tasks)
+}
+
+fn follows_from_oom_kills(run: &RunRecord) -> bool {
     let all = violations(run.verdict());
     let first_kill_ns = all.iter().filter_map(|violation| time_of_kill(*violation, run)).min();
 
@@ -103,10 +121,31 @@ fn may_have_lacked_memory(run: &RunRecord) -> bool {
     })
 }
 
+/// A program that is refused a thread may crash in any way, or stop serving.
+fn follows_from_task_limit(run: &RunRecord, limit_ns: u64) -> bool {
+    let all = violations(run.verdict());
+    let crash_ns = |violation| crash_behind(violation, run.path(), || run.events().ok()).map(|crash| crash.time_ns);
+    let first_crash_ns = all.iter().filter_map(|violation| crash_ns(*violation)).min();
+
+    all.into_iter().all(|violation @ (property, witness)| {
+        let lasts_until = |time_ns| witness.steps.iter().any(|step| step.time >= time_ns);
+        match (crash_ns(violation), property.property.as_str()) {
+            (Some(crash_ns), _) => crash_ns >= limit_ns,
+            // A test may have failed because it found wrong data.
+            (None, TESTS_PASS) => {
+                let was_refused = REFUSALS.iter().any(|text| witness.sentence.to_lowercase().contains(text));
+                lasts_until(limit_ns) && (was_refused || first_crash_ns.is_some_and(lasts_until))
+            }
+            (None, name) if is_outage(name) => lasts_until(limit_ns),
+            (None, name) => may_follow_from_kill(name) && first_crash_ns.is_some_and(lasts_until),
+        }
+    })
+}
+
 /// A node that stops may keep something from happening, but can't make a wrong thing happen.
 fn may_follow_from_kill(property: &str) -> bool {
-    let is_safety = table::find(property).is_none_or(|checker| checker.kind == PropertyKind::Safety);
-    !is_safety || is_outage(property) || property == TESTS_PASS
+    let is_liveness = table::find(property).is_some_and(|checker| checker.kind == PropertyKind::Liveness);
+    is_liveness && !OF_VALUES.contains(&property) || is_outage(property) || property == TESTS_PASS
 }
 
 /// The time at which a node got SIGKILL, if that is what a violation is about, in ns.
@@ -123,49 +162,4 @@ fn is_killed_test((property, witness): Violation<'_>, run: &RunRecord) -> bool {
 
 fn is_sigkill(status: Option<&str>) -> bool {
     status.is_some_and(|status| ProcessStatus::parse(status).signal() == ProcessStatus::KILLED.signal())
-}
-
-impl Permit {
-    /// Waits until a run may begin, or is interrupted.
-    fn when(may_begin: impl Fn(&Runs) -> bool, interrupts: &Interrupts) -> Self {
-        loop {
-            let mut runs = runs();
-            if may_begin(&runs) || interrupts.count() > 0 {
-                runs.running += 1;
-                runs.begun += 1;
-                return Self { begun: runs.begun, had_company: runs.running > 1 };
-            }
-            drop(runs);
-            thread::sleep(INTERVAL);
-        }
-    }
-
-    fn has_had_company(&self) -> bool {
-        self.had_company || runs().begun > self.begun
-    }
-}
-
-impl Drop for Permit {
-    fn drop(&mut self) {
-        runs().running -= 1;
-    }
-}
-
-impl Reservation {
-    fn new() -> Self {
-        let mut runs = runs();
-        runs.reservations += 1;
-        runs.repeated += 1;
-        Self
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        runs().reservations -= 1;
-    }
-}
-
-fn runs() -> MutexGuard<'static, Runs> {
-    RUNS.lock().expect("counting can't panic")
 }

@@ -23,6 +23,7 @@ use crate::run::coverage::behaviours::Sequences;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
+use crate::runner::engine::tally::Tolerance;
 use crate::runner::sources::feedback::{Memory, Planner};
 use crate::runner::sources::generator::varied;
 use crate::runner::trial::TypedTrial;
@@ -180,7 +181,7 @@ pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
     let plan = plan(trials, seed)?;
     let judged = trials.run_typed(&plan)?.judged;
     let counts = &judged.verdict.counts;
-    let outcome = RunOutcome::of(&judged);
+    let outcome = Tolerance::HUNT.apply(RunOutcome::of(&judged));
     if outcome == RunOutcome::Failed {
         quiet.alarms.push(seed);
     }

@@ -9,10 +9,11 @@ use anyhow::{Context, Result, anyhow};
 use serde::de::DeserializeOwned;
 use temblor_checkers::verdict::{Outcome, Verdict};
 
-use super::seeds::{Attempt, Attempts};
+use super::seeds::Attempt;
 use super::{Check, Passed, role, violation};
 use crate::host::containment::end_with_parent;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
+use crate::runner::engine::scheduler::Policy;
 use crate::store::folder::create_group;
 use crate::store::record::facts::RunFile;
 use crate::systems::System;
@@ -21,7 +22,7 @@ use crate::systems::daemons::Real;
 impl Check {
     /// Makes the runs, one after the other.
     pub(super) fn run_on_machines(&self) -> Result<Passed> {
-        self.run_seeds(Attempts::ON_MACHINES, &|seed| self.attempt_on_machines(seed))
+        self.run_seeds(Policy::CHECK_ON_MACHINES, &|seed| self.attempt_on_machines(seed))
     }
 
     /// Runs the plan of a seed once. A violation is an error.

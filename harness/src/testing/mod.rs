@@ -33,6 +33,7 @@ mod seeds;
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -42,7 +43,7 @@ use temblor_node::layer::Layer;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
 
-use self::seeds::{Attempt, Attempts};
+use self::seeds::Attempt;
 // Only the benchmark of the scheduler needs these.
 #[doc(hidden)]
 pub use crate::campaign::search::simulation::{SimulatedWork, simulate_search};
@@ -56,6 +57,8 @@ use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::engine::cause::main_cause;
 use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::pool::Pool;
+use crate::runner::engine::scheduler::{Policy, Request};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
 use crate::runner::execution::{ExecutedRun, INIT_TIMEOUT_US};
@@ -66,6 +69,10 @@ use crate::systems::launch::Launch;
 use crate::systems::{Layers, System, upgrade};
 
 pub use exploration::Explored;
+
+/// The checks of all test threads share it, so that a run which they have left short of memory is repeated alone. The test
+/// runner decides how many run at once.
+static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::of_width(usize::MAX, Executor::Sim));
 
 /// The most smaller plans to try in virtual time, where this is cheap.
 const TRIES: u64 = 2_000;
@@ -280,8 +287,9 @@ impl Check {
             options: Options::default(),
         };
         let runner = &settings.runner()?;
-        let attempts = if self.executor == Executor::Processes { Attempts::ON_PROCESSES } else { Attempts::ONE };
-        self.run_seeds(attempts, &|seed| self.attempt(runner, seed))
+        // In virtual time, another attempt would give the same history.
+        let policy = if self.executor == Executor::Processes { Policy::CHECK_ON_PROCESSES } else { Policy::ONCE };
+        self.run_seeds(policy, &|seed| self.attempt(runner, seed))
     }
 
     /// Runs the plan of a seed once, in this process. A violation is an error.
@@ -326,7 +334,8 @@ impl Check {
     }
 
     fn execute(&self, runner: &Runner, plan: &Plan) -> Result<ExecutedRun> {
-        runner.run(plan, &self.folder(), &Interrupts::none()).execution
+        let run = |_: &Interrupts| runner.run(plan, &self.folder(), &Interrupts::none());
+        POOL.run_here(|place| place.run_with(Request::new(Policy::ONCE), run)).execution
     }
 
     /// The explanation of a failed run: the witness of the smallest plan if virtual time makes it cheap to find, otherwise its

@@ -10,18 +10,19 @@ use temblor_checkers::verdict::{Outcome, Standing};
 use temblor_workloads::plan::Plan;
 
 use super::Check;
-use super::seeds::{Attempt, Attempts};
+use super::seeds::Attempt;
+use crate::campaign::records::draft::Draft;
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::outline::Outline;
-use crate::campaign::records::record::{Line, RunLine};
+use crate::campaign::records::record::Line;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::shard::Shard;
 use crate::campaign::summary::Summary;
 use crate::host::exit::Exit;
 use crate::runner::engine::cause::causes_in;
 use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::scheduler::Policy;
 use crate::runner::engine::tally::{Tally, Tolerance};
-use crate::runner::expected::sort;
 use crate::store::record::examples::Example;
 
 const REASONS: [&str; 12] = [
@@ -83,9 +84,9 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("runs.jsonl");
     let (mut journal, _) = Journal::open(&path).unwrap();
-    for (k, Example { record, history, .. }) in (0..).zip(runs) {
-        let mut line = RunLine::of_run(k, cell, &Plan::default(), &record.judged, record.facts(), history.as_bytes());
-        line.expect(sort(&[], &record.judged, record.path()));
+    for (k, Example { record, .. }) in (0..).zip(runs) {
+        let mut line =
+            Draft::in_memory(k, cell, &Plan::default(), &record.judged, record.facts(), record.path()).into_line();
         line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }
@@ -101,7 +102,7 @@ fn result_of_check(runs: &[&Example]) -> &'static str {
         Ok(Attempt { outcome: RunOutcome::of(&record.judged), verdict: record.verdict().clone(), folder })
     };
     let check = Check::by("fifo").seeds(0..=runs.len() as u64 - 1).results(results.path());
-    if check.run_seeds(Attempts::ONE, &attempt).is_ok() { "ok" } else { "fails" }
+    if check.run_seeds(Policy::ONCE, &attempt).is_ok() { "ok" } else { "fails" }
 }
 
 fn state_of_exploration(run: &Example) -> &'static str {

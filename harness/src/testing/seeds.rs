@@ -1,6 +1,7 @@
 //! The loop over the seeds of a [`Check`]: it repeats runs that prove nothing, and sums up the others.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::verdict::Verdict;
@@ -9,16 +10,9 @@ use super::{Check, Passed};
 use crate::host::exit::Exit;
 use crate::host::terminal::{self, note};
 use crate::host::text::counted;
-use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
+use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::scheduler::{self, Next, Policy, next};
 use crate::runner::engine::tally::{Tally, Tolerance};
-
-/// How often the plan of one seed may run. Real processes may get no time on a busy host.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Attempts {
-    most: usize,
-    /// Whether a run is repeated even if it had nothing to judge. Machines may be too slow to start at all.
-    repeats_empty_runs: bool,
-}
 
 /// A run without a violation.
 pub(super) struct Attempt {
@@ -28,27 +22,17 @@ pub(super) struct Attempt {
     pub folder: PathBuf,
 }
 
-impl Attempts {
-    /// In virtual time, another attempt would give the same history.
-    pub const ONE: Self = Self { most: 1, repeats_empty_runs: false };
-    pub const ON_PROCESSES: Self = Self { most: 5, repeats_empty_runs: false };
-    pub const ON_MACHINES: Self = Self { most: 3, repeats_empty_runs: true };
-
-    /// Whether another attempt is worth it after this outcome.
-    fn repeats(self, outcome: &RunOutcome) -> bool {
-        let is_empty = outcome.never_started() || outcome.gap().is_some_and(Gap::is_empty_run);
-        *outcome != RunOutcome::Held && (self.repeats_empty_runs || !is_empty)
-    }
-}
-
 impl Check {
     /// Calls `attempt` for each seed until its run proves something. Only the last run of a seed that proves nothing keeps its files.
-    pub(super) fn run_seeds(&self, attempts: Attempts, attempt: &dyn Fn(u64) -> Result<Attempt>) -> Result<Passed> {
+    pub(super) fn run_seeds(&self, policy: Policy, attempt: &dyn Fn(u64) -> Result<Attempt>) -> Result<Passed> {
         let mut runs = Runs::new();
         for seed in self.seeds.clone() {
-            for nth in 1..=attempts.most {
+            let mut attempts = Vec::new();
+            loop {
                 let Attempt { outcome, verdict, folder } = attempt(seed)?;
-                let is_last = nth == attempts.most || !attempts.repeats(&outcome);
+                let outcome = Tolerance::CHECK.apply(outcome);
+                attempts.push(scheduler::Attempt::new(outcome.clone()));
+                let is_last = next(&policy, &attempts, Duration::MAX) == Next::Keep;
                 if !is_last || outcome == RunOutcome::Held {
                     std::fs::remove_dir_all(folder).context("failed to remove the run directory")?;
                 }

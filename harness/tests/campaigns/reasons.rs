@@ -38,6 +38,35 @@ fn a_run_without_deliveries_is_hardly_tested_in_every_command() {
     assert!(alone.contains("no node reported `deliver`"), "{alone}");
 }
 
+#[apply(trial!)]
+fn a_run_that_exercised_no_promise_is_untested_in_every_command() {
+    let temblor = Temblor::new();
+    let process =
+        "name = 'p'\ncommand = ['sh', '-c', 'echo won term 1; exec sleep 1000']\nleader = ['won term <term>']";
+    let system = "format = 1\nabout = 'one election'\nnodes = 1\nmodel.settle = '300ms'\npromises.logs = ['one-leader-per-term']";
+    temblor.write("one.toml", format!("{system}\n[[process]]\n{process}"));
+    let series = temblor.run("run one.toml --nemesis none --time-limit 300ms --seed 1 --runs 2").expect(0);
+    assert!(series.out_has("0 with a violation, 2 untested"), "{}", series.said());
+
+    let scenario = "systems = ['one.toml']\nfaults = ['none']\ntime-limit = '300ms'";
+    temblor.write("night.toml", format!("runs = 2\nseed = 1\ncanary = false\n[[scenario]]\n{scenario}"));
+    let campaign = temblor.run("campaign night.toml").expect(4);
+    assert!(campaign.out_has("2 untested") && !campaign.out_has("hardly tested"), "{}", campaign.said());
+    assert_eq!(parsed(&temblor.read("results/latest/campaign.json"))["runs"]["hardly tested"], 2);
+}
+
+#[apply(trial!)]
+fn a_campaign_and_check_agree_on_runs_with_few_requests() {
+    let temblor = Temblor::new();
+    let scenario = "systems = ['kv']\nfaults = ['kill']\nexecutors = ['sim']\nnodes = [3]\ntime-limit = '1s'\nrate = 1";
+    temblor.write("night.toml", format!("runs = 20\nseed = 1\ncanary = false\nkeep = 'all'\n[[scenario]]\n{scenario}"));
+    temblor.run("campaign night.toml").expect(0);
+    for run in temblor.json_lines("results/latest/runs.jsonl").iter().filter(|line| line["line"] == "run") {
+        let check = temblor.run(&format!("check results/latest/{} --fail-untested", run["folder"].as_str().unwrap()));
+        assert_eq!(run["mark"] == "held", check.out_has("OK: every promised property held"), "{run}");
+    }
+}
+
 /// Replaces the values of the keys that hold sentences.
 fn add_noise(value: &mut Value) {
     match value {

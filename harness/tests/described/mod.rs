@@ -12,6 +12,7 @@ mod endings;
 mod evidence;
 mod idle_connections;
 mod keys;
+pub mod limits;
 mod membership;
 mod mornings;
 mod network;
@@ -57,6 +58,7 @@ pub fn trials() -> Vec<Trial> {
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
         .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials(), crashing::trials()])
+        .chain([limits::trials()])
         .flatten()
         .collect()
 }

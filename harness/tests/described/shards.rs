@@ -11,7 +11,8 @@ use crate::command::{Temblor, until};
 use crate::runner::{Need, Trial};
 
 /// Shows a command the files of a control group, in the folder `cgroup`. Nothing is enforced.
-const IN_CGROUP: &str = "unshare --map-root-user --mount sh -ec 'mount --bind cgroup /sys/fs/cgroup; exec \"$@\"' -";
+pub(super) const IN_CGROUP: &str =
+    "unshare --map-root-user --mount sh -ec 'mount --bind cgroup /sys/fs/cgroup; exec \"$@\"' -";
 /// Plays the kernel in such a group, and counts one more OOM kill.
 const COUNT_KILL: &str = "echo oom_kill $(date +%s%N) >{here}/cgroup/memory.events";
 const WITHOUT_INOTIFY: &str =

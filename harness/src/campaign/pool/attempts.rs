@@ -1,231 +1,218 @@
-//! The attempts at one run of a campaign.
+//! The attempts at one plan of a campaign, and the class of each.
 
-use std::io::BufReader;
-use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
-use super::slots::Company;
-use super::{POLL_INTERVAL, WorkerPool, is_kept};
-use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::line_state::MarkReason;
-use crate::campaign::records::record::RunLine;
-use crate::campaign::records::status::RunMark;
-use crate::campaign::search::harm_ns;
+use super::WorkerPool;
+use crate::campaign::records::draft::Draft;
+use crate::campaign::search::{Chosen, harm_ns};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
-use crate::executor::processes::Capture;
+use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::RunIo;
 use crate::host::load::Load;
-use crate::host::terminal::note;
 use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
-use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::engine::undecided::{BUSY_HOST, Undecided};
-use crate::runner::execution::ExecutedRun;
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::pool::{Place, Repeated};
+use crate::runner::engine::scheduler::{Attempt, FULL, Next, Request, final_class};
+use crate::runner::engine::settings::{attempt_with, broken_attempt};
+use crate::runner::engine::undecided::BUSY_HOST;
 use crate::runner::expected::sort;
-use crate::runner::pace::{FULL, was_late};
 use crate::runner::sources::feedback::observed_in;
 use crate::runner::trial::{Trials, TypedTrial};
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
 use crate::store::record::RunRecord;
-use crate::store::record::facts::Blame;
 use crate::systems::Subject;
 
-/// The most attempts for a run that failed to start, or in which the harness was late.
-const RETRIES: usize = 2;
-
 /// The result of an attempt.
-pub(super) struct Attempt {
-    pub line: RunLine,
-    is_late: bool,
-    /// Whether no other attempt may replace it: a node exited in the same way at each start, or a checker failed.
-    pub is_final: bool,
+pub(super) struct Made {
+    pub draft: Draft,
+    pub files: Option<RunRecord>,
     /// What it has shown to a search, if the system has started.
     pub observed: Option<Observed>,
     /// What it waited for, if it was cut short.
     pub awaited: Option<Awaited>,
+    /// The class of the latest earlier attempt that had no verdict.
+    pub earlier_undecided: Option<Class>,
+    pub next: Next,
+}
+
+impl Made {
+    fn new(draft: Draft) -> Self {
+        Self { draft, files: None, observed: None, awaited: None, earlier_undecided: None, next: Next::Keep }
+    }
 }
 
 impl WorkerPool<'_> {
-    /// Repeats a run until it counts; `None` if a person interrupted it before any violation.
+    /// Runs a plan until an attempt counts; `None` if the campaign ended before any violation. A search has `chosen` the plan.
     pub(super) fn attempts(
+        &self,
+        k: u64,
+        plan: &Plan,
+        chosen: Option<&Chosen>,
+        request: Request,
+        place: &Place,
+    ) -> Result<Option<Made>> {
+        let cell = &self.context.definition.cells[self.rotation.cell(k)];
+        let request = Request { starts_processes: cell.executor == Executor::Processes, ..request };
+        let mut is_disk_full = false;
+        let Repeated { attempts, earlier, last: mut made, next } = place.attempts(request, |stop| {
+            let begun = Instant::now();
+            self.board().running.entry(k).and_modify(|running| running.begun = begun);
+            let (attempt, mut made) = self.attempt(k, plan, chosen, stop, place).unwrap_or_else(|error| {
+                // Another attempt would only fill the disk again.
+                is_disk_full = error.is::<DiskFull>();
+                let why = if is_disk_full { error.to_string() } else { self.keep_failed(k, &error) };
+                (
+                    Attempt { is_final: is_disk_full, ..broken_attempt(&error) },
+                    Made::new(Draft::broken(k, cell, plan, why)),
+                )
+            });
+            made.draft.line.took_ms = begun.elapsed().as_millis() as u64;
+            made.draft.line.at_ms = self.begun.elapsed().as_millis() as u64;
+            (attempt, made)
+        });
+
+        self.end_if(is_disk_full);
+        if self.is_over() && !made.draft.is_violation() {
+            self.context.folder.remove_run(k)?;
+            if is_disk_full {
+                self.record_result(made.draft.into_line())?;
+            }
+            return Ok(None);
+        }
+
+        for (Made { mut draft, .. }, attempt) in earlier.into_iter().zip(&attempts).rev() {
+            if attempt.is_excused_by_limit() {
+                if let Some(limit) = attempt.limit {
+                    let why = format!("{}, perhaps for lack of {limit}, and was not repeated in time", draft.class.why);
+                    made.earlier_undecided.get_or_insert(Class::new(RunOutcome::Undecided(Doubt::Unchecked), why));
+                }
+                draft.class =
+                    Class::new(RunOutcome::Undecided(Doubt::Harness), "it was too close to a limit of the host");
+            } else if attempt.is_crowded_start {
+                draft.class.why += &format!("; {BUSY_HOST}");
+            } else if draft.class.undecided().is_some() {
+                made.earlier_undecided.get_or_insert(draft.class.clone());
+            }
+            made.draft.line.replace_attempt(&draft.into_line());
+        }
+        made.draft.class = final_class(&request.policy, &attempts, made.draft.class);
+        Ok(Some(Made { next, ..made }))
+    }
+
+    /// Makes a run once.
+    fn attempt(
+        &self,
+        k: u64,
+        plan: &Plan,
+        chosen: Option<&Chosen>,
+        stop: &Interrupts,
+        place: &Place,
+    ) -> Result<(Attempt, Made)> {
+        self.context.folder.remove_run(k)?;
+        let cell = &self.context.definition.cells[self.rotation.cell(k)];
+        let in_memory = self.run_in_memory(k, cell, plan, place)?;
+        let (mut attempt, mut made) = match in_memory {
+            Some(made) => (Attempt::new(made.draft.class.outcome.clone()), made),
+            // That is over in a moment, and may have shown a violation in memory already.
+            None if cell.executor == Executor::Sim => self.run_with_files(k, cell, plan, chosen, &place.interrupts)?,
+            None => self.run_with_files(k, cell, plan, chosen, stop)?,
+        };
+
+        if let Some(chosen) = chosen {
+            made.draft.class = class_in_search(&made, chosen, attempt.is_final);
+        }
+        attempt.outcome = made.draft.class.outcome.clone();
+        attempt.is_final = match attempt.outcome {
+            // In virtual time, a plan always gives the same history.
+            RunOutcome::Untested { gap: Gap::PlantedBug, .. } => cell.executor != Executor::Processes,
+            RunOutcome::Undecided(_) => attempt.is_final || cell.executor != Executor::Processes,
+            // Reports list the exits that a fault has excused, and the worklist the items that were tried.
+            _ => made.draft.line.excused_exits().next().is_some() || chosen.is_some_and(|of| of.items.is_some()),
+        };
+        Ok((attempt, made))
+    }
+
+    /// Makes a run in `sim` without any files; `None` if it needs them.
+    fn run_in_memory(&self, k: u64, cell: &Cell, plan: &Plan, place: &Place) -> Result<Option<Made>> {
+        if cell.executor != Executor::Sim || self.context.definition.keep == Keep::All {
+            return Ok(None);
+        }
+        let mut sequences = cell.system.search.is_some().then(Sequences::default);
+        let subject = Subject { system: &cell.system, launch: &cell.launch };
+        let trials = Trials::new(subject, Executor::Sim, self.context.folder.path())?.judged_by(options(cell));
+        let TypedTrial { judged, facts, .. } = trials.run_observed(plan, RunIo::default(), &mut sequences)?;
+
+        let mut draft = Draft::in_memory(k, cell, plan, &judged, &facts, self.context.folder.path());
+        let is_plain =
+            cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Held | RunOutcome::Untested { .. });
+        if !is_plain && !self.skip_repeat(cell, &mut draft.line, place) {
+            return Ok(None);
+        }
+        Ok(Some(Made { observed: sequences.map(|sequences| sequences.observed(0)), ..Made::new(draft) }))
+    }
+
+    fn run_with_files(
         &self,
         k: u64,
         cell: &Cell,
         plan: &Plan,
-        mut capture: Option<&mut Capture>,
-    ) -> Result<Option<Attempt>> {
-        let mut repeats = Vec::new();
-        loop {
-            let begun = Instant::now();
-            self.context.folder.remove_run(k)?;
-            let (mut load, next) = (Load::begin(), self.board().next);
-            let had_company = self.board().slots.runs.len() > 1;
-            let made = self.attempt(k, cell, plan, capture.as_deref_mut());
-            let was_alone = std::mem::replace(&mut self.board().slots.of(k).company, Company::Any) == Company::Alone;
-            let Attempt { mut line, is_late: late, is_final, observed, awaited } = match made {
-                Ok(made) => made,
-                // Another attempt would only fill it again.
-                Err(error) if error.is::<DiskFull>() => {
-                    self.end_if(true);
-                    self.context.folder.remove_run(k)?;
-                    self.record_result(RunLine::failed(k, cell, plan, &error.to_string()))?;
-                    return Ok(None);
-                }
-                Err(error) => Attempt {
-                    line: RunLine::failed(k, cell, plan, &self.keep_failed(k, &error)),
-                    is_late: false,
-                    is_final: false,
-                    observed: None,
-                    awaited: None,
-                },
-            };
-            if self.is_over() && line.mark != RunMark::Violation {
-                self.context.folder.remove_run(k)?;
-                return Ok(None);
-            }
-            let may_lack_cpu = line.reason() == Some(MarkReason::NeverStarted) && !is_final;
-            if may_lack_cpu && load.since_last_look() >= FULL {
-                line.reached.get_or_insert_default().was_host_busy = true;
-                let was_crowded = !was_alone && (had_company || self.board().next > next);
-                if was_crowded && self.wait_to_start_alone(k) {
-                    repeats.push(RunLine { why: format!("{}; {BUSY_HOST}", line.why), ..line });
-                    continue;
-                }
-            }
-            self.board().has_tried_start |= was_alone || !line.outcome().never_started();
-            // A search fills the machine on purpose. That is only too much if it costs verdicts.
-            if late || !line.outcome().never_started() {
-                self.pace.heed(late && (cell.system.search.is_none() || line.mark == RunMark::Undecided));
-            }
-            if was_alone && line.reason() == Some(MarkReason::LateHost) {
-                line.set_undecided(Undecided::blame_the_plan(&line.why));
-            }
-            let is_of_host = line.reason() == Some(MarkReason::LateHost);
-            let excused = match line.mark {
-                RunMark::Failed => true,
-                // A search has its own way to repeat them.
-                RunMark::Undecided if cell.system.search.is_some() || was_alone || is_final => false,
-                RunMark::Undecided => is_of_host || late && line.reason() == Some(MarkReason::Other),
-                // On real processes, the plan that shows a bug may fail to do so.
-                RunMark::Missed => cell.executor == Executor::Processes,
-                _ => false,
-            };
-            let has_time = || self.has_time(k, &self.board());
-            // Only a run that is alone shows whether it was its own plan that made the host late.
-            let needs_host = is_of_host && repeats.len() + 1 == RETRIES;
-            if excused && repeats.len() < RETRIES && has_time() && (!needs_host || self.wait_until_alone(k, has_time)) {
-                repeats.push(line);
-                continue;
-            }
-            // No attempt is left to clear its plan.
-            if is_of_host && repeats.len() == RETRIES {
-                line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
-            }
-            repeats.iter().rev().for_each(|earlier| line.replace_attempt(earlier));
-            line.took_ms = begun.elapsed().as_millis() as u64;
-            line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(Attempt { line, is_late: late, is_final, observed, awaited }));
-        }
-    }
-
-    /// Before any start has succeeded, one that failed beside others on a busy host says nothing yet. Returns whether to repeat it.
-    fn wait_to_start_alone(&self, k: u64) -> bool {
-        let is_open = || !self.board().has_tried_start;
-        if is_open() {
-            self.pace.restart();
-        }
-        self.wait_until_alone(k, is_open)
-    }
-
-    /// Lets the other runs end, and begins none until the next attempt at run `k` is over. Returns whether there is still time.
-    pub(super) fn wait_until_alone(&self, k: u64, has_time: impl Fn() -> bool) -> bool {
-        self.board().slots.of(k).company = Company::Waiting;
-        while has_time() && !self.is_over() {
-            let mut board = self.board();
-            if board.slots.is_free_for(k) {
-                board.slots.of(k).company = Company::Alone;
-                return true;
-            }
-            drop(board);
-            thread::sleep(POLL_INTERVAL);
-        }
-        self.board().slots.of(k).company = Company::Any;
-        false
-    }
-
-    /// Makes a run once.
-    fn attempt(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<Attempt> {
-        let (keep_all, is_searched) = (self.context.definition.keep == Keep::All, cell.system.search.is_some());
-        let expected = cell.system.expected_failures();
-        if cell.executor == Executor::Sim && !keep_all {
-            let (scratch, mut sequences) = (self.context.folder.path(), is_searched.then(Sequences::default));
-            let TypedTrial { report, judged, facts } =
-                Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
-                    .judged_by(options(cell))
-                    .run_observed(plan, RunIo::default(), &mut sequences)?;
-            let mut line = RunLine::of_run(k, cell, plan, &judged, &facts, report.history.as_slice());
-            line.expect(sort(&expected, &judged, scratch));
-            if !is_kept(line.mark) || self.skip_repeat(cell, &mut line) {
-                return Ok(Attempt {
-                    line,
-                    is_late: false,
-                    is_final: false,
-                    observed: sequences.map(|sequences| sequences.observed(0)),
-                    awaited: None,
-                });
-            }
-        }
-        let mut run = self.execute(k, cell, plan, capture)?;
+        chosen: Option<&Chosen>,
+        stop: &Interrupts,
+    ) -> Result<(Attempt, Made)> {
+        self.context.folder.make_scratch()?;
+        let mut load = Load::begin();
+        let mut capture = chosen.map(|chosen| chosen.capture.borrow_mut());
+        let capture = capture.as_mut().and_then(|capture| capture.as_mut());
+        let mut run = cell.settings().runner()?.capture_at(plan, &self.context.folder.running(k), stop, capture)?;
         let record = &run.record;
-        let history = History::open(record.path())?;
-        let mut line = RunLine::of_run(k, cell, plan, &record.judged, record.facts(), BufReader::new(history.bytes()?));
-        if !run.failures.is_empty() && line.mark != RunMark::Violation {
+        let mut draft = Draft::of_run(k, cell, plan, record);
+        if !run.failures.is_empty() && !draft.is_violation() {
             return Err(run.failures.remove(0));
         }
-        line.expect(sort(&expected, &record.judged, record.path()));
-        line.find_causes(cell, record);
-        if line.mark == RunMark::Undecided {
-            let undecided = Undecided::of(record, &cell.system);
-            line.set_undecided(undecided.unwrap_or_else(|| Undecided::beside_violations(&line.why, &cell.system)));
+
+        let mut attempt = attempt_with(draft.class.outcome.clone(), &run, &cell.system, plan);
+        let is_undecided = matches!(attempt.outcome, RunOutcome::Undecided(_));
+        // A search fills the machine on purpose. That is only too much if it costs verdicts.
+        attempt.is_late &= chosen.is_none() || is_undecided;
+        let may_lack_cpu = attempt.outcome == RunOutcome::Undecided(Doubt::NeverStarted) && !attempt.is_final;
+        if may_lack_cpu && load.since_last_look() >= FULL {
+            attempt.was_host_busy = true;
+            draft.line.reached.get_or_insert_default().was_host_busy = true;
         }
+
         let has_started = !RunOutcome::of(&record.judged).never_started();
-        let is_final = matches!(record.facts().blame, Some(Blame::ExitsOf(_)))
-            || has_started && record.judged.checker_error.is_some();
-        let mut observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
-        if let Some(observed) =
-            observed.as_mut().filter(|_| line.mark == RunMark::Violation && plan.episodes().len() > 1)
-        {
-            observed.harm_ns =
-                harm_ns(&history, record.verdict(), sort(&expected, &record.judged, record.path()).others);
+        let mut observed = (chosen.is_some() && has_started).then(|| observed_in(&run, &plan.nodes));
+        if let Some(observed) = observed.as_mut().filter(|_| draft.is_violation() && plan.episodes().len() > 1) {
+            let unexpected = sort(&cell.system.expected_failures(), &record.judged, record.path()).others;
+            observed.harm_ns = harm_ns(&History::open(record.path())?, record.verdict(), unexpected);
         }
-        let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line);
-        let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
-        // A run that is only counted has no line that could name its folder.
-        if is_wanted || keep_all && !self.board().journal.is_full() || self.has_new_exit(&line) {
-            line.folder = Some(CampaignFolder::run(k));
-            // The verdict stands without these files.
-            self.keep(k, record).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
-        } else {
-            self.context.folder.remove_run(k)?;
-        }
-        let awaited = (run.is_aborted && self.board().slots.of(k).interrupts.count() > 0).then(|| {
+        let awaited = (run.is_aborted && stop.count() > 0).then(|| {
             let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok(Attempt { line, awaited, is_late: was_late(record.facts(), cell.system.bound_ms(plan)), is_final, observed })
+        Ok((attempt, Made { files: Some(run.record), observed, awaited, ..Made::new(draft) }))
     }
+}
 
-    /// Makes a run with all its files.
-    fn execute(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<ExecutedRun> {
-        self.context.folder.make_scratch()?;
-        let path = self.context.folder.running(k);
-        let interrupts = self.board().slots.of(k).interrupts.clone();
-        cell.settings().runner()?.capture_at(plan, &path, &interrupts, capture)
+/// The class of an attempt, given what the search meant its plan for.
+fn class_in_search(Made { draft, observed, awaited, .. }: &Made, chosen: &Chosen, is_final: bool) -> Class {
+    // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the system can serve.
+    let is_unfair = observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates && !is_final);
+    match draft.class.outcome {
+        RunOutcome::Undecided(_) if is_unfair && awaited.is_none() => {
+            Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
+        }
+        RunOutcome::Held if chosen.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
+            Class::new(RunOutcome::untested(Gap::Recording), "a recording without faults")
+        }
+        _ => draft.class.clone(),
     }
 }

@@ -4,42 +4,33 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::memory_limit::MemoryLimit;
 use super::{STATUS_INTERVAL, WorkerPool, follow_ups};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
 use crate::host::memory::release_free_pages;
-use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::pool::{Job, Pool, Source};
 
 /// How often the memory of finished runs goes back to the kernel. That briefly blocks the allocations of other runs.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(20);
 
 struct Dispatch<'a> {
-    pool: &'a WorkerPool<'a>,
-    width: usize,
+    campaign: &'a WorkerPool<'a>,
+    pool: &'a Pool,
     /// The load of the host, if the campaign adapts its pace to it.
     load: Option<Load>,
-    memory: Option<MemoryLimit>,
     last_measurement: Instant,
     last_release: Instant,
     error: Option<anyhow::Error>,
 }
 
-/// Makes the runs of a pool, at most so many at once.
-pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
+/// Makes the runs of a campaign in a pool.
+pub(super) fn run(campaign: &WorkerPool<'_>, pool: &Pool) -> Result<()> {
     let now = Instant::now();
-    let memory = MemoryLimit::of(pool.context.definition);
-    if let Some(memory) = &memory {
-        pool.pace.limit(memory.at_first());
-    }
-    let mut dispatch =
-        Dispatch { pool, width, load: None, memory, last_measurement: now, last_release: now, error: None };
-    if pool.has_status() || pool.pace.is_starting() {
-        dispatch.load = Some(Load::begin());
-        pool.show_status();
-    }
-    let ran = pool::run(&mut dispatch);
-    if pool.has_status() {
+    let load = (campaign.has_status() || pool.pace().is_starting()).then(Load::begin);
+    let mut dispatch = Dispatch { campaign, pool, load, last_measurement: now, last_release: now, error: None };
+    campaign.show_status();
+    let ran = pool.run(&mut dispatch);
+    if campaign.has_status() {
         Status::hide();
     }
     dispatch.error.map_or(ran, Err)
@@ -48,39 +39,35 @@ pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
 impl<'a> Source<'a> for Dispatch<'a> {
     type Output = Result<()>;
 
-    fn next(&mut self, running: usize) -> Option<Job<'a, Result<()>>> {
-        let pool = self.pool;
-        if self.last_measurement.elapsed() >= STATUS_INTERVAL {
-            self.last_measurement = Instant::now();
-            if let Some(memory) = &mut self.memory {
-                pool.fit_into(memory);
-            }
-            if let Some(load) = &mut self.load {
-                pool.adapt(load.look());
-                pool.show_status();
-            }
+    fn next(&mut self, free: usize) -> Option<Job<'a, Result<()>>> {
+        let campaign = self.campaign;
+        if let Some(allowance) = campaign.begin_follow_up(self.pool.width(), free) {
+            let job = Job::new(follow_ups::job(allowance.stage), move |place| campaign.follow_up(allowance, place));
+            return Some(job.with_places(allowance.width));
         }
-        if running >= self.width {
-            return None;
-        }
-        if let Some(allowance) = pool.begin_follow_up() {
-            return Some(Job::new(follow_ups::job(allowance.stage), move |_| pool.follow_up(allowance)));
-        }
-        let k = pool.begin_run()?;
-        Some(Job::new(k, move |stop| pool.make(k, stop)))
+        let (k, is_first) = campaign.begin_run()?;
+        Some(Job::new(k, move |place| campaign.make(k, is_first, place)))
     }
 
     fn wants(&self, k: u64) -> bool {
-        !self.pool.is_over() && !self.pool.is_out_of_time(k)
+        !self.campaign.is_over() && !self.campaign.is_first_run_overdue(k)
     }
 
     fn finished(&mut self, k: u64, result: Result<()>) {
-        self.pool.end_if(result.is_err());
-        self.pool.board().slots.runs.remove(&k);
+        self.campaign.end_if(result.is_err());
+        self.campaign.board().running.remove(&k);
         self.error = self.error.take().or(result.err());
         if self.last_release.elapsed() >= RELEASE_INTERVAL {
             release_free_pages();
             self.last_release = Instant::now();
+        }
+    }
+
+    fn look(&mut self) {
+        if let Some(load) = self.load.as_mut().filter(|_| self.last_measurement.elapsed() >= STATUS_INTERVAL) {
+            self.last_measurement = Instant::now();
+            self.pool.report_load(load.look(), self.campaign.awaits_starts());
+            self.campaign.show_status();
         }
     }
 }

@@ -8,16 +8,16 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Plan;
 
 use super::WorkerPool;
+use crate::campaign::records::draft::Draft;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Symptom;
-use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::{FailureLine, RunLine};
-use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
-use crate::executor::processes::Interrupts;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::outcome::Doubt;
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::pool::Place;
 use crate::runner::sources::explore::{Explorer, FailureGroup, Kept, KeptFor, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.
@@ -53,7 +53,7 @@ impl<'a> WorkerPool<'a> {
         explorer: &Explorer<'_>,
         k: u64,
         cell: &Cell,
-        stop: &Interrupts,
+        place: &Place,
     ) -> Result<Option<RunLine>> {
         let (begun, folder) = (Instant::now(), CampaignFolder::run(k));
         self.context.folder.remove(&folder)?;
@@ -62,7 +62,7 @@ impl<'a> WorkerPool<'a> {
                 part.counts.reopened >= PART_STATES || part.counts.reopened > 0 && begun.elapsed() >= PART_TIME;
             is_whole || self.is_over() || self.left_to_search().is_zero()
         };
-        let part = match explorer.work(&self.context.folder.below(&folder), stop, is_enough) {
+        let part = match explorer.work(&self.context.folder.below(&folder), place, is_enough) {
             Ok(part) if part.counts == Default::default() && part.kept.is_none() => return Ok(None),
             part => part,
         };
@@ -115,32 +115,27 @@ fn line(
         fail_unexercised: cell.system.fails_unexercised,
         ..Reached::default()
     });
-    match kept {
+    let untested = |why| Class::new(RunOutcome::untested(Gap::Everything), why);
+    let class = match kept {
         Some(Kept { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
-            let reason = if doubt == Doubt::NeverStarted { MarkReason::NeverStarted } else { MarkReason::Other };
             line.ops = verdict.counts.ops;
-            line.set_unproven(RunMark::Undecided, reason, why);
+            Class::new(RunOutcome::Undecided(if doubt == Doubt::NeverStarted { doubt } else { Doubt::Unchecked }), why)
         }
         Some(Kept { verdict, reason: KeptFor::Failure(group), .. }) => {
             line.ops = verdict.counts.ops;
+            let class = Class::new(RunOutcome::Failed, &group.name);
             add_failure(&mut line, group);
+            class
         }
-        _ if states == 0 => line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state was tried"),
-        _ if !has_checked_data => {
-            line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state had acknowledged data to check");
-        }
-        _ => {
-            line.mark = RunMark::Held;
-            line.why = format!("{states} crash states");
-        }
-    }
-    line
+        _ if states == 0 => untested("no crash state was tried"),
+        _ if !has_checked_data => untested("no crash state had acknowledged data to check"),
+        _ => Class::new(RunOutcome::Held, format!("{states} crash states")),
+    };
+    Draft::of_line(line, class).into_line()
 }
 
 /// Gives a line the failure of the run that its part has kept.
 fn add_failure(line: &mut RunLine, group: FailureGroup) {
-    line.mark = RunMark::Violation;
-    line.why.clone_from(&group.name);
     let reached = line.reached.get_or_insert_default();
     reached.causes.extend(group.violation.clone());
     reached.explored.get_or_insert_default().cause = Some(group.name);

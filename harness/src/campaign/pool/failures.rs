@@ -1,5 +1,6 @@
 //! What the pool does with the failures of a run.
 
+use std::sync::MutexGuard;
 use std::time::Instant;
 
 use anyhow::Result;
@@ -38,9 +39,13 @@ impl WorkerPool<'_> {
         run.causes().iter().filter(is_open).try_for_each(|cause| self.examine(run.k, cell, cause, situation))
     }
 
+    pub(super) fn lock_regressions(&self) -> MutexGuard<'_, ()> {
+        self.regressions.lock().expect("a panic ends the process")
+    }
+
     fn examine(&self, k: u64, cell: &Cell, cause: &Cause, situation: Option<&str>) -> Result<()> {
         // The triage of a real system makes no runs. One at a time, each knows the failures of the others.
-        let board = cell.system.real().map(|_| self.board());
+        let turn = cell.system.real().map(|_| self.lock_regressions());
         let bound = self.time.map(|(_, until)| until).filter(|_| cell.system.search.is_some());
         let begun = Instant::now();
         let triaged = of_cause(self.context, (k, cell), cause, &self.earlier, bound);
@@ -49,13 +54,9 @@ impl WorkerPool<'_> {
             return Ok(());
         }
         let (Triaged { mut line, regression }, mut state) = triaged?;
-        let (mut board, folder) = (board.unwrap_or_else(|| self.board()), &self.context.definition.regressions);
+        let turn = turn.unwrap_or_else(|| self.lock_regressions());
+        let folder = &self.context.definition.regressions;
         line.is_new = regression.keep(folder)?;
-        board.repeats.count_time(begun.elapsed());
-        // It need not be new: an earlier campaign may have had no time for it.
-        if regression.is_real() && regression.found.is_none() {
-            board.follow_ups.request(regression.name());
-        }
         let (name, run) = (regression.name(), self.context.folder.below(&CampaignFolder::run(k)));
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
         if regression.is_real() && (line.is_new || is_first) {
@@ -63,6 +64,13 @@ impl WorkerPool<'_> {
             progress.learn_from_run(&PastRun::open(&run)?.plan, &run);
             progress.learn_signature(cause);
             progress.save(folder, &name)?;
+        }
+
+        let mut board = self.board();
+        board.repeats.count_time(begun.elapsed());
+        // It need not be new: an earlier campaign may have had no time for it.
+        if regression.is_real() && regression.found.is_none() {
+            board.follow_ups.request(name.clone());
         }
         // The causes of an exploration can share a regression, but each has a plan of its own to replay.
         if let Some(cause) = situation.filter(|_| is_first && cell.system.explore.is_some())
@@ -76,7 +84,8 @@ impl WorkerPool<'_> {
         line.unshrunk += state.situation_note();
         board.append(&Entry::triage(line.clone(), state))?;
         board.request_outliers();
-        drop(board);
+        drop((board, turn));
+
         if line.is_new || is_followed() && self.searcher.is_none() {
             let TriageLine { shape, sentence, size: (operations, faults), .. } = &line;
             let size =

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{Board, WorkerPool};
+use super::{Board, Running, WorkerPool};
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
 use crate::campaign::triage::causes::outliers;
 use crate::campaign::triage::follow_up::{Stage, follow_up};
+use crate::runner::engine::pool::Place;
 
 /// Replays, isolation and shrinking each get this part of a campaign. The first two also count against the part for shrinking.
 const PART: u32 = 4;
@@ -55,7 +56,7 @@ pub(super) struct FollowUps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Allowance {
     pub stage: Stage,
-    width: usize,
+    pub width: usize,
     /// The number of all runs at once.
     pace: usize,
     time: Option<Duration>,
@@ -131,53 +132,42 @@ impl Board {
         }
     }
 
-    /// Whether the places of runs that end go to a follow-up.
-    pub(super) fn awaits_follow_up(&self) -> bool {
-        self.next_stage().is_some()
-    }
-
     /// The stage that needs only places to begin. Each failure is replayed and isolated before any more are shrunk.
     fn next_stage(&self) -> Option<Stage> {
-        let is_running = |stage: Stage| self.slots.runs.contains_key(&job(stage));
+        let is_running = |stage: Stage| self.running.contains_key(&job(stage));
         self.follow_ups.due.first().copied().filter(|stage| !is_running(*stage) && !is_running(Stage::Replay))
     }
 }
 
 impl WorkerPool<'_> {
-    /// Gives a follow-up its places, if one is due and may begin now. It comes before any new run.
-    pub(super) fn begin_follow_up(&self) -> Option<Allowance> {
-        let (mut board, pace) = (self.board(), self.pace.now());
-        if !board.awaits_follow_up() || board.slots.is_reserved() || self.is_over() {
+    /// Chooses a follow-up, if one is due, at this pace and with so many free places. It comes before any new run.
+    pub(super) fn begin_follow_up(&self, pace: usize, free: usize) -> Option<Allowance> {
+        if self.is_over() {
             return None;
         }
+        let mut board = self.board();
         let time = self.time.map(|(time, _)| time).zip(self.left());
-        let free = pace.saturating_sub(board.slots.busy());
-        let room = pace.saturating_sub(board.slots.held_by_shrinking());
+        let shrinking = board.running.get(&job(Stage::ShrinkOutages)).map_or(0, |running| running.places);
         while let Some(stage) = board.next_stage() {
-            let mut allowance = board.follow_ups.allowance(stage, time, board.longest, pace, free);
-            allowance.width = allowance.width.min(room).max(1);
-            let has_time = allowance.time != Some(Duration::ZERO);
-            if has_time && free < allowance.width {
-                return None;
-            }
             board.follow_ups.due.remove(&stage);
-            if has_time {
-                board.slots.take(job(stage), false);
-                board.slots.of(job(stage)).places = allowance.width;
+            let mut allowance = board.follow_ups.allowance(stage, time, board.longest, pace, free);
+            allowance.width = allowance.width.min(pace.saturating_sub(shrinking)).max(1);
+            if allowance.time != Some(Duration::ZERO) {
+                board.running.insert(job(stage), Running::new(allowance.width));
                 return Some(allowance);
             }
         }
         None
     }
 
-    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance) -> Result<()> {
+    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance, place: &Place) -> Result<()> {
         let (begun, entries) = (Instant::now(), self.board().journal.entries().clone());
         let save = |regression: Option<&Regression>, entry: &Entry| {
-            let mut board = self.board();
+            let _turn = self.lock_regressions();
             regression.map(|regression| regression.write(&self.context.definition.regressions)).transpose()?;
-            board.append(entry)
+            self.board().append(entry)
         };
-        let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), width);
+        let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), &place.pool);
         let spent = begun.elapsed() * width as u32 / pace as u32;
         let mut board = self.board();
         match stage {

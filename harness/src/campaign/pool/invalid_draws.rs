@@ -1,5 +1,7 @@
 //! Finds out whether a drawn variant has kept a system from starting, and which one.
 
+use std::time::Duration;
+
 use anyhow::Result;
 use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::Outcome;
@@ -9,6 +11,8 @@ use super::WorkerPool;
 use crate::campaign::search::InvalidDraw;
 use crate::campaign::settings::cells::Cell;
 use crate::runner::engine::outcome::reason;
+use crate::runner::engine::pool::Place;
+use crate::runner::engine::scheduler::{Policy, Request};
 use crate::store::crashes::errors_at_exits;
 use crate::systems::daemons::Choices;
 
@@ -25,7 +29,7 @@ enum Start {
 
 impl WorkerPool<'_> {
     /// The smallest part of a plan's draw with which the system fails to start again, if it starts with the defaults.
-    pub(super) fn invalid_draw(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Option<InvalidDraw>> {
+    pub(super) fn invalid_draw(&self, cell: &Cell, plan: &Plan, place: &Place) -> Result<Option<InvalidDraw>> {
         let Some(real) = cell.system.real() else { return Ok(None) };
         let pinned = &real.description.selection.choices;
         let mut drawn = Selection::parse(plan.over.as_deref()).choices;
@@ -33,8 +37,9 @@ impl WorkerPool<'_> {
         if drawn.is_empty() {
             return Ok(None);
         }
-        let start =
-            |drawn: &Choices| self.start_with(k, cell, plan, drawn.clone().into_iter().chain(pinned.clone()).collect());
+        let start = |drawn: &Choices| {
+            self.start_with(cell, plan, drawn.clone().into_iter().chain(pinned.clone()).collect(), place)
+        };
         let Start::Failed(mut error) = start(&drawn)? else { return Ok(None) };
         let Start::Succeeded = start(&Choices::new())? else { return Ok(None) };
         for name in Vec::from_iter(drawn.keys().cloned()) {
@@ -51,7 +56,7 @@ impl WorkerPool<'_> {
     }
 
     /// Starts the system with these choices, without requests and faults.
-    fn start_with(&self, k: u64, cell: &Cell, failed: &Plan, choices: Choices) -> Result<Start> {
+    fn start_with(&self, cell: &Cell, failed: &Plan, choices: Choices, place: &Place) -> Result<Start> {
         let Ok(cell) = cell.with_choices(choices) else { return Ok(Start::Unknown) };
         if self.is_over() || self.left().is_some_and(|left| left.is_zero()) {
             return Ok(Start::Unknown);
@@ -69,8 +74,9 @@ impl WorkerPool<'_> {
         };
         plan.surroundings.disk = failed.surroundings.disk;
         let scratch = self.context.scratch()?;
-        let interrupts = self.board().slots.of(k).interrupts.clone();
-        let finished = cell.settings().runner()?.run(&plan, scratch.path(), &interrupts);
+        let runner = cell.settings().runner()?;
+        let request = Request { grace: Some(Duration::ZERO), ..Request::new(Policy::ONCE) };
+        let finished = place.run_with(request, |stop| runner.run(&plan, scratch.path(), stop));
         let Some(run) = finished.execution.ok().filter(|_| !finished.is_stopped) else { return Ok(Start::Unknown) };
         let verdict = run.record.verdict();
         let is_of_start = |reason: &Reason| matches!(reason, Reason::NeverStarted { .. } | Reason::WrongSetUp { .. });
@@ -81,7 +87,7 @@ impl WorkerPool<'_> {
         let errors = errors_at_exits(run.record.path(), run.record.events()?);
         Ok(match errors.into_iter().find_map(|error| error.line) {
             Some(line) => Start::Failed(format!("{}: {line}", reason(verdict))),
-            None if finished.is_late => Start::Unknown,
+            None if finished.attempt.is_late => Start::Unknown,
             None => Start::Failed(reason(verdict)),
         })
     }

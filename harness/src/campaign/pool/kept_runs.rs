@@ -2,19 +2,44 @@
 
 use anyhow::Result;
 
-use super::WorkerPool;
+use super::attempts::Made;
+use super::{WorkerPool, is_kept};
 use crate::campaign::records::expected_causes::CAUSES_MAX;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::RunLine;
+use crate::config::options::{Executor, Keep};
+use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
+use crate::runner::engine::pool::Place;
 use crate::store::excused_exits::KEPT_EXITS_MAX;
 use crate::store::folder::move_run;
 use crate::store::history::History;
 use crate::store::record::RunRecord;
 
 impl WorkerPool<'_> {
+    /// Keeps or removes the files of a run, and returns its line.
+    pub(super) fn settle_files(&self, Made { draft, files, .. }: Made, place: &Place) -> Result<RunLine> {
+        let mut line = draft.into_line();
+        let Some(files) = files else { return Ok(line) };
+        let cell = &self.context.definition.cells[self.rotation.cell(line.k)];
+
+        // In `sim`, a repeat was recognised before it got any files.
+        let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line, place);
+        let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
+        // A run that is only counted has no line that could name its folder.
+        let keeps_all = self.context.definition.keep == Keep::All && !self.board().journal.is_full();
+        if is_wanted || keeps_all || self.has_new_exit(&line) {
+            line.folder = Some(CampaignFolder::run(line.k));
+            // The verdict stands without these files.
+            self.keep(line.k, &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+        } else {
+            self.context.folder.remove_run(line.k)?;
+        }
+        Ok(line)
+    }
+
     /// Moves a run into the campaign's folder, if it was made on another disk.
-    pub(super) fn keep(&self, k: u64, run: &RunRecord) -> Result<()> {
+    fn keep(&self, k: u64, run: &RunRecord) -> Result<()> {
         let path = self.context.folder.below(&CampaignFolder::run(k));
         if run.path() == path {
             return Ok(());
@@ -40,7 +65,7 @@ impl WorkerPool<'_> {
     }
 
     /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.
-    pub(super) fn repeats_expected(&self, line: &RunLine) -> bool {
+    fn repeats_expected(&self, line: &RunLine) -> bool {
         if !line.is_expected() {
             return false;
         }
@@ -57,7 +82,7 @@ impl WorkerPool<'_> {
     }
 
     /// Whether a run has an excused exit of which no run is kept yet.
-    pub(super) fn has_new_exit(&self, line: &RunLine) -> bool {
+    fn has_new_exit(&self, line: &RunLine) -> bool {
         let board = self.board();
         line.excused_exits().any(|key| !board.kept_exits.contains(&key)) && board.kept_exits.len() < KEPT_EXITS_MAX
     }

@@ -5,9 +5,9 @@
 //! that learns from earlier runs, or from an *exploration* of a store's crash states. A *shard* is the share of the
 //! runs that one machine makes. A resumed campaign is a new *session*, which skips the runs in the journal.
 //!
-//! `work` hands the pool to `dispatch::run`, which calls back `begin_run` for the number of each run, and then `make`
-//! on a worker thread. `make` continues in the submodules: `explore`, `search` or `attempts` runs the plan,
-//! `record_result` writes the journal, and `look_into_run` examines a failure.
+//! `work` hands the campaign to `dispatch::run`, which offers the scheduler a job for each run that `begin_run` chooses.
+//! The job is `make`. It continues in the submodules: `explore`, `search` or `attempts` runs the plan, `record_result`
+//! writes the journal, and `look_into_run` examines a failure.
 //!
 //! A *real system* is an external one such as etcd, defined by a TOML file, its *description*. A run's *mark* is its
 //! result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no verdict, and `Failed` means
@@ -22,12 +22,10 @@ mod failures;
 mod follow_ups;
 mod invalid_draws;
 mod kept_runs;
-pub(crate) mod memory_limit;
 mod pacing;
 mod repeats;
 mod results;
 mod searching;
-mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,38 +48,37 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::search::Searcher;
 use crate::campaign::search::status::Status;
 use crate::campaign::settings::cells::Cell;
-use crate::campaign::settings::definition::Budget;
+use crate::campaign::settings::definition::{Budget, Definition};
 use crate::campaign::settings::rotation::Rotation;
 use crate::campaign::settings::schedule;
 use crate::campaign::triage::Earlier;
-use crate::executor::processes::{Interrupts, provide_descriptors};
+use crate::config::options::Executor;
+use crate::executor::processes::provide_descriptors;
 use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::pool::{self, Place, Pool, RUN_BYTES_MIN};
+use crate::runner::engine::scheduler::{Next, Pace, Policy, Request};
 use crate::runner::engine::starts::Starts;
-use crate::runner::pace::Pace;
 use crate::runner::sources::explore::{Explored, Explorer};
 use searching::CellProgress;
-use slots::Slots;
 
-/// How many seeds a run tries if nothing happens in it that could violate a property.
-const SEEDS: u64 = 3;
 /// The interval at which a search shows its status and looks at the processors.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of spare threads in a search, which replace runs that hang.
 const SPARES: usize = 4;
 /// The number of consecutive runs that may fail to start before the campaign ends.
 const FAILURES_MAX: u32 = 3;
-/// How often a waiting thread checks whether it may continue.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The bytes that a real system's cluster is taken to need until one run has ended.
+const CLUSTER_BYTES: u64 = 500_000_000;
 
 /// Distributes the runs among the threads.
 pub struct WorkerPool<'a> {
     context: &'a CampaignContext<'a>,
     /// Maps the number of a run to its cell.
     rotation: Rotation,
-    /// How many runs may be under way at once. It adapts to the load of the host.
-    pace: Pace,
-    /// Whether the pace began low, because the cost of starting the system is unknown.
-    is_cautious: bool,
+    /// The most runs at once, the usual number, and the number at first.
+    most: usize,
+    usual: usize,
+    first: usize,
     begun: Instant,
     /// The time budget for the runs, and its deadline.
     time: Option<(Duration, Instant)>,
@@ -93,9 +90,11 @@ pub struct WorkerPool<'a> {
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
     board: Mutex<Board>,
+    /// Held while a thread changes the regressions, and always taken before the board.
+    regressions: Mutex<()>,
 }
 
-/// The state that all threads share.
+/// The journal, and the counts of what the runs have shown.
 struct Board {
     journal: Journal,
     quota: Option<Quota>,
@@ -121,11 +120,9 @@ struct Board {
     follow_ups: FollowUps,
     /// Bounds the time that is spent on a frequent failure.
     repeats: Repeats,
-    /// Whether a start has succeeded, or has failed while no other run was under way.
-    has_tried_start: bool,
     status: Status,
-    /// The runs that are under way.
-    slots: Slots,
+    /// The runs and follow-ups that are under way, by their ids as jobs.
+    running: BTreeMap<u64, Running>,
     /// The progress of each cell.
     tallies: Vec<CellProgress>,
     /// The labels of the expected failures of which a run is kept, and the keys of their causes.
@@ -133,6 +130,20 @@ struct Board {
     kept_causes: BTreeSet<String>,
     /// The keys of the process exits that a fault excused, and of which a run is kept.
     kept_exits: BTreeSet<String>,
+}
+
+struct Running {
+    /// When it or its latest attempt began.
+    begun: Instant,
+    places: usize,
+    /// For the first run of a search's system, the time that it probably takes.
+    first_expected: Option<Duration>,
+}
+
+impl Running {
+    fn new(places: usize) -> Self {
+        Self { begun: Instant::now(), places, first_expected: None }
+    }
 }
 
 impl Board {
@@ -147,7 +158,7 @@ impl Board {
         let longest_ms = earlier.iter().map(|runs| runs.line.took_ms / runs.count.max(1)).max().unwrap_or(0);
 
         Self {
-            slots: Slots::default(),
+            running: BTreeMap::new(),
             tallies,
             status,
             examples: BTreeSet::new(),
@@ -168,7 +179,6 @@ impl Board {
             longest: Duration::from_millis(longest_ms),
             follow_ups: FollowUps::after(entries),
             repeats: Repeats::default(),
-            has_tried_start: false,
         }
     }
 }
@@ -229,8 +239,9 @@ impl<'a> WorkerPool<'a> {
         Self {
             context,
             rotation,
-            pace: Pace::new(width),
-            is_cautious: false,
+            most: width,
+            usual: width,
+            first: width,
             begun,
             time,
             earlier,
@@ -238,6 +249,7 @@ impl<'a> WorkerPool<'a> {
             explorers: BTreeMap::new(),
             over: AtomicBool::new(false),
             board: Mutex::new(Board::new(journal, entries, tallies, begun)),
+            regressions: Mutex::new(()),
         }
     }
 
@@ -254,8 +266,7 @@ impl<'a> WorkerPool<'a> {
 
     /// Lets the pool begin with `first` runs at once. It goes beyond the `usual` number only while processors are idle.
     pub(crate) fn paced(self, first: usize, usual: usize) -> Self {
-        let (_, most) = self.pace.range();
-        Self { pace: Pace::growing(first.min(most), usual.min(most), most), is_cautious: first < usual, ..self }
+        Self { first, usual, ..self }
     }
 
     /// Makes the runs.
@@ -263,8 +274,15 @@ impl<'a> WorkerPool<'a> {
     /// # Errors
     /// The journal can't be written, or one run after the other can't be made.
     pub fn work(self, width: usize) -> Result<PoolResult> {
-        dispatch::run(&self, width + self.spares(width))?;
-        let at_once = self.pace.range();
+        let most = self.most.min(width).max(1);
+        let pool = Pool::new(pool::Settings {
+            pace: Pace::growing(self.first.clamp(1, most), self.usual.clamp(1, most), most),
+            spares: self.spares(most),
+            deadline: self.time.map(|(_, until)| until),
+            run_bytes: run_bytes(self.context.definition),
+        });
+        dispatch::run(&self, &pool)?;
+        let at_once = pool.pace().range();
         let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
         Ok(PoolResult { at_once, journal })
     }
@@ -316,16 +334,13 @@ impl<'a> WorkerPool<'a> {
         self.over.load(Ordering::Relaxed) || self.context.is_interrupted()
     }
 
-    /// Gives the next run a slot and returns its number, if it may begin now.
-    fn begin_run(&self) -> Option<u64> {
-        let mut board = self.board();
-        // The limit is the pace, or two thirds of it while a run is being repeated.
-        let is_full = board.slots.busy() >= board.slots.limit(self.pace.now());
-        // Free slots go first to a run that needs the host for itself, or to the follow-up of a failure.
-        if self.is_over() || is_full || board.slots.is_reserved() || board.awaits_follow_up() {
+    /// Chooses the next run, if one may begin. Returns its number, and whether it is the first of its system.
+    fn begin_run(&self) -> Option<(u64, bool)> {
+        if self.is_over() {
             return None;
         }
 
+        let mut board = self.board();
         let k = self.upcoming(&board)?;
         let at = self.rotation.cell(k);
         // A search may have nothing to aim at until a run has recorded the system's steps.
@@ -333,12 +348,11 @@ impl<'a> WorkerPool<'a> {
             return None;
         }
 
-        // Whether this is the first run of the cell's system, under any workload.
         let is_first = board.is_first(at);
-        board.slots.take(k, is_first);
+        board.running.insert(k, Running::new(1));
         board.next = k + 1;
         board.tallies[at].begun += 1;
-        Some(k)
+        Some((k, is_first))
     }
 
     /// The next run for this machine, unless the time is over.
@@ -394,18 +408,16 @@ impl<'a> WorkerPool<'a> {
         if cell.system.search.is_some() { self.searcher } else { None }
     }
 
-    /// Makes a run, records the result, and examines its failure. `stop` can interrupt the run, which finds it in its
-    /// slot.
-    fn make(&self, k: u64, stop: &Interrupts) -> Result<()> {
-        self.board().slots.of(k).interrupts = stop.clone();
+    /// Makes a run, records the result, and examines its failure.
+    fn make(&self, k: u64, is_first: bool, place: &Place) -> Result<()> {
         let at = self.rotation.cell(k);
         let cell = &self.context.definition.cells[at];
         let searcher = self.searcher_for(cell);
 
         let line = match (self.explorers.get(&at), searcher) {
-            (Some(explorer), _) => self.explore(explorer, k, cell, stop)?,
-            (None, Some(searcher)) => self.search(searcher, k, cell)?,
-            (None, None) => self.run_from_seed(k, cell)?,
+            (Some(explorer), _) => self.explore(explorer, k, cell, place)?,
+            (None, Some(searcher)) => self.search(searcher, k, is_first, place)?,
+            (None, None) => self.run_from_seed(k, cell, place)?,
         };
         let Some(line) = line else { return Ok(()) };
 
@@ -414,7 +426,9 @@ impl<'a> WorkerPool<'a> {
             self.record_result(line.clone())?;
             self.end_if(cell.system.fails_fast());
             // The run is new, so there are no journal lines of an earlier examination to pass.
-            self.look_into_run(&line, cell, &[])?;
+            let examine = || self.look_into_run(&line, cell, &[]);
+            // Only the triage of a real system makes no runs.
+            if cell.system.real().is_some() { examine() } else { place.beside_runs(examine) }?;
         } else {
             self.record_result(line)?;
         }
@@ -426,16 +440,22 @@ impl<'a> WorkerPool<'a> {
     }
 
     /// Makes run `k` with a random plan. While there is time, a plan that has tested nothing is replaced by another.
-    fn run_from_seed(&self, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
+    fn run_from_seed(&self, k: u64, cell: &Cell, place: &Place) -> Result<Option<RunLine>> {
+        let cells = self.context.definition.cells.len();
+        let mut request = Request::new(Policy::CAMPAIGN);
+        match self.time {
+            Some((time, _)) if k < cells as u64 => request.overrun = time,
+            _ => request.expected = self.board().longest,
+        }
+
         let mut line = None;
-        for attempt in 0..SEEDS {
-            // The round selects the workload, so a new attempt also moves on to the cell's next workload.
-            let round = schedule::round(k, self.context.definition.cells.len()) + attempt;
-            let seed = schedule::seed(self.context.seed, k, attempt);
-            // `attempts` repeats the plan until a run counts, and returns `None` if the user interrupts it. Its last
-            // argument is an optional capture of the run, which plain seeds don't need.
-            line = self.attempts(k, cell, &cell.plan(round, seed)?, None)?.map(|attempt| attempt.line);
-            if !line.as_ref().is_some_and(is_replaceable) || !self.has_time(k, &self.board()) {
+        for nth in 0..request.policy.plans {
+            // The round selects the workload, so a new plan also moves on to the cell's next workload.
+            let plan = cell.plan(schedule::round(k, cells) + nth, schedule::seed(self.context.seed, k, nth))?;
+            let Some(made) = self.attempts(k, &plan, None, request, place)? else { return Ok(None) };
+            let next = made.next;
+            line = Some(self.settle_files(made, place)?);
+            if next != Next::ReplacePlan {
                 break;
             }
         }
@@ -456,10 +476,12 @@ pub fn done(lines: &[Line]) -> BTreeSet<u64> {
     runs.collect()
 }
 
-/// Whether another plan may take the place of a run that has tested nothing. A run stays if a process exited in it
-/// because of a fault, since the reports list such exits.
-fn is_replaceable(line: &RunLine) -> bool {
-    line.mark == RunMark::Idle && line.excused_exits().next().is_none()
+/// The bytes that a run is taken to need until one has ended; `None` if the campaign starts no processes.
+pub(crate) fn run_bytes(definition: &Definition) -> Option<u64> {
+    let has_processes = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
+    // A user who sets `jobs` knows more than a guess.
+    let is_unknown = definition.jobs.is_none() && definition.cells.iter().any(|cell| cell.system.real().is_some());
+    has_processes.then_some(if is_unknown { CLUSTER_BYTES } else { RUN_BYTES_MIN })
 }
 
 /// Whether to keep the files of a run: not if it passed (`Held`) or tested nothing (`Idle`).

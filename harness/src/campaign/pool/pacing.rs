@@ -1,4 +1,4 @@
-//! Adapts the number of simultaneous runs to the load of the host.
+//! How far the runs under way have got with their starts, which the pace and the deadline depend on.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -7,43 +7,20 @@ use std::time::Duration;
 use serde_json::Value;
 use temblor_workloads::workloads::TESTS;
 
-use super::memory_limit::MemoryLimit;
 use super::{WorkerPool, follow_ups};
 use crate::campaign::settings::cells::Cell;
-use crate::runner::pace::IDLE;
 
 /// The first request is among so many lines of a history.
 const START_LINES: usize = 300;
 
 impl WorkerPool<'_> {
-    /// Keeps the runs within the memory.
-    pub(super) fn fit_into(&self, memory: &mut MemoryLimit) {
-        let board = self.board();
-        let running = board.slots.runs.values().map(|slot| slot.places).sum();
-        let has_finished_a_run = board.finished > 0;
-        drop(board);
-
-        let limit = memory.measure(running, has_finished_a_run);
-        self.pace.limit(limit);
-        self.board().slots.lacks_memory = limit <= running;
-    }
-
-    /// Takes the share of the processors that was busy lately, in percent.
-    pub(super) fn adapt(&self, busy: u64) {
-        let awaits_starts = self.is_cautious && self.awaits_starts();
-        let mut board = self.board();
-        board.slots.is_idle = busy < IDLE && !board.slots.lacks_memory;
-        // A repetition has fewer runs beside it, so idle processors say nothing then.
-        let is_limited = board.slots.has_repetition();
-        if !is_limited {
-            self.pace.follow(board.slots.busy());
+    /// Whether the pace began low, and at least half of the runs are still starting. A cluster that waits for an election is
+    /// idle, but won't stay so.
+    pub(super) fn awaits_starts(&self) -> bool {
+        if self.first >= self.usual {
+            return false;
         }
-        self.pace.adapt(if is_limited || awaits_starts { busy.max(IDLE) } else { busy });
-    }
-
-    /// Whether at least half of the runs are still starting. A cluster that waits for an election is idle, but won't stay so.
-    fn awaits_starts(&self) -> bool {
-        let mut runs = Vec::from_iter(self.board().slots.runs.keys().copied());
+        let mut runs = Vec::from_iter(self.board().running.keys().copied());
         runs.retain(|k| !follow_ups::is_job(*k));
         !runs.is_empty() && 2 * runs.iter().filter(|k| self.has_load(**k)).count() <= runs.len()
     }

@@ -8,6 +8,7 @@ use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::config::options::Keep;
+use crate::runner::engine::pool::Place;
 
 /// A repeat is shrunk only while shrinking has had less than this part of the time.
 const PART: u32 = 5;
@@ -39,13 +40,13 @@ impl Repeats {
 
 impl WorkerPool<'_> {
     /// Marks a failing run as a repeat, if it is one and there is no time for it. Returns whether it did.
-    pub(super) fn skip_repeat(&self, cell: &Cell, run: &mut RunLine) -> bool {
+    pub(super) fn skip_repeat(&self, cell: &Cell, run: &mut RunLine, place: &Place) -> bool {
         // With a number of runs as the budget, the result is the same on every machine. A real system's run is examined at once.
         let is_bounded = self.time.is_some() && cell.system.real().is_none();
         if run.failure.is_none() || !is_bounded || self.context.definition.keep == Keep::All {
             return false;
         }
-        let worked = self.begun.elapsed() * self.pace.now() as u32;
+        let worked = self.begun.elapsed() * place.pool.pace().now() as u32;
         if self.board().repeats.admit(run, worked) {
             return false;
         }

@@ -137,9 +137,9 @@ impl Board {
 
     /// Counts whether the system started in a run, as soon as all runs with lower numbers have ended.
     pub(super) fn count_start(&mut self, line: &RunLine) {
-        // `starts` covers the runs below `counted`. Later outcomes wait in `uncounted` for the runs still in `slots`.
+        // `starts` covers the runs below `counted`. Later outcomes wait in `uncounted` for the runs that are under way.
         self.uncounted.insert(line.k, line.outcome());
-        let mut running = self.slots.runs.keys().copied();
+        let mut running = self.running.keys().copied();
         let first_unfinished =
             running.find(|k| *k >= self.counted && !self.uncounted.contains_key(k)).unwrap_or(u64::MAX);
 

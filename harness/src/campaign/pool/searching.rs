@@ -5,22 +5,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::attempts::Attempt;
-use super::{Board, POLL_INTERVAL, SEEDS, STATUS_INTERVAL, WorkerPool, is_replaceable};
-use crate::campaign::records::line_state::MarkReason;
+use super::attempts::Made;
+use super::{Board, STATUS_INTERVAL, WorkerPool};
 use crate::campaign::records::record::RunLine;
-use crate::campaign::records::status::RunMark;
 use crate::campaign::search::{Chosen, Searcher, Turn};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
 use crate::config::options::{Executor, Keep};
-use crate::runner::engine::outcome::Doubt;
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::pool::Place;
+use crate::runner::engine::scheduler::{CLOSING, Next, Policy, Request};
 use crate::runner::engine::settings::patience;
-use crate::runner::engine::undecided::Undecided;
 use crate::runner::sources::screening::{Screener, Site};
-
-/// Runs are cut short this long before the end, which leaves the time to judge them.
-const CLOSING: Duration = Duration::from_millis(800);
 
 /// The first full run of a suspect may begin until this part of a search's time after its deadline.
 const OVERRUN_PART: u32 = 4;
@@ -62,29 +59,22 @@ impl Board {
 }
 
 impl WorkerPool<'_> {
-    /// Whether a run has to be cut short. Until a system has a verdict, its first run gets the time that a healthy system needs.
-    /// A run that was cut before, and the first one of a suspect, get the time for a verdict.
-    pub(super) fn is_out_of_time(&self, k: u64) -> bool {
-        let board = self.board();
-        let slot = &board.slots.runs[&k];
-        let Some(expected) = slot.expected else { return false };
+    /// Whether the first run of a system has to be cut short. Until the system has a verdict, that run may go on after the
+    /// deadline, for the time that a healthy system needs.
+    pub(super) fn is_first_run_overdue(&self, k: u64) -> bool {
         if self.left_to_search() > CLOSING {
             return false;
         }
-        if slot.begun.elapsed() >= slot.patience {
-            return true;
-        }
-        if slot.needs_verdict {
-            return false;
-        }
-        let cells = &self.context.definition.cells;
+        let board = self.board();
+        let running = &board.running[&k];
+        let Some(expected) = running.first_expected else { return false };
         let at = self.rotation.cell(k);
         let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
-        if !slot.is_first || group().any(|tally| tally.has_verdict) {
+        if group().any(|tally| tally.has_verdict) {
             return true;
         }
         let shortest = group().filter_map(|tally| tally.shortest).min().or_else(|| self.start_of(k));
-        slot.begun.elapsed() >= allowance(&cells[at], expected, shortest)
+        running.begun.elapsed() >= allowance(&self.context.definition.cells[at], expected, shortest)
     }
 
     pub(super) fn may_overrun(&self) -> bool {
@@ -92,172 +82,144 @@ impl WorkerPool<'_> {
     }
 
     /// Makes run `k` of a search. A random plan that has tested nothing is replaced by another one.
-    pub(super) fn search(&self, searcher: &Searcher, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
-        let (cells, mut last) = (self.context.definition.cells.len(), None::<RunLine>);
-        let is_first = self.board().slots.of(k).is_first;
-        self.with_screener(searcher, k, false, |screener, site| while (site.goes_on)() && screener.work(site) {})?;
-        for attempt in 0..SEEDS {
-            let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
-            let left = self.left_to_search();
-            let turn = Turn { cell, at: self.rotation.cell(k), round, seed, left, is_first };
-            let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
-            let would_be_cut = left <= CLOSING && !is_first && !is_in_memory && !searcher.owes_run(turn.at, cell);
-            let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
-            let is_early = searcher.is_at_first_level();
-            self.board().follow_ups.set_early(is_early);
-            let Some(mut chosen) = chosen else {
-                thread::sleep(left.min(STATUS_INTERVAL / 2));
+    pub(super) fn search(&self, searcher: &Searcher, k: u64, is_first: bool, place: &Place) -> Result<Option<RunLine>> {
+        let (at, cells) = (self.rotation.cell(k), self.context.definition.cells.len());
+        let cell = &self.context.definition.cells[at];
+        self.with_screener(
+            searcher,
+            at,
+            Duration::ZERO,
+            place,
+            |screener, site| while (site.goes_on)() && screener.work(site) {},
+        )?;
+
+        let mut last: Option<RunLine> = None;
+        for nth in 0..Policy::SEARCH.plans {
+            let (round, seed) = (schedule::round(k, cells) + nth, schedule::seed(self.context.seed, k, nth));
+            let turn = Turn { cell, at, round, seed, left: self.left_to_search(), is_first };
+            let Some(mut chosen) = self.choose(searcher, &turn)? else {
+                thread::sleep(turn.left.min(STATUS_INTERVAL / 2));
                 break;
             };
-            if chosen.is_for_all_workloads() {
-                self.board().tallies[turn.at].for_group += 1;
-            }
+            let Some(mut made) = self.run_chosen(searcher, k, &turn, &chosen, place)? else { break };
+            let (observed, next) = (made.observed.take(), made.next);
+            let mut line = self.settle_files(made, place)?;
 
-            let Some(Attempt { mut line, observed, .. }) = self.decide(searcher, k, &turn, &chosen)? else { break };
             // No other plan mends a set-up that has been wrong with each seed of the first run.
             let has_mistake = observed.as_ref().is_some_and(|observed| observed.has_mistake);
             let is_only_system = self.board().tallies[0].group.len() == cells;
-            self.end_if(has_mistake && k == 0 && attempt + 1 == SEEDS && is_only_system);
-            self.with_screener(searcher, k, chosen.is_owed(), |screener, site| {
-                chosen.check_goal(cell, screener, site)
-            })?;
+            self.end_if(has_mistake && k == 0 && nth + 1 == Policy::SEARCH.plans && is_only_system);
+            let patience = patience(&cell.system, cell.init_timeout_us, &chosen.choice.plan);
+            let grace = if chosen.is_owed() { patience } else { Duration::ZERO };
+            self.with_screener(searcher, at, grace, place, |screener, site| chosen.check_goal(cell, screener, site))?;
             searcher.learn(&turn, &chosen, observed, &mut line);
-            if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
-                line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
-            }
+
             if let Some(idle) = last.take() {
                 line.replace_attempt(&idle);
                 let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
                 line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
             }
-            if !is_replaceable(last.insert(line)) || chosen.items.is_some() || !self.has_time(k, &self.board()) {
+            last = Some(line);
+            if next != Next::ReplacePlan {
                 break;
             }
         }
         Ok(last)
     }
 
-    /// Lets the screener of run `k`, if it has one, use the place of that run; whatever the time, if the run is owed.
+    /// The next plan of a search; `None` if none fits the time.
+    fn choose(&self, searcher: &Searcher, turn: &Turn<'_>) -> Result<Option<Chosen>> {
+        let is_in_memory = turn.cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
+        let would_be_cut =
+            turn.left <= CLOSING && !turn.is_first && !is_in_memory && !searcher.owes_run(turn.at, turn.cell);
+        let chosen = if would_be_cut { None } else { searcher.choose(turn)? };
+
+        let is_early = searcher.is_at_first_level();
+        let mut board = self.board();
+        board.follow_ups.set_early(is_early);
+        if chosen.as_ref().is_some_and(Chosen::is_for_all_workloads) {
+            board.tallies[turn.at].for_group += 1;
+        }
+        Ok(chosen)
+    }
+
+    /// Lets the screener of the cell at this position, if it has one, use a place. It gets the `grace` whatever the time.
     fn with_screener(
         &self,
         searcher: &Searcher,
-        k: u64,
-        is_owed: bool,
+        at: usize,
+        grace: Duration,
+        place: &Place,
         work: impl FnOnce(&Screener, &Site<'_>),
     ) -> Result<()> {
-        if let Some(screener) = searcher.screener(self.rotation.cell(k)) {
-            let interrupts = self.board().slots.of(k).interrupts.clone();
+        if let Some(screener) = searcher.screener(at) {
             // One slow recovery must not use up a short search.
             let kept = (self.left_to_search() / 3 * 2).max(CLOSING);
-            let goes_on = || !self.is_over() && (is_owed || self.left_to_search() > kept);
-            work(
-                &screener,
-                &Site { scratch: &self.context.folder.make_scratch()?, interrupts: &interrupts, goes_on: &goes_on },
-            );
+            let begun = Instant::now();
+            let goes_on = || !self.is_over() && (begun.elapsed() < grace || self.left_to_search() > kept);
+            work(&screener, &Site { scratch: &self.context.folder.make_scratch()?, place, goes_on: &goes_on });
         }
         Ok(())
     }
 
-    /// Runs a plan, and once more if it is undecided: with fewer runs beside it, or alone if the host was late. `None` if it was cut short.
-    fn decide(&self, searcher: &Searcher, k: u64, turn: &Turn<'_>, chosen: &Chosen) -> Result<Option<Attempt>> {
-        let mut undecided: Option<RunLine> = None;
-        loop {
-            self.begin_attempt(k, turn.cell, chosen);
-            let Some(mut attempt) =
-                self.attempts(k, turn.cell, &chosen.choice.plan, chosen.capture.borrow_mut().as_mut())?
-            else {
-                searcher.give_up(turn, chosen, None);
-                return Ok(None);
-            };
-            let Attempt { line, observed, awaited, is_final, .. } = &mut attempt;
-            undecided.iter().for_each(|earlier| line.replace_attempt(earlier));
-            if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
-                if chosen.was_cut {
-                    // It has had all its time. Without a result, it would begin every search.
-                    let why = format!("it was stopped again while it was waiting for {}", awaited.what);
-                    line.set_unproven(RunMark::Undecided, MarkReason::Other, why);
-                    return Ok(Some(attempt));
-                }
-                searcher.give_up(turn, chosen, Some(&awaited.what));
-                let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
-                    .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
-                let hang = hang.map(|why| Undecided::new(Doubt::Unchecked, &why));
-                match undecided.and_then(|earlier| earlier.undecided()).or(hang) {
-                    Some(why) => {
-                        line.set_undecided(why);
-                        self.record_result(attempt.line)?;
-                    }
-                    None => self.context.folder.remove_run(k)?,
-                }
-                return Ok(None);
-            }
-            let has_failed_start = observed.as_ref().is_none_or(|observed| observed.has_mistake);
-            if has_failed_start
-                && line.mark != RunMark::Violation
-                && line.undecided().is_none_or(|why| why.doubt != Doubt::CrashedAtStart)
-                && let Some(draw) = self.invalid_draw(k, turn.cell, &chosen.choice.plan)?
-            {
-                line.set_unproven(RunMark::Idle, MarkReason::Other, draw.in_words());
-                line.folder = None;
-                searcher.avoid(draw);
-                self.context.folder.remove_run(k)?;
-                return Ok(Some(attempt));
-            }
-            // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
-            // system can serve.
-            let is_untested =
-                observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates && !*is_final);
-            if line.mark == RunMark::Undecided && is_untested {
-                line.set_unproven(RunMark::Idle, MarkReason::Other, line.why.clone());
-                if !self.has_new_exit(line) {
-                    line.folder = None;
-                    self.context.folder.remove_run(k)?;
-                }
-            }
-            // A late host doesn't excuse a plan that has already been undecided for a reason of its own.
-            if undecided.is_some() && line.reason() == Some(MarkReason::LateHost) {
-                line.set_unproven(RunMark::Undecided, MarkReason::Other, line.why.clone());
-            }
-            let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
-            let has_room = match line.undecided().filter(|_| is_repeatable && !*is_final).map(|why| why.doubt) {
-                Some(Doubt::Host) => self.wait_until_alone(k, || self.left_to_search() >= chosen.expected),
-                Some(Doubt::Unchecked) => self.make_room(k, chosen.expected),
-                _ => false,
-            };
-            if !has_room {
-                return Ok(Some(attempt));
-            }
-            undecided = Some(attempt.line);
-        }
-    }
+    /// Runs a plan until an attempt counts; `None` if it was cut short.
+    fn run_chosen(
+        &self,
+        searcher: &Searcher,
+        k: u64,
+        turn: &Turn<'_>,
+        chosen: &Chosen,
+        place: &Place,
+    ) -> Result<Option<Made>> {
+        let (cell, plan) = (turn.cell, &chosen.choice.plan);
+        // A run that was cut before, and the first one of a suspect, get the time for a verdict.
+        let needs_verdict = chosen.was_cut || chosen.is_owed();
+        let first_expected = (turn.is_first && !needs_verdict).then_some(chosen.expected);
+        self.board().running.entry(k).and_modify(|running| running.first_expected = first_expected);
+        let has_grace = needs_verdict || turn.is_first;
+        let grace = if has_grace { patience(&cell.system, cell.init_timeout_us, plan) } else { Duration::ZERO };
+        let request = Request { expected: chosen.expected, grace: Some(grace), ..Request::new(Policy::SEARCH) };
 
-    fn begin_attempt(&self, k: u64, cell: &Cell, chosen: &Chosen) {
-        let patience = patience(&cell.system, cell.init_timeout_us, &chosen.choice.plan);
-        let mut board = self.board();
-        let slot = board.slots.of(k);
-        slot.begun = Instant::now();
-        slot.expected = Some(chosen.expected);
-        slot.needs_verdict = chosen.was_cut || chosen.is_owed();
-        slot.patience = patience;
-    }
-
-    /// Waits until fewer runs are under way, as long as one of this length still fits. Returns whether it does.
-    fn make_room(&self, k: u64, expected: Duration) -> bool {
-        let begun = Instant::now();
-        loop {
-            let mut board = self.board();
-            board.slots.of(k).is_repeated = true;
-            let left = self.left_to_search();
-            if board.slots.busy() <= board.slots.limit(self.pace.now())
-                || begun.elapsed() > expected
-                || left < 2 * expected
-                || self.is_over()
-            {
-                return left >= expected && !self.is_over();
-            }
-            drop(board);
-            thread::sleep(POLL_INTERVAL);
+        let Some(mut made) = self.attempts(k, plan, Some(chosen), request, place)? else {
+            searcher.give_up(turn, chosen, None);
+            return Ok(None);
+        };
+        if made.draft.is_violation() {
+            return Ok(Some(made));
         }
+        if let Some(awaited) = made.awaited.take() {
+            let unchecked = |why| Class::new(RunOutcome::Undecided(Doubt::Unchecked), why);
+            if chosen.was_cut {
+                // It has had all its time. Without a result, it would begin every search.
+                made.draft.class = unchecked(format!("it was stopped again while it was waiting for {}", awaited.what));
+                return Ok(Some(Made { next: Next::Keep, ..made }));
+            }
+
+            searcher.give_up(turn, chosen, Some(&awaited.what));
+            let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
+                .then(|| unchecked(format!("the search ended while the run was waiting for {}", awaited.what)));
+            match made.earlier_undecided.take().or(hang) {
+                Some(class) => {
+                    made.draft.class = class;
+                    self.record_result(self.settle_files(made, place)?)?;
+                }
+                None => self.context.folder.remove_run(k)?,
+            }
+            return Ok(None);
+        }
+
+        let has_failed_start = made.observed.as_ref().is_none_or(|observed| observed.has_mistake);
+        if has_failed_start
+            && made.draft.class.outcome != RunOutcome::Undecided(Doubt::CrashedAtStart)
+            && let Some(draw) = self.invalid_draw(cell, plan, place)?
+        {
+            made.draft.class = Class::new(RunOutcome::untested(Gap::Everything), draw.in_words());
+            made.files = None;
+            made.next = if chosen.items.is_some() { Next::Keep } else { Next::ReplacePlan };
+            searcher.avoid(draw);
+            self.context.folder.remove_run(k)?;
+        }
+        Ok(Some(made))
     }
 }
 

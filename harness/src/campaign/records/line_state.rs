@@ -15,7 +15,7 @@ const FIRST_IN_SITUATION: &str = "; the first in its situation";
 pub(crate) enum MarkReason {
     /// A search ran it without faults, only to record steps or calls.
     Recording,
-    /// Clients sent no requests after the first fault.
+    /// Clients sent no requests after the first fault. Only journals up to 0.7 have it.
     TooLate,
     NeverStarted,
     CrashedAtStart,

@@ -2,13 +2,13 @@
 
 pub(crate) mod context;
 pub(crate) mod counts;
+pub(crate) mod draft;
 pub(crate) mod entry;
 pub(crate) mod expected_causes;
 pub(crate) mod failure_summary;
 pub mod folder;
 pub mod identity;
 pub mod journal;
-pub(crate) mod late_faults;
 pub(crate) mod line_state;
 pub(crate) mod migration;
 pub mod outline;

@@ -106,6 +106,9 @@ pub struct Reached {
     /// The runs that repeated a failure, and were neither kept nor shrunk.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) unexamined_repeats: u64,
+    /// The runs that are "OK, but untested".
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) untested_runs: u64,
     /// Of one run: why each earlier attempt at it was discarded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) repeated_because: Vec<String>,
@@ -248,6 +251,7 @@ impl Reached {
         }
         self.restarts = self.restarts.saturating_add(other.restarts);
         self.unexamined_repeats = self.unexamined_repeats.saturating_add(other.unexamined_repeats);
+        self.untested_runs = self.untested_runs.saturating_add(other.untested_runs);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         self.always_evaluated =

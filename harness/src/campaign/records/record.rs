@@ -12,28 +12,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 
 use serde::{Deserialize, Serialize};
-use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
-use super::expected_causes::ExpectedCauses;
+use super::draft::Draft;
 use super::identity::{Identity, Symptom, Trouble, split_error};
-use super::late_faults::came_too_late;
-use super::line_state::MarkReason;
 use super::migration;
 use super::reached::{Reached, RunItem};
-use crate::campaign::records::status::{RunMark, is_promised, of_outcome};
+use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
-use crate::report::excused_losses;
-use crate::runner::engine::cause::{Cause, causes_in, wording};
+use crate::runner::engine::cause::Cause;
+use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::expected::Sorted;
-use crate::runner::hunt::violates;
-use crate::runner::trial::{Failure, first_failure};
-use crate::store::ranking::{Violation, violations};
-use crate::store::record::RunRecord;
-use crate::store::record::facts::RunFacts;
+use crate::runner::trial::Failure;
+use crate::store::ranking::violations;
 
 /// One line of the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -234,90 +227,11 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-/// The mark of a run (its result in one word), with the explanation.
-struct Marking {
-    mark: RunMark,
-    /// Only matters if the run proves nothing.
-    reason: MarkReason,
-    why: String,
-}
-
-impl Marking {
-    /// Marks a run. In a cell with a planted bug, all that counts is whether the run found the bug.
-    fn new(cell: &Cell, verdict: &Verdict, outcome: &RunOutcome, history: impl BufRead) -> Self {
-        let (mark, why) = match cell.planted {
-            Some(entry) if violates(verdict, entry.property) => {
-                (RunMark::Found, format!("{} violated {}", entry.name, entry.property))
-            }
-            Some(entry) => (RunMark::Missed, format!("{} did not violate {}", entry.name, entry.property)),
-            None => of_outcome(&cell.classes(), verdict, outcome),
-        };
-
-        if mark == RunMark::Held && came_too_late(history) {
-            let why = "clients sent no requests after the first fault".to_owned();
-            return Self { mark: RunMark::Idle, reason: MarkReason::TooLate, why };
-        }
-        let reason = if outcome.never_started() { MarkReason::NeverStarted } else { MarkReason::Other };
-        Self { mark, reason, why }
-    }
-}
-
 impl RunLine {
-    /// The record of a judged run.
-    pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
-        let outcome = RunOutcome::new(verdict, &verdict.parse_reasons());
-        Self::marked(k, cell, plan, verdict, Marking::new(cell, verdict, &outcome, history))
-    }
-
-    /// Like [`RunLine::judged`], with what the run reached and the reason for its mark.
-    pub(crate) fn of_run(
-        k: u64,
-        cell: &Cell,
-        plan: &Plan,
-        judged: &TypedVerdict,
-        facts: &RunFacts,
-        history: impl BufRead,
-    ) -> Self {
-        let marking = Marking::new(cell, &judged.verdict, &RunOutcome::of(judged), history);
-        let reason = marking.reason;
-        let mut line =
-            Self { reached: Reached::of_run(facts), ..Self::marked(k, cell, plan, &judged.verdict, marking) };
-
-        // Add what the reports need for their caveats: how much of the replicas was compared, whether lost data was
-        // excused, and whether a property that was never exercised fails the campaign.
-        if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
-            copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
-        }
-        if excused_losses::of_run(&judged.verdict).is_some() {
-            // The field counts runs, and this is one.
-            line.reached.get_or_insert_default().excused_losses = Some(1);
-        }
-        if cell.system.fails_unexercised {
-            line.reached.get_or_insert_default().fail_unexercised = true;
-        }
-        if line.proves_nothing() {
-            // The mark is `Idle` or `Undecided`.
-            line.reached.get_or_insert_default().reason = Some(reason);
-        }
-        line
-    }
-
-    /// The line of a run with this marking and the statistics of its verdict.
-    fn marked(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, Marking { mark, why, .. }: Marking) -> Self {
-        let promised = verdict.properties.iter().filter(|property| is_promised(property));
-        let exercised = promised.map(|property| (property.property.clone(), property.exercised)).collect();
-        let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
-        let failure = if mark == RunMark::Violation { first_failure(verdict) } else { None };
-        Self {
-            mark,
-            why,
-            failure: failure.map(|failure| FailureLine::new(failure, verdict)),
-            ops: verdict.counts.ops,
-            exercised,
-            bites: verdict.counts.bites.clone(),
-            recovery_us: recoveries.map(|(fault, times)| (fault.clone(), times.longest_us)).collect(),
-            ..Self::failed(k, cell, plan, "")
-        }
+    /// The record of a judged run. The history is not needed for it.
+    pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, _history: impl BufRead) -> Self {
+        let class = Class::of_outcome(RunOutcome::new(verdict, &verdict.parse_reasons()), verdict);
+        Self { reached: None, ..Draft::of_verdict(k, cell, plan, verdict, class).into_line() }
     }
 
     /// A key for each distinct exit of a process that a fault has excused.
@@ -349,58 +263,6 @@ impl RunLine {
             folder: None,
             took_ms: 0,
             at_ms: 0,
-        }
-    }
-
-    /// Sets the violations aside that the user expects, so that the run's failure is the first unexpected one.
-    /// `sorted.met` counts the matches of each `[[expected]]` entry, and `sorted.others` are the remaining violations.
-    pub(crate) fn expect(&mut self, sorted: Sorted<'_>) {
-        if sorted.met.values().any(|count| *count > 0) {
-            let symptoms: BTreeSet<Symptom> = sorted.others.iter().copied().map(Symptom::of).collect();
-            self.failure = sorted.others.first().map(|(property, witness)| FailureLine {
-                property: property.property.clone(),
-                shape: witness.shape.clone(),
-                sentence: witness.sentence.clone(),
-                symptoms,
-            });
-        }
-        // A run with only expected violations is still no pass if a test or a checker has left something open.
-        if sorted.are_all_expected()
-            && let Some(why) = sorted.undecided
-        {
-            self.set_unproven(RunMark::Undecided, MarkReason::Other, why);
-        }
-
-        self.add_other_witnesses(&sorted.others);
-        if !sorted.met.is_empty() {
-            self.reached.get_or_insert_default().expected = sorted.met;
-        }
-    }
-
-    /// Records the independent witnesses (proofs of violations) that have the property and shape of the run's failure,
-    /// but another *wording*: the sentence without its numbers, names and data. They may show another bug.
-    fn add_other_witnesses(&mut self, violations: &[Violation<'_>]) {
-        let Some(failure) = &self.failure else { return };
-        let mut seen = BTreeSet::from([wording(&failure.sentence)]);
-        for (judged, witness) in violations {
-            let is_alike = judged.property == failure.property && witness.shape == failure.shape;
-            if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
-                self.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
-            }
-        }
-    }
-
-    /// Records the run's distinct failures, unless its nodes are temblor's own.
-    pub(crate) fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
-        if !has_causes(cell) {
-            return;
-        }
-        if self.failure.is_some() {
-            self.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
-        } else if self.is_expected() {
-            // The run has violations, but the user expects them all.
-            let reached = self.reached.get_or_insert_default();
-            reached.expected_causes = ExpectedCauses::of_run(run, &reached.expected);
         }
     }
 

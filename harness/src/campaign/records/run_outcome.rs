@@ -1,4 +1,4 @@
-//! What the run of a line proved, and why it proved nothing if so.
+//! What the run of a line in the journal proved, and why it proved nothing if so.
 
 use super::line_state::MarkReason;
 use super::record::RunLine;
@@ -7,19 +7,6 @@ use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::engine::undecided::Undecided;
 
 impl RunLine {
-    /// Marks the run as hardly tested or undecided.
-    pub(crate) fn set_unproven(&mut self, mark: RunMark, reason: MarkReason, why: impl Into<String>) {
-        self.mark = mark;
-        self.why = why.into();
-        self.reached.get_or_insert_default().reason = Some(reason);
-    }
-
-    /// Marks the run as undecided for this reason.
-    pub(crate) fn set_undecided(&mut self, Undecided { doubt, why, expected, .. }: Undecided) {
-        self.set_unproven(RunMark::Undecided, MarkReason::of(doubt), why);
-        self.reached.get_or_insert_default().expected.extend(expected.map(|label| (label, 1)));
-    }
-
     /// Why the run is undecided, if it is.
     pub(crate) fn undecided(&self) -> Option<Undecided> {
         let was_host_busy = self.reached.as_ref().is_some_and(|reached| reached.was_host_busy);

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use temblor_checkers::verdict::{PropertyVerdict, Standing, Verdict};
 
-use crate::host::text::counted;
-use crate::runner::engine::outcome::{RunOutcome, reason};
-use crate::store::ranking::names;
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::tally::Tolerance;
 
 /// One word for a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -60,26 +60,19 @@ pub fn combine(one: RunMark, other: RunMark) -> RunMark {
 
 /// The mark of a run, and the reason. It is green only if these fault classes took effect and a promise could have been broken.
 pub fn of_run(classes: &[&str], verdict: &Verdict) -> (RunMark, String) {
-    of_outcome(classes, verdict, &RunOutcome::new(verdict, &verdict.parse_reasons()))
+    let class = Class::of_outcome(RunOutcome::new(verdict, &verdict.parse_reasons()), verdict);
+    let Class { outcome, why, .. } = class.under_faults(classes, verdict);
+    (mark_of(&Tolerance::SEARCH.apply(outcome)), why)
 }
 
-/// Like [`of_run`], for a run whose outcome is known.
-pub(crate) fn of_outcome(classes: &[&str], verdict: &Verdict, outcome: &RunOutcome) -> (RunMark, String) {
-    let bit = |class: &&&str| verdict.counts.bites.get(**class).is_some_and(|bites| *bites > 0);
-    // Survival alone proves nothing about a node's actions.
-    let says_more =
-        |property: &&PropertyVerdict| is_promised(property) && !["survives", "recovers"].contains(&&*property.property);
-    let chances: u64 = verdict.properties.iter().filter(says_more).map(|p| p.exercised).sum();
-    let idle = classes.iter().find(|class| !bit(class));
-    match (outcome, idle) {
-        (RunOutcome::Failed | RunOutcome::Expected, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
-        (RunOutcome::Undecided(_), _) => (RunMark::Undecided, reason(verdict)),
-        (_, Some(class)) => (RunMark::Idle, format!("{class} had no effect")),
-        (RunOutcome::Untested { .. }, _) => (RunMark::Idle, reason(verdict)),
-        (RunOutcome::Held, _) if chances == 0 => {
-            (RunMark::Idle, "nothing happened that could violate a property".to_owned())
-        }
-        (RunOutcome::Held, _) => (RunMark::Held, counted(chances, "check", "checks")),
+pub(super) fn mark_of(outcome: &RunOutcome) -> RunMark {
+    match outcome {
+        RunOutcome::Held => RunMark::Held,
+        RunOutcome::Failed | RunOutcome::Expected => RunMark::Violation,
+        RunOutcome::Untested { gap: Gap::PlantedBug, .. } => RunMark::Missed,
+        RunOutcome::Untested { .. } => RunMark::Idle,
+        RunOutcome::Undecided(Doubt::Harness) => RunMark::Failed,
+        RunOutcome::Undecided(_) => RunMark::Undecided,
     }
 }
 

@@ -19,7 +19,7 @@ use crate::host::terminal::progress;
 use crate::host::text::harmless;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::fix::passes_for_regression;
-use crate::runner::engine::pool::{self};
+use crate::runner::engine::pool::Pool;
 use crate::runner::engine::settings::{Finished, Runner};
 
 use crate::systems::launch::Launch;
@@ -40,8 +40,6 @@ pub struct TimeLeft {
     longest: Duration,
     /// When runs that have begun are stopped. Only a search has this hard limit.
     bound: Option<Instant>,
-    /// How many more tries may run beside the first.
-    beside: usize,
 }
 
 impl TimeLeft {
@@ -50,9 +48,9 @@ impl TimeLeft {
         Self { until, longest: took, ..Self::default() }
     }
 
-    /// Adds the hard limit, and lets `width` tries run in parallel.
-    pub(crate) fn bounded(self, bound: Option<Instant>, width: usize) -> Self {
-        Self { bound, beside: width.saturating_sub(1), ..self }
+    /// Adds the hard limit.
+    pub(crate) fn bounded(self, bound: Option<Instant>) -> Self {
+        Self { bound, ..self }
     }
 
     /// Whether the hard limit has passed.
@@ -142,14 +140,21 @@ impl Regression {
     /// # Errors
     /// It can't be run.
     pub fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
-        self.examine_with(&self.settings(launch.clone(), None)?.runner()?, scratch, time).map(drop)
+        let runner = self.settings(launch.clone(), None)?.runner()?;
+        self.examine_with(&runner, &Pool::of_width(1, runner.settings.executor), scratch, time).map(drop)
     }
 
     /// Like [`Regression::examine`], with a runner that also knows which failures a campaign expects.
-    pub(crate) fn examine_with(&mut self, runner: &Runner, scratch: &Path, time: &TimeLeft) -> Result<Examination> {
+    pub(crate) fn examine_with(
+        &mut self,
+        runner: &Runner,
+        pool: &Pool,
+        scratch: &Path,
+        time: &TimeLeft,
+    ) -> Result<Examination> {
         let mut examination = Examination::default();
         if self.is_real() {
-            let evidence = self.observe(runner, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
+            let evidence = self.observe(runner, pool, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
             examination.others.extend(evidence.others);
             examination.replays = evidence.tries;
             self.found = Some(evidence.tries).filter(|tries| tries.of > 0);
@@ -158,7 +163,7 @@ impl Regression {
         // No ranking can tell whether a bug needs any fault. The control also helps to recognise the failure later.
         if !self.plan.faults.is_empty() {
             let calm = calm(&self.plan);
-            let evidence = self.observe(runner, scratch, &calm, self.attempts(), time)?;
+            let evidence = self.observe(runner, pool, scratch, &calm, self.attempts(), time)?;
             examination.others.extend(evidence.others);
             examination.control = evidence.tries;
             // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try with faults.
@@ -186,6 +191,7 @@ impl Regression {
     fn observe(
         &self,
         runner: &Runner,
+        pool: &Pool,
         scratch: &Path,
         plan: &Plan,
         times: u32,
@@ -196,11 +202,11 @@ impl Regression {
         let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &Needed::AnyFault };
         let latest_start = time.until.map(|until| until.checked_sub(time.longest).unwrap_or(until));
         let goes_on = || !time.is_over() && interrupts.count() == 0;
-        let all = pool::map(vec![(); times as usize], 1 + time.beside, &goes_on, &|(), stop| {
+        let all = pool.map(vec![(); times as usize], 1, &goes_on, &|(), place| {
             if latest_start.is_some_and(|latest| Instant::now() >= latest) {
                 return None;
             }
-            let Finished { execution, is_stopped, .. } = runner.run(plan, scratch, stop);
+            let Finished { execution, is_stopped, .. } = place.run(runner, plan, scratch);
             let evidence = execution.map(|run| {
                 let evidence = probe.evidence(&run);
                 if !matches!(evidence, TryResult::Hidden(_) | TryResult::Clean { beside: Some(_), .. }) {

@@ -18,9 +18,9 @@ use crate::host::exit::Exit;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
 use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::pool::{self, Job, Pool, Source};
+use crate::runner::engine::scheduler::{Pace, Policy, Request};
 use crate::runner::engine::settings::{Finished, Runner, patience};
-use crate::runner::pace::Pace;
 
 /// Runs a plan in a new folder. That is [`Runner::run`], except in tests.
 pub(crate) type Run<'a> = &'a (dyn Fn(&Runner, &Plan, &Path, &Interrupts) -> Finished + Sync);
@@ -44,6 +44,8 @@ pub(crate) struct RetryRunner<'a> {
     pub scratch: &'a Path,
     /// The most at once.
     pub width: usize,
+    /// The bytes that a try is taken to need, if several run at once.
+    pub run_bytes: Option<u64>,
     pub deadlines: Deadlines,
     /// Whether the first failure that returns ends them. After a different one, the search still has to find and save that.
     pub fails_fast: bool,
@@ -53,7 +55,16 @@ pub(crate) struct RetryRunner<'a> {
 impl<'a> RetryRunner<'a> {
     /// One at a time, without a time limit.
     pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
-        Self { run, progress, scratch, width: 1, deadlines: Deadlines::default(), fails_fast: false, interrupts }
+        Self {
+            run,
+            progress,
+            scratch,
+            width: 1,
+            run_bytes: None,
+            deadlines: Deadlines::default(),
+            fails_fast: false,
+            interrupts,
+        }
     }
 
     /// Makes the tries of these policies. Returns how long all required ones would take, with those that had no time.
@@ -66,14 +77,14 @@ impl<'a> RetryRunner<'a> {
             retries: self,
             longest: vec![Duration::ZERO; policies.len()],
             policies,
-            pace: Pace::new(self.width),
             running: BTreeMap::new(),
             turn: 0,
             begun: 0,
             is_over: false,
             error: None,
         };
-        pool::run(&mut tries)?;
+        let (pace, deadline) = (Pace::new(self.width), self.deadlines.end);
+        Pool::new(pool::Settings { pace, spares: 0, deadline, run_bytes: self.run_bytes }).run(&mut tries)?;
         let mut needed = begun.elapsed();
         for (policy, longest) in tries.policies.iter().zip(tries.longest) {
             let one = longest.max(length(policy) + Duration::from_secs(1));
@@ -97,18 +108,11 @@ struct Tries<'a> {
     longest: Vec<Duration>,
     /// The position after the one that had the latest try.
     turn: usize,
-    pace: Pace,
-    running: BTreeMap<u64, Running>,
+    /// Each running try, with the position of its policy.
+    running: BTreeMap<u64, (usize, Try)>,
     begun: u64,
     is_over: bool,
     error: Option<anyhow::Error>,
-}
-
-struct Running {
-    policy: usize,
-    tried: Try,
-    /// When it has had its time.
-    until: Instant,
 }
 
 impl Tries<'_> {
@@ -141,8 +145,8 @@ impl Tries<'_> {
 impl<'a> Source<'a> for Tries<'a> {
     type Output = (Finished, TryResult);
 
-    fn next(&mut self, running: usize) -> Option<Job<'a, Self::Output>> {
-        if running >= self.pace.now() || !self.goes_on() {
+    fn next(&mut self, _: usize) -> Option<Job<'a, Self::Output>> {
+        if !self.goes_on() {
             return None;
         }
         let (policy, tried) = self.choose()?;
@@ -150,16 +154,11 @@ impl<'a> Source<'a> for Tries<'a> {
         let saved = self.policies[policy].cause.clone();
         let RetryRunner { run, scratch, .. } = *self.retries;
         self.begun += 1;
-        self.running.insert(
-            self.begun,
-            Running {
-                policy,
-                tried,
-                until: Instant::now() + patience(&runner.settings.system, runner.settings.init_timeout_us, &plan),
-            },
-        );
-        Some(Job::new(self.begun, move |stop| {
-            let finished = run(&runner, &plan, scratch, stop);
+        self.running.insert(self.begun, (policy, tried));
+        let grace = patience(&runner.settings.system, runner.settings.init_timeout_us, &plan);
+        let request = Request { grace: Some(grace), ..Request::new(Policy::ONCE) };
+        Some(Job::new(self.begun, move |place| {
+            let finished = place.run_with(request, |stop| run(&runner, &plan, scratch, stop));
             let evidence = match &finished.execution {
                 Ok(run) => {
                     Probe { saved: &saved, settings: &runner.settings, plan: &plan, needed: &needed }.evidence(run)
@@ -171,21 +170,17 @@ impl<'a> Source<'a> for Tries<'a> {
     }
 
     fn wants(&self, id: u64) -> bool {
-        let Running { policy, tried, until } = &self.running[&id];
-        let has_time = self.retries.deadlines.end.is_none_or(|end| Instant::now() < end.max(*until));
-        self.goes_on() && has_time && self.policies[*policy].wants(&tried.purpose)
+        let (policy, tried) = &self.running[&id];
+        self.goes_on() && self.policies[*policy].wants(&tried.purpose)
     }
 
     fn finished(&mut self, id: u64, (finished, evidence): Self::Output) {
-        let Running { policy: at, tried, .. } = self.running.remove(&id).expect("it was running");
+        let (at, tried) = self.running.remove(&id).expect("it was running");
         let policy = &mut self.policies[at];
         self.longest[at] = self.longest[at].max(finished.took);
         policy.was_cut |= finished.is_stopped;
-        if !finished.is_stopped {
-            self.pace.heed(finished.is_late);
-            if policy.regression.is_real() {
-                (self.retries.progress)(&in_words(policy, &tried.purpose, &evidence));
-            }
+        if !finished.is_stopped && policy.regression.is_real() {
+            (self.retries.progress)(&in_words(policy, &tried.purpose, &evidence));
         }
         let is_shown = policy.record(tried, evidence);
         self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();

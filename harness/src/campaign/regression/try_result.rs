@@ -23,6 +23,7 @@ use crate::runner::engine::cause::{Cause, causes, without_suite};
 use crate::runner::engine::effects::{Effects, miss_in_words};
 use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
+use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
 use crate::runner::sources::feedback::observed_in;
@@ -162,7 +163,8 @@ impl Probe<'_> {
 
         // The run needs a verdict. In virtual time, one on this property is enough, because a small plan leaves the
         // same other properties undecided in every run.
-        let outcome = RunOutcome::with_exit(&run.record.judged, run.exit());
+        // Whether the run has exercised the failure's own property is checked below.
+        let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.judged, run.exit()));
         let is_virtual = self.settings.executor != Executor::Processes;
         let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
         if run.is_aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_excused {

@@ -115,7 +115,7 @@ fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
         RunMark::Violation => cell.result(),
         _ if cell.runs.is_empty() => cell.result(),
         mark => {
-            let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
+            let runs = cell.results();
             let why = if cell.why.is_empty() { String::new() } else { format!("; {}", cell.why) };
             format!("{}: {}{why}", mark.name(), runs.join(", "))
         }

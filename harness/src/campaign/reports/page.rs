@@ -142,7 +142,7 @@ fn cell(summary: &Summary, cell: &CellSummary) -> Markup {
         RunMark::Violation | RunMark::Failed => "wrong",
         _ => "doubtful",
     };
-    let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
+    let runs = cell.results();
     let bites: Vec<String> = cell.bites.iter().map(|(class, count)| format!("{class} {count}")).collect();
     let title = format!(
         "{}{}{}; faults that took effect, by class: {}",

@@ -254,7 +254,7 @@ fn amount_tested(summary: &Summary) -> String {
 
     let of_asked = summary.asked.map_or(String::new(), |asked| format!(" of {asked}"));
     let runs = if summary.finished == 1 { "run" } else { "runs" };
-    let results: Vec<String> = summary.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
+    let results = summary.results();
     let results = if results.is_empty() { String::new() } else { format!(": {}", results.join(", ")) };
     format!("{}{of_asked} {runs}{results}", summary.finished)
 }

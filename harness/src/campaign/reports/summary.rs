@@ -49,6 +49,8 @@ const EXPECTED: &str = "expected";
 const RECORDED: &str = "recording only";
 /// The result of a run whose system never started.
 pub(super) const UNSTARTED: &str = "failed to start";
+/// The word for runs that are "OK, but untested".
+const UNTESTED: &str = "untested";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -157,6 +159,7 @@ impl CellSummary {
             return if recordings > 0 { RECORDED } else { "no run" }.to_owned();
         }
 
+        let word = if self.is_untested() { UNTESTED } else { word };
         let matching = match self.mark {
             // The runs of an idle cell may be listed under other results, such as a failed start.
             RunMark::Idle => all,
@@ -176,6 +179,21 @@ impl CellSummary {
     /// The number of the cell's runs with this result.
     fn count(&self, result: &str) -> u64 {
         self.runs.get(result).copied().unwrap_or(0)
+    }
+
+    /// The number of its runs with each result, in words.
+    pub(super) fn results(&self) -> Vec<String> {
+        results(&self.runs, self.untested_runs())
+    }
+
+    fn untested_runs(&self) -> u64 {
+        self.reached.as_ref().map_or(0, |reached| reached.untested_runs)
+    }
+
+    /// Whether it proves nothing because all its runs are untested.
+    fn is_untested(&self) -> bool {
+        let untested = self.untested_runs();
+        self.mark == RunMark::Idle && untested > 0 && untested == self.count(RunMark::Idle.name())
     }
 
     /// Why the cell proves nothing, if that has a reason of its own.
@@ -297,11 +315,27 @@ impl Summary {
         }
     }
 
+    /// The number of runs with each result, in words.
+    pub(super) fn results(&self) -> Vec<String> {
+        results(&self.runs, self.matrix.iter().map(CellSummary::untested_runs).fold(0, u64::saturating_add))
+    }
+
     /// The result of a cell, for a table. Nothing is `ok` in a campaign that has no verdict.
     pub(crate) fn result_of(&self, cell: &CellSummary) -> String {
         let has_verdict = matches!(Exit::of_code(self.exit), Exit::Clean | Exit::Violation);
         cell.result_as(if has_verdict { cell.mark.sign() } else { cell.mark.name() })
     }
+}
+
+/// Counts by result in words. The counts have the `untested` runs among the hardly tested ones, where scripts expect them.
+fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
+    let mut counts = counts.clone();
+    if let Some(idle) = counts.get_mut(RunMark::Idle.name()) {
+        let untested = untested.min(*idle);
+        *idle -= untested;
+        counts.insert(UNTESTED.to_owned(), untested);
+    }
+    counts.iter().filter(|(_, count)| **count > 0).map(|(result, count)| format!("{count} {result}")).collect()
 }
 
 /// The word for an exit code.

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{Chosen, Searcher, Turn};
+use crate::campaign::records::draft::Draft;
 use crate::campaign::records::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::records::outline::Outline;
-use crate::campaign::records::record::RunLine;
-use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 use crate::run::coverage::behaviours::{Observed, SeenStep};
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::RunOutcome;
 
 /// The time of a start, and of each episode. Real clusters take several times as long.
 const START: Duration = Duration::from_millis(500);
@@ -97,8 +98,7 @@ impl Simulation<'_> {
             work.runs += 1;
             work.running += took;
 
-            let mut line = RunLine::failed(k, cell, &chosen.choice.plan, "");
-            line.mark = RunMark::Held;
+            let mut line = Draft::new(k, cell, &chosen.choice.plan, Class::new(RunOutcome::Held, "")).into_line();
             line.took_ms = took.as_millis() as u64;
             self.searcher.learn(&turn, &chosen, Some(observed(&chosen)), &mut line);
             self.searcher.save_if_due(self.definition, self.folder)?;

@@ -15,8 +15,7 @@ use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
 use crate::campaign::journal::{self, Journal};
-use crate::campaign::pool::memory_limit::MemoryLimit;
-use crate::campaign::pool::{CampaignContext, WorkerPool};
+use crate::campaign::pool::{CampaignContext, WorkerPool, run_bytes};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::records::entry::Entries;
@@ -30,6 +29,8 @@ use crate::host::info;
 use crate::host::terminal::note;
 use crate::host::terminal::progress;
 use crate::host::text::quoted_path;
+use crate::runner::engine::pool::{self, Pool};
+use crate::runner::engine::scheduler::Pace;
 use crate::runner::engine::settings::Runner;
 use crate::runner::pace;
 use crate::store::folder::stamp;
@@ -89,9 +90,9 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let scratch = context.scratch()?;
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
-    let fitting = MemoryLimit::of(context.definition).map_or(usual, |memory| memory.at_first());
-    let at_once = if searcher.is_some() { usual.min(fitting) } else { 1 };
-    let retries = RetryRunner { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
+    let at_once = if searcher.is_some() { usual } else { 1 };
+    let (deadlines, run_bytes) = (deadlines(context.definition, time), run_bytes(context.definition));
+    let retries = RetryRunner { width: at_once, run_bytes, deadlines, fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
     let entries = journal.entries().clone();
     let lines = entries.lines();
@@ -100,7 +101,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let pool = WorkerPool::after(context, journal, &entries, width, time.zip(until))
         .within(Quota::open(context.folder, lines)?)
         .searching(searcher)
-        .paced(first_width(context.definition, usual).min(fitting), usual)
+        .paced(first_width(context.definition, usual), usual)
         .exploring()?;
     for line in lines {
         if let Line::Run(run) = line {
@@ -109,8 +110,9 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     }
     pool.end_if(has_returned && fails_fast);
     let mut outcome = pool.work(width)?;
-    let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
-    follow_up_rest(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
+    let pace = Pace::new(outcome.at_once.0.midpoint(outcome.at_once.1).max(1));
+    let rest = Pool::new(pool::Settings { pace, spares: 0, deadline: None, run_bytes });
+    follow_up_rest(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, &rest)?;
     let interrupted = context.is_interrupted().then(|| context.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,

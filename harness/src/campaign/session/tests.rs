@@ -35,6 +35,8 @@ use crate::campaign::summary::Summary;
 use crate::config::options::{Executor, Keep};
 use crate::executor::processes::{Ending, Interrupts, Stopper};
 use crate::host::exit::Exit;
+use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::scheduler::Attempt;
 use crate::runner::engine::settings::{Finished, Runner};
 use crate::runner::execution::{ExecutedRun, header};
 use crate::runner::trial::Failure;
@@ -242,7 +244,7 @@ impl Project {
         let judged = History::open(folder.path()).unwrap().judge_typed(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
         let execution = Ok(ExecutedRun::new(folder, judged, Ending { is_aborted: is_stopped, ..Ending::default() }));
-        Finished { execution, took: Duration::ZERO, is_stopped, is_late: false }
+        Finished { execution, took: Duration::ZERO, is_stopped, attempt: Attempt::new(RunOutcome::Held) }
     }
 }
 

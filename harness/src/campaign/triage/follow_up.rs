@@ -34,7 +34,7 @@ use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
 use crate::host::terminal::progress;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::pool;
+use crate::runner::engine::pool::Pool;
 use crate::runner::engine::real_shrink::Budget;
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::replay::PastRun;
@@ -87,7 +87,7 @@ pub(crate) fn follow_up_rest(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
     until: Option<Instant>,
-    width: usize,
+    pool: &Pool,
 ) -> Result<()> {
     let journal = Mutex::new(journal);
     let save = |regression: Option<&Regression>, entry: &Entry| {
@@ -100,19 +100,19 @@ pub(crate) fn follow_up_rest(
 
     for stage in Stage::ALL {
         let entries = journal.lock().expect("a panic ends the process").entries().clone();
-        follow_up(context, stage, &entries, &save, until, width)?;
+        follow_up(context, stage, &entries, &save, until, pool)?;
     }
     Ok(())
 }
 
-/// Replays or shrinks the new failures among these entries until this time, with `width` runs in parallel.
+/// Replays or shrinks the new failures among these entries until this time, in the places of this pool.
 pub(crate) fn follow_up(
     context: &CampaignContext<'_>,
     stage: Stage,
     entries: &Entries,
     save: &Save<'_>,
     until: Option<Instant>,
-    width: usize,
+    pool: &Pool,
 ) -> Result<()> {
     let mut all = open_failures(context, stage, entries)?;
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
@@ -122,16 +122,16 @@ pub(crate) fn follow_up(
         let (replayed, mut new): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|open| open.state.is_replayed || open.is_outlier);
         new.sort_by_key(|open| is_outage(&open.cause.property));
-        in_batches(&mut new, width, &|open, width, _| {
-            if open.try_again(until, width)? { open.save(save) } else { Ok(()) }
+        in_batches(&mut new, pool, &|open, pool, _| {
+            if open.try_again(until, pool)? { open.save(save) } else { Ok(()) }
         })?;
         all = replayed.into_iter().chain(new).collect();
     }
 
     if stage == Stage::Replay {
         all.retain(Open::needs_longer_wait);
-        return in_batches(&mut all, width, &|open, width, _| {
-            if open.wait_longer(until, width)? { open.save(save) } else { Ok(()) }
+        return in_batches(&mut all, pool, &|open, pool, _| {
+            if open.wait_longer(until, pool)? { open.save(save) } else { Ok(()) }
         });
     }
 
@@ -139,9 +139,9 @@ pub(crate) fn follow_up(
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| open.can_shrink(stage));
     all.sort_by_key(|open| (open.is_outlier, is_outage(&open.cause.property)));
-    in_batches(&mut all, width, &|open, width, batches_left| {
+    in_batches(&mut all, pool, &|open, pool, batches_left| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / batches_left);
-        open.shrink(stage, budget, width);
+        open.shrink(stage, budget, pool);
         open.save(save)
     })
 }
@@ -170,18 +170,18 @@ fn open_failures<'a>(context: &'a CampaignContext<'a>, stage: Stage, entries: &'
     Ok(all)
 }
 
-/// The work on one failure. It gets its number of simultaneous runs, and the number of batches left, including its own.
-type Work<'w> = dyn Fn(&mut Open<'_>, usize, u32) -> Result<()> + Sync + 'w;
+/// The work on one failure. It gets its share of the places, and the number of batches left, including its own.
+type Work<'w> = dyn Fn(&mut Open<'_>, &Pool, u32) -> Result<()> + Sync + 'w;
 
-/// Works on up to `width` failures at a time. The failures of a batch share `width` simultaneous runs.
-fn in_batches(all: &mut [Open<'_>], width: usize, work: &Work<'_>) -> Result<()> {
+/// Works on as many failures at a time as there are places. The failures of a batch share those.
+fn in_batches(all: &mut [Open<'_>], pool: &Pool, work: &Work<'_>) -> Result<()> {
+    let width = pool.width();
     let batches = all.len().div_ceil(width) as u32;
     for (batch, batches_left) in all.chunks_mut(width).zip((1..=batches).rev()) {
-        let at_once = batch.len();
-        let runs_each = width / at_once;
+        let places = width / batch.len();
         // `|| true` tells the pool never to stop early.
         let results =
-            pool::map(Vec::from_iter(batch), at_once, &|| true, &|open, _| work(open, runs_each, batches_left))?;
+            pool.map(Vec::from_iter(batch), places, &|| true, &|open, place| work(open, &place.pool, batches_left))?;
         results.into_iter().collect::<Result<()>>()?;
     }
     Ok(())
@@ -243,7 +243,7 @@ impl<'a> Open<'a> {
     }
 
     /// Replays the failure to learn how often it returns. Returns whether any replay had a verdict.
-    fn try_again(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+    fn try_again(&mut self, until: Option<Instant>, pool: &Pool) -> Result<bool> {
         // The regression has the plan of the first run with this failure. The example's plan may be better, so it is
         // tried instead if both have the same cause.
         let is_same_failure = self.regression.identity().symptom.cause().is(&self.cause);
@@ -257,7 +257,7 @@ impl<'a> Open<'a> {
         let Some([alone, beginning]) = plan.as_ref().zip(episode).and_then(|(plan, at)| shorter_chains(plan, at))
         else {
             let is_own_plan = plan.is_some();
-            let examination = self.replay(plan, took, until, width)?;
+            let examination = self.replay(plan, took, until, pool)?;
             if let Some(examination) = examination.as_ref().filter(|_| is_own_plan) {
                 self.keep_counts(examination, Replayed::Whole);
             }
@@ -266,12 +266,12 @@ impl<'a> Open<'a> {
 
         // Of a chain, first replay only the episode that failed.
         let episodes = beginning.plan.episodes().len() as u32;
-        let Some(mut examination) = self.replay(Some(alone.plan), took / episodes, until, width)? else {
+        let Some(mut examination) = self.replay(Some(alone.plan), took / episodes, until, pool)? else {
             return Ok(false);
         };
         // If that passes, the failure still stands. It may need the earlier episodes.
         if episodes > 1 && self.regression.percent() == 0 {
-            examination = self.replay(Some(beginning.plan), took, until, width)?.unwrap_or(examination);
+            examination = self.replay(Some(beginning.plan), took, until, pool)?.unwrap_or(examination);
         }
         self.keep_counts(&examination, Replayed::Part);
 
@@ -291,12 +291,12 @@ impl<'a> Open<'a> {
         plan: Option<Plan>,
         took: Duration,
         until: Option<Instant>,
-        width: usize,
+        pool: &Pool,
     ) -> Result<Option<Examination>> {
         let cell = self.cell();
         // No try begins that would probably end after `until`. A search also stops the running ones at that time.
         let search_deadline = if cell.system.search.is_some() { until } else { None };
-        let time = TimeLeft::new(until, took).bounded(search_deadline, width);
+        let time = TimeLeft::new(until, took).bounded(search_deadline);
         if self.context.is_interrupted() || !time.is_enough() {
             return Ok(None);
         }
@@ -313,7 +313,7 @@ impl<'a> Open<'a> {
         // failure still stands, so that is no error.
         let scratch = self.context.scratch()?;
         let runner = tried.settings_in(cell, &self.context.definition.base).and_then(RunSettings::runner);
-        let Ok(examination) = runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)) else {
+        let Ok(examination) = runner.and_then(|runner| tried.examine_with(&runner, pool, scratch.path(), &time)) else {
             return Ok(None);
         };
         for (cause, replay) in &examination.others {
@@ -337,7 +337,7 @@ impl<'a> Open<'a> {
     }
 
     /// Finds out whether the system was slow or stuck. Returns whether it has tried.
-    fn wait_longer(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+    fn wait_longer(&mut self, until: Option<Instant>, pool: &Pool) -> Result<bool> {
         if self.context.is_interrupted() {
             return Ok(false);
         }
@@ -349,7 +349,8 @@ impl<'a> Open<'a> {
             settings: cell.settings().on(Executor::Processes),
             cause: &self.cause,
             scratch: scratch.path(),
-            runs: if self.regression.percent() == 100 { 1 } else { width },
+            runs: if self.regression.percent() == 100 { 1 } else { pool.width() },
+            pool,
             until,
             goes_on: &|| !self.context.is_interrupted(),
         };

@@ -13,7 +13,7 @@ use temblor_workloads::plan::Plan;
 use crate::campaign::regression::try_result::{Needed, Probe, TryResult};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::pool;
+use crate::runner::engine::pool::Pool;
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::replay::PastRun;
@@ -32,6 +32,7 @@ pub(super) struct LongerWait<'a> {
     pub scratch: &'a Path,
     /// So many runs are made in parallel, since not each may have the failure.
     pub runs: usize,
+    pub pool: &'a Pool,
     pub until: Option<Instant>,
     pub goes_on: &'a dyn Fn() -> bool,
 }
@@ -70,8 +71,8 @@ impl LongerWait<'_> {
         let runner = self.settings.runner()?;
         let probe = Probe { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &Needed::AnyFault };
         let goes_on = || (self.goes_on)() && self.until.is_none_or(|until| Instant::now() < until);
-        let courses = pool::map(vec![(); self.runs], self.runs, &goes_on, &|(), stop| {
-            let finished = runner.run(&plan, self.scratch, stop);
+        let courses = self.pool.map(vec![(); self.runs], 1, &goes_on, &|(), place| {
+            let finished = place.run(&runner, &plan, self.scratch);
             let run = finished.execution.ok().filter(|_| !finished.is_stopped)?;
             course(&probe, &run, bound, longer)
         })?;

@@ -40,7 +40,9 @@ use crate::campaign::settings::definition::{Budget, Definition};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::text::counted;
+use crate::report::violations::limit_of;
 use crate::runner::engine::cause::Cause;
+use crate::runner::engine::pool::Pool;
 use crate::runner::engine::shrink::Limit;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
@@ -125,6 +127,7 @@ pub(crate) fn of_cause(
 
     pick_free_name(context, cell, &mut regression, earlier)?;
     line.learn(&regression);
+    line.sentence.extend(limit_of(&folder).map(|limit| format!("; {limit}")));
     line.was_hidden = was_hidden(context, cell, &failed.property);
     Ok((Triaged { line, regression }, state))
 }
@@ -289,8 +292,7 @@ pub(crate) fn failure_rate_note(Regression { found, plan, .. }: &Regression) -> 
 /// # Errors
 /// The journal or the regressions can't be read or written.
 pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
-    // 1: one run at a time.
-    follow_up_rest(context, journal, until, 1)
+    follow_up_rest(context, journal, until, &Pool::of_width(1, Executor::Processes))
 }
 
 /// Whether a regression can stand for a cell's failures: it has the cell's system and options, under any workload. It

@@ -13,7 +13,7 @@ use crate::host::terminal::{Paint, answer_in_colours, is_watched};
 use crate::host::text::counted;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::roster;
-use crate::report::violations::{Violation, in_full, is_broken, notes_of, violations};
+use crate::report::violations::{Violation, in_full, is_broken, limit_of, notes_of, violations};
 use crate::report::{explanation, reading, summary};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::sources::explore::ACCOUNT;
@@ -67,6 +67,9 @@ pub(super) fn in_words(path: &Path, history: &History, verdict: &Verdict, all: b
     for violation in &violations[..full] {
         text.push_str(&in_full(path, history, *violation, style)?);
         text.push('\n');
+    }
+    if let Some(limit) = history.folder().and_then(limit_of) {
+        text.push_str(&format!("note: {limit}\n\n"));
     }
     text.push_str(&rest(verdict, &violations[full..], full, style));
     Ok(format!("{}\n", text.trim_end()))

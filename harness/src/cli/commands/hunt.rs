@@ -21,7 +21,7 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
 use crate::host::text::{counted, seconds, suggested, wrap};
-use crate::runner::engine::pool;
+use crate::runner::engine::pool::Pool;
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::{
     Hunt, HuntResult, Quiet, listen as run_and_count, plan, reduce, reduce_in_lockstep, search as hunt_bug,
@@ -91,7 +91,7 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
 fn hunt_all(args: &HuntArgs, entries: &[&'static BugEntry], folder: &Path) -> Result<Vec<Hunt>> {
     let starts =
         Vec::from_iter(entries.iter().flat_map(|entry| (1..=args.starts).map(move |nth| (*entry, nth * STRIDE))));
-    let searches = pool::map(starts, workers(args), &|| true, &|(entry, start), _| {
+    let searches = Pool::of_width(workers(args), args.executor).map(starts, 1, &|| true, &|(entry, start), _| {
         hunt_one(args, entry, start, folder).inspect(|search| note(&search_line(search, start)))
     })?;
     searches.into_iter().collect()
@@ -174,9 +174,12 @@ fn share(args: &HuntArgs) -> u64 {
 
 /// Runs the correct algorithms, each with its share of the runs.
 fn run_correct_algorithms(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quiet)>> {
-    let all = pool::map(Vec::from_iter(ALGORITHMS), workers(args), &|| true, &|algorithm, _| {
-        run_correct(args, algorithm, folder).map(|quiet| (algorithm, quiet))
-    })?;
+    let all = Pool::of_width(workers(args), args.executor).map(
+        Vec::from_iter(ALGORITHMS),
+        1,
+        &|| true,
+        &|algorithm, _| run_correct(args, algorithm, folder).map(|quiet| (algorithm, quiet)),
+    )?;
     all.into_iter().collect()
 }
 

@@ -43,7 +43,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     explore_typed(&trials, args.seed, uses_feedback, &mut |plan, is_of_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
         runs += 1;
-        let outcome = RunOutcome::of(&trial.judged);
+        let outcome = Tolerance::HUNT.apply(RunOutcome::of(&trial.judged));
         let verdict = &trial.judged.verdict;
         tally.add(&outcome);
         match outcome {

@@ -17,14 +17,16 @@ static OUTER_PROC: OnceLock<File> = OnceLock::new();
 /// does not exist, or the outside is invisible (no /proc, or a kernel older than Linux 5.3).
 pub fn outer_pid(pid: Pid) -> Option<Pid> {
     let process = process::open_pid(pid).ok()?;
-    let proc = match OUTER_PROC.get() {
-        Some(directory) => format!("/proc/self/fd/{}", directory.as_raw_fd()),
-        None => "/proc".to_owned(),
-    };
+    let proc = outer_proc();
     // For such a descriptor, the kernel shows the pid in the namespace of this /proc.
     let shown = fs::read_to_string(format!("{proc}/self/fdinfo/{}", process.as_raw_fd())).ok()?;
     let number = shown.lines().find_map(|line| line.strip_prefix("Pid:"))?.trim().parse().ok()?;
     (number > 0).then(|| Pid::from_raw(number))
+}
+
+/// The path of the /proc that shows the processes outside of our namespace too.
+pub(crate) fn outer_proc() -> String {
+    OUTER_PROC.get().map_or("/proc".to_owned(), |directory| format!("/proc/self/fd/{}", directory.as_raw_fd()))
 }
 
 /// A process in /proc.

@@ -1,21 +1,25 @@
-//! What every command that makes many runs has in common. Commands differ only in where their plans come from.
+//! What every command that makes many runs has in common. Commands differ in where their plans come from, in when
+//! they repeat a run (`scheduler::Policy`), and in what they accept (`tally::Tolerance`).
 //!
 //! | module | decides |
 //! | --- | --- |
 //! | `settings` | how a plan is run, and so how a run is repeated |
-//! | `pool` | when runs start and stop, and on which threads |
-//! | `outcome`, `effects` | what one run proved |
+//! | `scheduler` | when runs start, stop and are repeated |
+//! | `pool` | on which threads they run |
+//! | `outcome`, `class`, `effects` | what one run proved |
 //! | `undecided` | why a run has no verdict |
 //! | `tally`, `starts` | what many runs proved |
 //! | `cause` | whether two failures are the same |
 //! | `shrink`, `real_shrink` | the smallest plan with the same failure |
 
 pub(crate) mod cause;
+pub(crate) mod class;
 pub(crate) mod effects;
 pub(crate) mod fix;
 pub(crate) mod outcome;
 pub(crate) mod pool;
 pub(crate) mod real_shrink;
+pub(crate) mod scheduler;
 pub(crate) mod settings;
 pub(crate) mod shrink;
 pub(crate) mod starts;

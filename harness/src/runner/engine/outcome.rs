@@ -6,6 +6,8 @@ use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
 use crate::host::exit::Exit;
+use crate::report::summary::is_tested;
+use crate::report::unexercised::IMPLIED;
 
 /// What one run proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,16 @@ pub(crate) enum RunOutcome {
 /// What a run did not test, the largest gap last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Gap {
+    /// The verdict is "OK, but untested", because only `eventual-leadership` was exercised, and without a fault.
+    LeaderUnderFaults,
+    /// The verdict is "OK, but untested", because no promise was exercised.
+    Promises,
+    /// The verdict is OK, but the system promises only to survive and to recover.
+    AllButSurvival,
+    /// A search ran it without faults, only to record steps or calls.
+    Recording,
+    /// The planted bug did not show.
+    PlantedBug,
     /// The system served, and some faults had an effect, but a requested one had none.
     SomeFaults,
     /// The system served, but no fault had an effect.
@@ -69,7 +81,12 @@ impl RunOutcome {
     /// Like [`RunOutcome::of`], for a verdict whose reasons were stored apart from it.
     pub fn new(verdict: &Verdict, reasons: &[Reason]) -> Self {
         match &verdict.outcome {
-            Outcome::Clean => Self::Held,
+            Outcome::Clean => match (is_tested(verdict), checks(verdict)) {
+                (true, 1..) => Self::Held,
+                (true, 0) => Self::untested(Gap::AllButSurvival),
+                (false, 1..) => Self::untested(Gap::LeaderUnderFaults),
+                (false, 0) => Self::untested(Gap::Promises),
+            },
             Outcome::Violation => Self::Failed,
             Outcome::Nothing(_) if matches!(reasons, [Reason::NeverStarted { .. }]) => {
                 Self::Undecided(Doubt::NeverStarted)
@@ -117,7 +134,7 @@ impl RunOutcome {
     pub fn with_exit(judged: &TypedVerdict, exit: Exit) -> Self {
         match (Self::of(judged), exit) {
             (_, Exit::Failed) => Self::Undecided(Doubt::Harness),
-            (Self::Held, Exit::Inconclusive) => Self::Undecided(Doubt::Unchecked),
+            (_, Exit::Inconclusive) if judged.verdict.outcome == Outcome::Clean => Self::Undecided(Doubt::Unchecked),
             (outcome, _) => outcome,
         }
     }
@@ -145,6 +162,12 @@ impl Gap {
     pub fn is_of_faults(self) -> bool {
         self <= Self::AllFaults
     }
+}
+
+/// How often a promise could have been broken. Survival alone proves nothing about a node's actions.
+pub(super) fn checks(verdict: &Verdict) -> u64 {
+    let promised = verdict.properties.iter().filter(|judged| judged.standing == Standing::Promised);
+    promised.filter(|judged| !IMPLIED.contains(&judged.property.as_str())).map(|judged| judged.exercised).sum()
 }
 
 /// Whether the run has shown that the system comes back after its faults.

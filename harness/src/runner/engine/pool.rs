@@ -1,139 +1,329 @@
-//! Runs jobs in parallel, and stops those whose result is no longer needed.
+//! Executes the commands of a [`Scheduler`], and gives it the time and the host's measurements.
 //!
-//! A [`Source`] makes all decisions, on the caller's thread. Each job has a thread to itself, so that judging one run never
-//! delays the controller of another.
+//! A [`Source`] offers jobs and gets their results, on the caller's thread. Each job has a thread to itself, so that judging one
+//! run never delays the controller of another. A job runs its plans through its [`Place`].
+
+mod place;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Mutex;
 use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use self::place::Reply;
+pub(crate) use self::place::{Place, Repeated};
+use super::scheduler::{Command, Input, JobId, Limits, Pace, Resource, Scheduler};
+use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, Stopper};
+use crate::host::limits::Meter;
 
 /// How often the pool consults its source while no job ends.
 const LOOK: Duration = Duration::from_millis(20);
 /// A job gets as much stack as the main thread usually has.
 const STACK_BYTES: usize = 8 << 20;
+/// The bytes that a run is taken to need at least.
+pub(crate) const RUN_BYTES_MIN: u64 = 100_000_000;
+/// Under a limit, a run is taken to need so much until one has ended. Exceeding a limit may end the whole command.
+const LIMITED_RUN_BYTES: u64 = 2_000_000_000;
+const LIMITED_RUN_TASKS: u64 = 1_000;
 
-/// Chooses the jobs of a pool, and gets their results. The pool ends when no job runs and the source has none.
+/// Offers the jobs of a pool, and gets their results. The pool ends when no job runs and the source has none.
 pub(crate) trait Source<'a> {
     type Output: Send + 'a;
 
-    /// The job to start now, beside so many others.
-    fn next(&mut self, running: usize) -> Option<Job<'a, Self::Output>>;
+    /// The job to begin now, when so many places are free.
+    fn next(&mut self, free: usize) -> Option<Job<'a, Self::Output>>;
 
     /// Whether a running job is still needed. If not, the pool interrupts it.
     fn wants(&self, id: u64) -> bool;
 
     /// Takes the result of a job, even of an interrupted one.
     fn finished(&mut self, id: u64, output: Self::Output);
+
+    /// Does what is due, such as showing a status. The pool calls it many times a second.
+    fn look(&mut self) {}
 }
 
 /// Work for one thread.
 pub(crate) struct Job<'a, T> {
     id: u64,
-    work: Box<dyn FnOnce(&Interrupts) -> T + Send + 'a>,
+    places: usize,
+    work: Box<dyn FnOnce(&Place) -> T + Send + 'a>,
 }
 
 impl<'a, T> Job<'a, T> {
-    /// A job with an id that no running one has. Its argument tells it when to stop.
-    pub fn new(id: u64, work: impl FnOnce(&Interrupts) -> T + Send + 'a) -> Self {
-        Self { id, work: Box::new(work) }
+    /// A job with an id that no running one of its source has.
+    pub fn new(id: u64, work: impl FnOnce(&Place) -> T + Send + 'a) -> Self {
+        Self { id, places: 1, work: Box::new(work) }
+    }
+
+    /// The same with places for so many jobs of its own. They start their runs as the host gets room for them.
+    pub fn with_places(self, places: usize) -> Self {
+        Self { places, ..self }
     }
 }
 
-/// Runs all jobs of a source. If the host allows few threads, fewer jobs run at once.
-///
-/// # Errors
-/// The host allows no thread at all.
-pub(crate) fn run<'a, S: Source<'a>>(source: &mut S) -> Result<()> {
-    let (queue, jobs) = mpsc::channel();
-    let (results, ended) = mpsc::channel();
-    let jobs = Mutex::new(jobs);
-    thread::scope(|scope| {
-        // The workers end when this is dropped.
-        let queue = queue;
-        let mut running: BTreeMap<u64, Stopper> = BTreeMap::new();
-        let mut workers = 0;
-        loop {
+/// The places of a whole command, or those of one job.
+#[derive(Clone)]
+pub(crate) struct Pool {
+    shared: Arc<Shared>,
+    parent: Option<JobId>,
+}
+
+struct Shared {
+    state: Mutex<State>,
+    /// Signals that a job has a reply.
+    replied: Condvar,
+}
+
+struct State {
+    scheduler: Scheduler,
+    begun: Instant,
+    meter: Option<Meter>,
+    jobs: BTreeMap<JobId, Handles>,
+    next_job: JobId,
+}
+
+/// The ends by which the scheduler's commands reach a job.
+struct Handles {
+    job: Stopper,
+    attempt: Option<Stopper>,
+    reply: Option<Reply>,
+}
+
+/// How a pool uses the host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub pace: Pace,
+    /// How many runs may hang while others take their places.
+    pub spares: usize,
+    pub deadline: Option<Instant>,
+    /// The bytes that a run is taken to need until one has ended; `None` if the runs start no processes.
+    pub run_bytes: Option<u64>,
+}
+
+impl Settings {
+    /// For at most so many runs at once, without a deadline.
+    pub fn new(width: usize, executor: Executor) -> Self {
+        let run_bytes = (executor == Executor::Processes && width > 1).then_some(RUN_BYTES_MIN);
+        Self { pace: Pace::new(width), spares: 0, deadline: None, run_bytes }
+    }
+}
+
+impl Pool {
+    pub fn new(Settings { pace, spares, deadline, run_bytes }: Settings) -> Self {
+        let begun = Instant::now();
+        let mut meter = run_bytes.map(|_| Meter::new());
+        let limits = meter.as_mut().zip(run_bytes).map(|(meter, run_bytes)| first_limits(meter, run_bytes));
+        let deadline = deadline.map(|deadline| deadline.saturating_duration_since(begun));
+        let scheduler = Scheduler::new(pace, spares, limits.unwrap_or_default(), deadline);
+        let state = Mutex::new(State { scheduler, begun, meter, jobs: BTreeMap::new(), next_job: 0 });
+        Self { shared: Arc::new(Shared { state, replied: Condvar::new() }), parent: None }
+    }
+
+    /// A pool for at most so many runs at once.
+    pub fn of_width(width: usize, executor: Executor) -> Self {
+        Self::new(Settings::new(width, executor))
+    }
+
+    /// The number of its places.
+    pub fn width(&self) -> usize {
+        self.state().scheduler.width(self.parent)
+    }
+
+    pub fn pace(&self) -> Pace {
+        *self.state().scheduler.pace()
+    }
+
+    /// Reports the share of the processors that was busy lately, in percent, and whether most runs are still starting.
+    pub fn report_load(&self, busy: u64, are_starting: bool) {
+        self.tell(Input::Load { busy, are_starting });
+    }
+
+    /// Runs all jobs of a source. If the host allows few threads, fewer jobs run at once.
+    ///
+    /// # Errors
+    /// The host allows no thread at all.
+    pub fn run<'a, S: Source<'a>>(&self, source: &mut S) -> Result<()> {
+        let (queue, jobs) = mpsc::channel();
+        let (results, ended) = mpsc::channel();
+        let jobs = Mutex::new(jobs);
+        thread::scope(|scope| {
+            // The workers end when this is dropped.
+            let queue = queue;
+            // By the source's ids.
+            let mut running: BTreeMap<u64, JobId> = BTreeMap::new();
+            let mut workers = 0;
             loop {
-                if workers == running.len() {
-                    match thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, || work(&jobs, &results)) {
-                        Ok(_) => workers += 1,
-                        Err(_) if workers > 0 => break,
-                        Err(error) => return Err(error).context("failed to start a thread"),
+                source.look();
+                while let free @ 1.. = self.vacancies() {
+                    if workers == running.len() {
+                        let worker = thread::Builder::new().stack_size(STACK_BYTES);
+                        match worker.spawn_scoped(scope, || work(&jobs, &results)) {
+                            Ok(_) => workers += 1,
+                            Err(_) if workers > 0 => break,
+                            Err(error) => return Err(error).context("failed to start a thread"),
+                        }
+                    }
+                    let Some(job) = source.next(free) else { break };
+                    let place = self.begin(job.places);
+                    assert!(running.insert(job.id, place.id).is_none(), "two running jobs have the same id");
+                    queue.send((job, place)).expect("the receiver outlives this scope");
+                }
+                if running.is_empty() {
+                    return Ok(());
+                }
+
+                if let Ok((id, output)) = ended.recv_timeout(LOOK) {
+                    self.finish(running.remove(&id).expect("it was running"));
+                    source.finished(id, output.unwrap_or_else(|panic| self.abandon(&running, panic)));
+                }
+                for (id, job) in &running {
+                    if !source.wants(*id) {
+                        self.cancel(*job);
                     }
                 }
-                let Some(job) = source.next(running.len()) else { break };
-                let (interrupts, stopper) = Interrupts::stoppable();
-                assert!(running.insert(job.id, stopper).is_none(), "two running jobs have the same id");
-                queue.send((job, interrupts)).expect("the receiver outlives this scope");
+                self.tick();
             }
-            if running.is_empty() {
-                return Ok(());
-            }
-            if let Ok((id, output)) = ended.recv_timeout(LOOK) {
-                running.remove(&id);
-                source.finished(id, output.unwrap_or_else(|panic| resume_unwind(panic)));
-            }
-            for (id, stopper) in &running {
-                if !source.wants(*id) {
-                    stopper.stop();
-                }
-            }
-        }
-    })
-}
+        })
+    }
 
-fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Interrupts)>>, results: &Sender<(u64, thread::Result<T>)>) {
-    loop {
-        let next = jobs.lock().expect("waiting for a job can't panic").recv();
-        let Ok((job, interrupts)) = next else { return };
-        let output = catch_unwind(AssertUnwindSafe(|| (job.work)(&interrupts)));
-        results.send((job.id, output)).expect("the receiver outlives the workers");
+    /// Applies a function to each item in a job with so many places, and returns the results in the order of the items. Once
+    /// `goes_on` refuses, it interrupts the running jobs and leaves out the rest.
+    ///
+    /// # Errors
+    /// The host allows no thread at all.
+    pub fn map<I: Send, T: Send>(
+        &self,
+        items: Vec<I>,
+        places: usize,
+        goes_on: &dyn Fn() -> bool,
+        work: &(dyn Fn(I, &Place) -> T + Sync),
+    ) -> Result<Vec<T>> {
+        let mut source = Items { items: items.into_iter(), begun: 0, places, goes_on, work, results: BTreeMap::new() };
+        self.run(&mut source)?;
+        Ok(source.results.into_values().collect())
+    }
+
+    /// Does a job on the caller's thread, however many there are already. Only its runs may have to wait.
+    pub fn run_here<T>(&self, work: impl FnOnce(&Place) -> T) -> T {
+        let place = self.begin(1);
+        let output = catch_unwind(AssertUnwindSafe(|| work(&place)));
+        self.finish(place.id);
+        output.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+
+    fn vacancies(&self) -> usize {
+        self.state().scheduler.vacancies(self.parent)
+    }
+
+    fn begin(&self, places: usize) -> Place {
+        let (interrupts, stopper) = Interrupts::stoppable();
+        let mut state = self.state();
+        let job = state.next_job;
+        state.next_job += 1;
+        state.jobs.insert(job, Handles { job: stopper, attempt: None, reply: None });
+        drop(state);
+
+        self.tell(Input::Begun { job, parent: self.parent, places });
+        Place { id: job, pool: Self { shared: Arc::clone(&self.shared), parent: Some(job) }, interrupts }
+    }
+
+    fn cancel(&self, job: JobId) {
+        self.state().jobs[&job].job.stop();
+        self.tell(Input::Cancelled { job });
+    }
+
+    fn finish(&self, job: JobId) {
+        self.tell(Input::Finished { job });
+        self.state().jobs.remove(&job);
+    }
+
+    /// Passes on the panic of a job. The others would wait for this thread forever, so they are stopped first.
+    fn abandon<T>(&self, running: &BTreeMap<u64, JobId>, panic: Box<dyn std::any::Any + Send>) -> T {
+        for job in running.values() {
+            self.cancel(*job);
+        }
+        resume_unwind(panic)
+    }
+
+    /// Gives the scheduler the time, and the host's room if a measurement is due.
+    fn tick(&self) {
+        let mut state = self.state();
+        let room = state.meter.as_mut().and_then(Meter::measure_if_due);
+        let now = state.begun.elapsed();
+        self.execute(&mut state, Input::Tick { now, room });
+    }
+
+    fn tell(&self, input: Input) {
+        self.execute(&mut self.state(), input);
+    }
+
+    fn execute(&self, state: &mut State, input: Input) {
+        for command in state.scheduler.handle(input) {
+            let (Command::Start { job } | Command::Stop { job } | Command::Record { job, .. }) = command;
+            let handles = state.jobs.get_mut(&job).expect("the job has begun");
+            match command {
+                Command::Start { .. } => {
+                    let (interrupts, stopper) = Interrupts::stoppable();
+                    handles.attempt = Some(stopper);
+                    handles.reply = Some(Reply::Start(interrupts));
+                }
+                Command::Stop { .. } => handles.attempt.iter().for_each(Stopper::stop),
+                Command::Record { attempts, next, .. } => handles.reply = Some(Reply::Record(attempts, next)),
+            }
+            self.shared.replied.notify_all();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.shared.state.lock().expect("a panic ends the process")
     }
 }
 
-/// Applies a function to so many items at a time, and returns the results in the order of the items. Once `goes_on` refuses, it
-/// interrupts the running jobs and leaves out the rest.
-///
-/// # Errors
-/// The host allows no thread at all.
-pub(crate) fn map<I: Send, T: Send>(
-    items: Vec<I>,
-    width: usize,
-    goes_on: &dyn Fn() -> bool,
-    work: &(dyn Fn(I, &Interrupts) -> T + Sync),
-) -> Result<Vec<T>> {
-    let mut source = Items { items: items.into_iter(), begun: 0, width, goes_on, work, results: BTreeMap::new() };
-    run(&mut source)?;
-    Ok(source.results.into_values().collect())
+/// The limits before any run, which is taken to need so many bytes.
+fn first_limits(meter: &mut Meter, run_bytes: u64) -> Limits {
+    let room = meter.measure();
+    let guess = if meter.has_memory_limit() { LIMITED_RUN_BYTES } else { run_bytes };
+    Limits::new(
+        room.memory.map(|free| Resource::new(free, RUN_BYTES_MIN, guess)),
+        room.tasks.map(|free| Resource::new(free, 1, LIMITED_RUN_TASKS)),
+    )
+}
+
+fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Place)>>, results: &Sender<(u64, thread::Result<T>)>) {
+    loop {
+        let next = jobs.lock().expect("waiting for a job can't panic").recv();
+        let Ok((job, place)) = next else { return };
+        let output = catch_unwind(AssertUnwindSafe(|| (job.work)(&place)));
+        results.send((job.id, output)).expect("the receiver outlives the workers");
+    }
 }
 
 struct Items<'a, I, T> {
     items: std::vec::IntoIter<I>,
     begun: u64,
-    width: usize,
+    places: usize,
     goes_on: &'a dyn Fn() -> bool,
-    work: &'a (dyn Fn(I, &Interrupts) -> T + Sync),
+    work: &'a (dyn Fn(I, &Place) -> T + Sync),
     results: BTreeMap<u64, T>,
 }
 
 impl<'a, I: Send, T: Send> Source<'a> for Items<'a, I, T> {
     type Output = T;
 
-    fn next(&mut self, running: usize) -> Option<Job<'a, T>> {
-        if running >= self.width || !(self.goes_on)() {
+    fn next(&mut self, _: usize) -> Option<Job<'a, T>> {
+        if !(self.goes_on)() {
             return None;
         }
         let item = self.items.next()?;
         let work = self.work;
         self.begun += 1;
-        Some(Job::new(self.begun, move |interrupts| work(item, interrupts)))
+        Some(Job::new(self.begun, move |place| work(item, place)).with_places(self.places))
     }
 
     fn wants(&self, _: u64) -> bool {

@@ -8,16 +8,21 @@ use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_workloads::plan::Plan;
 
+use super::class::Class;
+use super::outcome::{Doubt, RunOutcome};
+use super::scheduler::Attempt;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute_capturing, open, open_as};
-use crate::runner::host_limits;
+use crate::runner::expected::sort;
+use crate::runner::host_limits::{limit_behind, limit_behind_error};
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
+use crate::store::record::facts::Blame;
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System};
 
@@ -48,8 +53,7 @@ pub(crate) struct Finished {
     /// How long it took, with the judgement.
     pub took: Duration,
     pub is_stopped: bool,
-    /// Whether the host was too busy for a verdict.
-    pub is_late: bool,
+    pub attempt: Attempt,
 }
 
 impl RunSettings {
@@ -120,29 +124,61 @@ impl Runner {
         plan: &Plan,
         folder: RunFolder,
         interrupts: &Interrupts,
-        mut capture: Option<&mut Capture>,
+        capture: Option<&mut Capture>,
     ) -> Result<ExecutedRun> {
         let path = folder.path().to_owned();
-        let spec = self.spec(plan, &path);
-        let mut execute_in = |folder| block_on(execute_capturing(&spec, folder, interrupts, capture.as_deref_mut()));
-        match self.settings.executor {
-            Executor::Processes => host_limits::execute(folder, interrupts, || self.open_at(plan, &path), execute_in),
-            Executor::Lockstep | Executor::Sim => execute_in(folder),
-        }
+        block_on(execute_capturing(&self.spec(plan, &path), folder, interrupts, capture))
     }
 
     /// Runs a plan in the folder that was opened for it.
     pub fn run_in(&self, plan: &Plan, folder: Result<RunFolder>, interrupts: &Interrupts) -> Finished {
         let begun = Instant::now();
         let execution = folder.and_then(|folder| self.execute(plan, folder, interrupts, None));
+        let attempt = attempt(&execution, &self.settings.system, plan);
         // A run that was only being judged when it was stopped is whole.
-        let is_whole = execution.as_ref().is_ok_and(|run| !run.is_aborted);
-        let is_late = execution.as_ref().is_ok_and(|ExecutedRun { record, is_aborted, .. }| {
-            let is_judged = matches!(Exit::from(record.verdict()), Exit::Clean | Exit::Violation);
-            !is_judged && (*is_aborted || was_late(record.facts(), self.settings.system.bound_ms(plan)))
-        });
-        Finished { execution, took: begun.elapsed(), is_stopped: interrupts.count() > 0 && !is_whole, is_late }
+        Finished { execution, took: begun.elapsed(), is_stopped: interrupts.count() > 0 && attempt.is_aborted, attempt }
     }
+}
+
+/// What the scheduler has to know about a run of this plan.
+pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &Plan) -> Attempt {
+    let run = match execution {
+        Ok(run) => run,
+        Err(error) => return broken_attempt(error),
+    };
+    let record = &run.record;
+    let exit = Exit::from(record.verdict());
+    let outcome = if run.exit() == exit {
+        let sorted = sort(&system.expected_failures(), &record.judged, record.path());
+        Class::of(&record.judged, &sorted, Some(record), system).outcome
+    } else {
+        RunOutcome::with_exit(&record.judged, run.exit())
+    };
+
+    let mut attempt = attempt_with(outcome, run, system, plan);
+    // The pace only has to fall if lateness costs verdicts.
+    attempt.is_late &= !matches!(exit, Exit::Clean | Exit::Violation);
+    attempt
+}
+
+/// The same for a run whose outcome is known.
+pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &System, plan: &Plan) -> Attempt {
+    let record = &run.record;
+    let has_checker_failed = record.judged.checker_error.is_some() && !outcome.never_started();
+    Attempt {
+        is_late: was_late(record.facts(), system.bound_ms(plan)),
+        is_aborted: run.is_aborted,
+        // A node that exits in the same way at each start would do so again.
+        is_final: has_checker_failed || matches!(record.facts().blame, Some(Blame::ExitsOf(_))),
+        limit: limit_behind(record),
+        ..Attempt::new(outcome)
+    }
+}
+
+/// The same for a run that ended with an error.
+pub(crate) fn broken_attempt(error: &anyhow::Error) -> Attempt {
+    let outcome = RunOutcome::Undecided(Doubt::Harness);
+    Attempt { is_aborted: true, limit: limit_behind_error(error), ..Attempt::new(outcome) }
 }
 
 /// How long a run of a plan may take to reach its verdict, even if the system hangs. A run that takes longer is stopped.

@@ -4,16 +4,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::outcome::{Doubt, Gap, RunOutcome};
-use super::starts::{StartProblem, Starts};
+use super::starts::{StartProblem, Starts, is_too_often};
 use crate::host::exit::Exit;
 use crate::host::text::counted;
 
 /// At most one run in so many may lack a verdict because the host was late.
-pub(crate) const LATE_ONE_IN: u64 = 100;
+const LATE_ONE_IN: u64 = 100;
+/// The gaps of runs whose verdict is OK.
+const OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::AllButSurvival];
 
 /// What a command accepts among runs without a violation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tolerance {
+    /// The gaps with which a run still counts as held.
+    accepted_gaps: &'static [Gap],
     /// At most one run in so many may be untested. `None`: any number, as long as one run tested something.
     untested_one_in: Option<u64>,
     /// Whether failed starts fall under the rule of [`Starts`]. Otherwise each is undecided.
@@ -24,27 +28,31 @@ pub(crate) struct Tolerance {
 
 impl Tolerance {
     /// For a series of `--runs N`. The user expects N runs of evidence, so nearly all have to test something.
-    pub const RUNS: Self = Self { untested_one_in: Some(10), excuses_failed_starts: true, needs_only_recovery: false };
+    pub const RUNS: Self = Self {
+        accepted_gaps: &OF_OK_RUNS,
+        untested_one_in: Some(10),
+        excuses_failed_starts: true,
+        needs_only_recovery: false,
+    };
     /// For `hunt`, where a system that fails to start is a finding.
     pub const HUNT: Self = Self { excuses_failed_starts: false, ..Self::RUNS };
     /// For campaigns and searches. Their plans are short or aimed, and often miss on a correct system.
-    pub const SEARCH: Self = Self { untested_one_in: None, ..Self::RUNS };
+    pub const SEARCH: Self = Self { accepted_gaps: &[Gap::LeaderUnderFaults], untested_one_in: None, ..Self::RUNS };
     /// For `Check`, which has tried a start again before it counts the run.
-    pub const CHECK: Self = Self { excuses_failed_starts: false, ..Self::SEARCH };
+    pub const CHECK: Self = Self { untested_one_in: None, ..Self::HUNT };
     /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test something.
     pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
 
     /// What an outcome counts as in a command with this tolerance.
     pub fn apply(self, outcome: RunOutcome) -> RunOutcome {
-        if !self.needs_only_recovery {
-            return outcome;
-        }
         // A gap names what the run did not test.
         match outcome.gap() {
+            Some(gap) if self.accepted_gaps.contains(&gap) => RunOutcome::Held,
+            _ if !self.needs_only_recovery => outcome,
             Some(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Held,
             Some(Gap::Everything) => RunOutcome::Undecided(Doubt::Unchecked),
             // A property that lacks the requests which it is about has not held in this state.
-            Some(Gap::Events) | None => outcome,
+            _ => outcome,
         }
     }
 }
@@ -56,6 +64,8 @@ pub(crate) struct Tally {
     pub runs: u64,
     pub failed: u64,
     pub expected: u64,
+    /// The runs that are "OK, but untested".
+    pub unexercised: u64,
     /// The runs hardly tested, and among them those that tested nothing.
     pub untested: u64,
     empty: u64,
@@ -66,6 +76,8 @@ pub(crate) struct Tally {
     pub late: u64,
     pub declared: u64,
     not_executed: u64,
+    /// The attempts that were repeated because the host was late.
+    pub late_attempts: u64,
     pub starts: Starts,
     /// In how many runs each requested fault had no effect.
     missed: BTreeMap<String, u64>,
@@ -81,6 +93,7 @@ pub(crate) enum Objection {
     NothingTested,
     Undecided(u64),
     TooManyLate(u64),
+    TooManyLateAttempts(u64),
     NoEffect { fault: String },
     TooManyUntested { one_in: u64 },
 }
@@ -92,11 +105,13 @@ impl Tally {
             runs: 0,
             failed: 0,
             expected: 0,
+            unexercised: 0,
             untested: 0,
             empty: 0,
             partial: 0,
             undecided: 0,
             not_executed: 0,
+            late_attempts: 0,
             late: 0,
             declared: 0,
             starts: Starts::default(),
@@ -113,7 +128,10 @@ impl Tally {
         if self.tolerance.excuses_failed_starts {
             self.starts.add_many(outcome, count);
         }
-        match outcome {
+        if matches!(outcome.gap(), Some(Gap::Promises | Gap::LeaderUnderFaults)) {
+            self.unexercised += count;
+        }
+        match &self.tolerance.apply(outcome.clone()) {
             RunOutcome::Held => {}
             RunOutcome::Failed => self.failed += count,
             RunOutcome::Expected => self.expected += count,
@@ -136,12 +154,6 @@ impl Tally {
         for name in missed {
             *self.missed.entry(name.clone()).or_default() += count;
         }
-    }
-
-    /// Takes back a run on a late host, which is about to be repeated.
-    pub fn remove_late_run(&mut self) {
-        self.runs -= 1;
-        self.late -= 1;
     }
 
     /// Everything that keeps the runs from being OK, the gravest first.
@@ -172,6 +184,10 @@ impl Tally {
         if self.late * LATE_ONE_IN > self.runs {
             all.push(Objection::TooManyLate(self.late));
         }
+        // Repetitions would hide a system that livelocks only sometimes.
+        if is_too_often(self.late_attempts, self.runs) {
+            all.push(Objection::TooManyLateAttempts(self.late_attempts));
+        }
         for (fault, missed) in &self.missed {
             // An empty run lists no missed faults, and shows no effect either.
             if missed + empty == self.runs {
@@ -198,9 +214,11 @@ impl Objection {
             Self::NotExecuted(_) => Exit::Failed,
             Self::Starts(problem) => problem.exit(),
             Self::NoRun | Self::NothingTested => Exit::Nothing,
-            Self::Undecided(_) | Self::TooManyLate(_) | Self::NoEffect { .. } | Self::TooManyUntested { .. } => {
-                Exit::Inconclusive
-            }
+            Self::Undecided(_)
+            | Self::TooManyLate(_)
+            | Self::TooManyLateAttempts(_)
+            | Self::NoEffect { .. }
+            | Self::TooManyUntested { .. } => Exit::Inconclusive,
         }
     }
 }
@@ -215,6 +233,9 @@ impl fmt::Display for Objection {
             Self::Starts(problem) => problem.fmt(f),
             Self::TooManyLate(count) => {
                 write!(f, "{} could not be checked on a late host, more than 1 in {LATE_ONE_IN}", runs(count))
+            }
+            Self::TooManyLateAttempts(count) => {
+                write!(f, "{count} late attempts had to be repeated, so the host is too busy or the system livelocks")
             }
             Self::NothingTested => write!(f, "no run tested enough for a verdict"),
             Self::Undecided(count) => write!(f, "{} could not be checked", runs(count)),

@@ -71,7 +71,7 @@ impl Undecided {
     }
 
     /// Looks into a run of this system; `None` if it has a verdict, or only tested too little.
-    pub fn of(run: &RunRecord, system: &System) -> Option<Self> {
+    pub(super) fn of(run: &RunRecord, system: &System) -> Option<Self> {
         let RunOutcome::Undecided(doubt) = RunOutcome::of(&run.judged) else { return None };
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
         let mut found = Self::new(doubt, &reason(run.verdict()));
@@ -97,7 +97,7 @@ impl Undecided {
     }
 
     /// For a run whose violations are all expected, and which leaves something else open.
-    pub fn beside_violations(why: &str, system: &System) -> Self {
+    pub(super) fn beside_violations(why: &str, system: &System) -> Self {
         let mut found = Self::new(Doubt::Unchecked, why);
         found.expect(&[why.to_owned()], system);
         found
@@ -114,11 +114,6 @@ impl Undecided {
             self.doubt = Doubt::Expected;
             self.expected = Some(entry.label());
         }
-    }
-
-    /// Notes that the host was not the cause after all.
-    pub fn blame_the_plan(why: &str) -> Self {
-        Self::new(Doubt::Unchecked, &format!("{why}; its plan was late again when it ran alone"))
     }
 
     /// What tells it apart from others: its words without numbers.

@@ -119,6 +119,9 @@ pub(crate) struct RunFacts {
     /// How many processes the kernel killed for lack of memory during the run. They may belong to other runs.
     #[serde(skip_serializing_if = "is_zero")]
     pub oom_kills: u64,
+    /// The limit at which the kernel may have refused a thread or a process, perhaps to another run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub task_limit: Option<ReachedLimit>,
     /// How many inputs the conductor's self-check has replayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed_inputs: Option<u64>,
@@ -289,6 +292,16 @@ impl RunFile {
     pub fn into_facts(self) -> RunFacts {
         self.run.unwrap_or_default()
     }
+}
+
+/// A limit of the host that was reached during a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReachedLimit {
+    /// The earliest time at which that may have happened.
+    pub time_ns: u64,
+    /// A sentence that names it.
+    pub note: String,
 }
 
 impl RunFacts {

@@ -34,8 +34,8 @@ fn run(definition: &Definition, seed: u64, k: u64) -> RunLine {
     run.bites = [("pause".to_owned(), chance(2, 3))].into();
     run.recovery_us = [("pause".to_owned(), chance(3, 900))].into();
     match chance(4, 100) {
-        drawn if drawn < seed % 8 * 6 => run.set_unproven(RunMark::Undecided, MarkReason::NeverStarted, "no port"),
-        50..60 => run.set_unproven(RunMark::Idle, MarkReason::Other, format!("little happened in run {k}")),
+        drawn if drawn < seed % 8 * 6 => give_mark(&mut run, RunMark::Undecided, MarkReason::NeverStarted, "no port"),
+        50..60 => give_mark(&mut run, RunMark::Idle, MarkReason::Other, format!("little happened in run {k}")),
         60..70 if seed.is_multiple_of(2) => {
             let failure = json!({ "property": "validity", "shape": "missing", "sentence": format!("m{k} is lost") });
             run.mark = RunMark::Violation;
@@ -60,6 +60,12 @@ fn comparable(mut summary: Summary) -> Summary {
     summary.plans.clear();
     summary.failures.iter_mut().for_each(|failure| failure.runs.truncate(1));
     summary
+}
+
+fn give_mark(run: &mut RunLine, mark: RunMark, reason: MarkReason, why: impl Into<String>) {
+    run.mark = mark;
+    run.why = why.into();
+    run.reached.get_or_insert_default().reason = Some(reason);
 }
 
 #[test]
@@ -126,7 +132,7 @@ fn other_shards_do_not_hide_one_whose_system_stopped_starting() {
                 let mut run = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
                 run.mark = RunMark::Held;
                 if failed.contains(&k) {
-                    run.set_unproven(RunMark::Undecided, MarkReason::NeverStarted, "no port");
+                    give_mark(&mut run, RunMark::Undecided, MarkReason::NeverStarted, "no port");
                 }
                 all.push(Line::Run(Box::new(run)));
             }
@@ -143,7 +149,7 @@ fn repetitions_make_up_for_late_attempts_in_one_run_of_ten() {
         let lines = (0..RUNS).map(|k| {
             let mut late = RunLine::failed(k, cell_of(&definition, k), &Plan::default(), "");
             let mut run = RunLine { mark: RunMark::Held, ..late.clone() };
-            late.set_unproven(RunMark::Undecided, MarkReason::LateHost, "n1 waited for a processor");
+            give_mark(&mut late, RunMark::Undecided, MarkReason::LateHost, "n1 waited for a processor");
             if k < late_attempts {
                 run.replace_attempt(&late);
             }

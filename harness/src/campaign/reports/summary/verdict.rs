@@ -1,7 +1,7 @@
 //! The exit code of a campaign, and the reasons for it.
 
 use super::failed_starts::{Schedule, start_problems};
-use super::{CellSummary, Summary, any_workload};
+use super::{CellSummary, Summary, UNTESTED, any_workload};
 use crate::campaign::records::entry::Runs;
 use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::Today;
@@ -12,7 +12,6 @@ use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, listed};
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
-use crate::runner::engine::starts::is_too_often;
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
@@ -55,9 +54,7 @@ impl Summary {
         if let Some(signal) = interrupted {
             say(Exit::Inconclusive, format!("interrupted by {signal}"));
         }
-        let mut tally = Tally::new(Tolerance::SEARCH);
-        runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
-        for objection in tally.objections() {
+        for objection in tally_of(runs).objections() {
             let example = match objection {
                 // Each system has its own count of starts.
                 Objection::Violations(_) | Objection::Starts(_) => continue,
@@ -83,7 +80,6 @@ impl Summary {
         if self.matrix.iter().flat_map(|cell| &cell.reached).any(|reached| reached.fail_unexercised) {
             unexercised(&self.matrix).for_each(|reason| say(Exit::Inconclusive, reason));
         }
-        self.late_attempts(runs).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));
         }
@@ -92,16 +88,6 @@ impl Summary {
         }
         self.reasons = reasons;
         exit
-    }
-
-    /// The reason if many attempts were late. Repetitions would hide a system that livelocks only sometimes.
-    fn late_attempts(&self, runs: &[Runs<'_>]) -> Option<String> {
-        let repeated =
-            runs.iter().flat_map(|runs| &runs.line.reached).map(|reached| reached.undecided.count(Doubt::Host));
-        let late = repeated.fold(0, u64::saturating_add);
-        is_too_often(late, self.finished).then(|| {
-            format!("{late} late attempts had to be repeated, so the host is too busy or the system livelocks")
-        })
     }
 
     /// The reasons for a cell that never started, and for the systems whose starts have a problem.
@@ -127,14 +113,15 @@ impl Summary {
         let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
         let recorded = named(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
             .map(|named| format!("the search of {named} stopped before it had tested a fault{more_time}"));
-        let idle = idle.iter().map(|cell| {
-            let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
-            format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
-        });
-        recorded
-            .into_iter()
-            .chain(named(&Vec::from_iter(idle)).map(|named| format!("hardly tested: {named}")))
-            .collect()
+        let (untested, idle): (Vec<_>, Vec<_>) = idle.into_iter().partition(|cell| cell.is_untested());
+        let reason = |class: &str, cells: Vec<&CellSummary>| {
+            let each = cells.iter().map(|cell| {
+                let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
+                format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
+            });
+            named(&Vec::from_iter(each)).map(|named| format!("{class}: {named}"))
+        };
+        [recorded, reason(UNTESTED, untested), reason(RunMark::Idle.name(), idle)].into_iter().flatten().collect()
     }
 
     /// A reason for each named fault that had no effect in a whole search.
@@ -159,6 +146,14 @@ impl Summary {
                 })
         })
     }
+}
+
+fn tally_of(runs: &[Runs<'_>]) -> Tally {
+    let mut tally = Tally::new(Tolerance::SEARCH);
+    runs.iter().for_each(|runs| tally.add_many(&runs.line.outcome(), runs.count));
+    let repeated = runs.iter().flat_map(|runs| &runs.line.reached).map(|reached| &reached.undecided);
+    tally.late_attempts = repeated.map(|attempts| attempts.count(Doubt::Host)).fold(0, u64::saturating_add);
+    tally
 }
 
 /// The first run with this doubt and its reason, in parentheses. A system that never started has a sentence of its own.

@@ -78,6 +78,7 @@ impl Worklist {
                     self.state(known).alone.insert(key(item));
                     continue;
                 }
+                _ if line.is_recording() => RunMark::Held,
                 _ => line.mark,
             };
 
@@ -91,7 +92,7 @@ impl Worklist {
                 outcome = Err(Miss::NotProven);
             }
             self.adapt_chains(outcome);
-            let shows_steps = outcome.is_ok() || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
+            let shows_steps = outcome.is_ok() || mark == RunMark::Idle && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
                 if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {

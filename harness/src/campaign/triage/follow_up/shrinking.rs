@@ -27,6 +27,7 @@ use crate::config::options::Executor;
 use crate::host::terminal::progress;
 use crate::host::text::counted;
 use crate::report::html::run::{self as page, REPORT};
+use crate::runner::engine::pool::Pool;
 use crate::runner::engine::real_shrink::{Budget, RealSearch};
 use crate::runner::engine::shrink::{Depth, Smallest, on_processes};
 use crate::runner::replay::PastRun;
@@ -39,9 +40,9 @@ use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
 use crate::systems::System;
 
 impl Open<'_> {
-    /// Shrinks the failure with `width` runs at once, and records how far that got. An error only becomes a note.
-    pub(super) fn shrink(&mut self, stage: Stage, budget: Budget, width: usize) {
-        match self.try_shrink(stage, budget, width) {
+    /// Shrinks the failure in the places of this pool, and records how far that got. An error only becomes a note.
+    pub(super) fn shrink(&mut self, stage: Stage, budget: Budget, pool: &Pool) {
+        match self.try_shrink(stage, budget, pool) {
             Ok((shrinking, note)) => self.state.set_shrinking(shrinking, note),
             Err(error) => self.state.set_shrinking(Shrinking::Skipped, format!("not shrunk: {error:#}")),
         }
@@ -53,7 +54,7 @@ impl Open<'_> {
     }
 
     /// Looks for a smaller plan, and returns the result with a note for the reports.
-    fn try_shrink(&mut self, stage: Stage, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
+    fn try_shrink(&mut self, stage: Stage, budget: Budget, pool: &Pool) -> Result<(Shrinking, String)> {
         // Don't begin with less than half the time that the failed run took.
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
             return Ok(self.postponed());
@@ -70,7 +71,7 @@ impl Open<'_> {
         let keep =
             |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
-        let mut search = search.beside_others(width);
+        let mut search = search.beside_others(pool);
         // Pass on what earlier stages have found out: a plan that needs all its faults, and the faults that sufficed.
         search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
         search.failed_with = self.state.failed_with.clone().into();

@@ -5,14 +5,15 @@
 //! is its coverage, together with the failures and process exits that were tolerated. `answer` prints to stdout, and
 //! `note` to stderr.
 //!
-//! `run_all` hands `Runs` to a thread pool, which calls back the `Source` methods at the end of this file: `next`
-//! begins a run, `wants` says whether it may continue, and `finished` reports it through `report_in_order` and `add`.
-//! Then `run_all` repeats the late runs and concludes. `Exit::Failed` is an error of temblor, not a violation.
+//! `run_all` hands `Runs` to a pool, which calls back the `Source` methods at the end of this file: `next` begins a
+//! run, `wants` says whether it may continue, and `finished` reports it through `report_in_order` and `add`.
+//! `Exit::Failed` is an error of temblor, not a violation.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use temblor_checkers::verdict::Outcome;
 use temblor_workloads::plan::Plan;
 
 use super::output::{advise, announce, brief, note_reached, report};
@@ -30,22 +31,23 @@ use crate::host::text::{counted, wrap};
 use crate::report::excused_losses;
 use crate::report::summary::fail_if_untested;
 use crate::report::unexercised::Promises;
-use crate::runner::engine::outcome::{Doubt, RunOutcome};
-use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
+use crate::runner::engine::pool::{Job, Pool, Repeated, Source};
+use crate::runner::engine::scheduler::{Attempt, Policy, Request, final_class};
 use crate::runner::engine::settings::{Finished, Runner};
-use crate::runner::engine::tally::{LATE_ONE_IN, Objection, Tally, Tolerance};
+use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 use crate::runner::engine::undecided::{Undecided, UndecidedRuns};
-use crate::runner::execution::open;
+use crate::runner::execution::{ExecutedRun, open};
 use crate::runner::expected::sort;
-use crate::runner::pace::Pace;
 
 /// The runs so far.
 struct Runs<'a> {
     args: &'a RunArgs,
     runner: &'a Runner,
-    /// How many runs the user allows at once, and how many the host can handle.
+    /// How many runs the user allows at once.
     jobs: usize,
-    pace: Pace,
+    policy: Policy,
     plans: &'a Plans<'a>,
     interrupts: Interrupts,
     /// The counts of the outcomes, which decide the exit code. Its `failed` runs are those with a violation.
@@ -65,9 +67,6 @@ struct Runs<'a> {
     /// The sum of what the runs have reached.
     reached: Option<Reached>,
     undecided: UndecidedRuns,
-    /// The runs on a late host that are to be repeated alone, and whether that has begun.
-    late: Vec<LateRun>,
-    is_alone: bool,
     /// Whether no more runs are wanted.
     is_over: bool,
     /// How many runs have begun.
@@ -81,22 +80,7 @@ struct Runs<'a> {
 struct OpenRun {
     plan: Plan,
     /// `None` while the run is under way.
-    finished: Option<Finished>,
-}
-
-/// How a run relates to the expected failures.
-struct Expectation {
-    /// Whether the run has violations, and all are expected.
-    is_expected: bool,
-    /// What such a run has left undecided apart from them.
-    undecided: Option<Undecided>,
-}
-
-/// A run that has no verdict, because the host was late.
-struct LateRun {
-    plan: Plan,
-    why: Undecided,
-    folder: String,
+    finished: Option<Repeated<Finished>>,
 }
 
 /// Makes all runs and reports them. `many` has the flags for a series, such as `--jobs`.
@@ -106,7 +90,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         args,
         runner,
         jobs,
-        pace: Pace::new(jobs),
+        policy: if args.runs > 1 { Policy::RUNS } else { Policy::ONCE },
         plans,
         interrupts: Interrupts::listen().context("failed to listen for signals")?,
         // This tolerance lets at most one run in ten test nothing.
@@ -119,19 +103,13 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         shown: None,
         reached: None,
         undecided: UndecidedRuns::default(),
-        late: Vec::new(),
-        is_alone: false,
         is_over: false,
         begun: 0,
         open: BTreeMap::new(),
         error: None,
     };
 
-    pool::run(&mut runs)?;
-    if let Err(error) = runs.repeat_late_runs() {
-        runs.stop_with(error);
-    }
-
+    Pool::of_width(jobs, args.executor).run(&mut runs)?;
     match runs.error.take() {
         // Later trouble never hides a violation.
         Some(error) if runs.tally.failed > 0 => complain(&error),
@@ -143,8 +121,8 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
 
 impl<'a> Runs<'a> {
     /// Draws the next plan, and creates its run's folder with `open`.
-    fn begin(&mut self) -> Result<Job<'a, Finished>> {
-        let Self { args, runner, begun: at, .. } = *self;
+    fn begin(&mut self) -> Result<Job<'a, Repeated<Finished>>> {
+        let Self { args, runner, policy, begun: at, .. } = *self;
         let plan = self.plans.plan(&runner.settings.system, at)?;
         if self.jobs > 1 && args.executor == Executor::Processes {
             provide_descriptors(plan.nodes.len(), self.jobs)?;
@@ -159,9 +137,16 @@ impl<'a> Runs<'a> {
         // Without parallel runs, Ctrl-C goes straight to the run, which still heals its faults and gets a verdict.
         // Otherwise the pool aborts the run through `stop`, which sets `is_stopped`.
         let signals = (self.jobs == 1).then(|| self.interrupts.clone());
-        Ok(Job::new(at, move |stop| {
-            let finished = runner.run_in(&plan, Ok(folder), signals.as_ref().unwrap_or(stop));
-            Finished { is_stopped: finished.is_stopped && signals.is_none(), ..finished }
+        let mut first_folder = Some(folder);
+        Ok(Job::new(at, move |place| {
+            place.attempts(Request::new(policy), |stop| {
+                let folder = first_folder.take().map_or_else(|| open(&runner.spec(&plan, &args.out)), Ok);
+                let finished = runner.run_in(&plan, folder, signals.as_ref().unwrap_or(stop));
+                (
+                    finished.attempt.clone(),
+                    Finished { is_stopped: finished.is_stopped && signals.is_none(), ..finished },
+                )
+            })
         }))
     }
 
@@ -174,8 +159,8 @@ impl<'a> Runs<'a> {
         !self.is_over && self.interrupts.count() == 0
     }
 
-    /// Reports a run, and counts it.
-    fn add(&mut self, plan: &Plan, mut run: FinishedRun) -> Result<()> {
+    /// Reports the run of the last of these attempts, and counts it.
+    fn add(&mut self, plan: &Plan, mut run: FinishedRun, attempts: &[Attempt]) -> Result<()> {
         let args = self.args;
         if self.fails_untested && run.exit == Exit::Clean {
             fail_if_untested(&mut run.record.judged.verdict);
@@ -186,8 +171,8 @@ impl<'a> Runs<'a> {
             self.runs_with_excused_losses += 1;
         }
 
-        let expectation = self.apply_expected_failures(&mut run);
-        let is_expected = expectation.is_expected;
+        let class = final_class(&self.policy, attempts, self.classify(&mut run));
+        let is_expected = run.record.verdict().outcome == Outcome::Violation && class.outcome != RunOutcome::Failed;
         let is_violation = run.exit == Exit::Violation && !is_expected;
         if args.runs > 1 {
             // The sum of all runs names an example for each excused exit.
@@ -207,7 +192,7 @@ impl<'a> Runs<'a> {
         // The link `latest` stays at the first violation. The run is counted even if linking fails.
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
 
-        self.count(plan, &mut run, expectation);
+        self.count(&mut run, &class);
         // The starts are hopeless once so many have failed that further runs would fail to start too.
         let cannot_go_on = run.exit == Exit::Failed || self.tally.starts.is_hopeless();
         if cannot_go_on || is_violation && !args.keep_going {
@@ -219,41 +204,53 @@ impl<'a> Runs<'a> {
         linked
     }
 
-    /// Matches a run's violations against the expected failures, and records the matches. A single run expects none.
-    fn apply_expected_failures(&self, run: &mut FinishedRun) -> Expectation {
+    /// The class of a run. Records which expected failures it has; a single run expects none.
+    fn classify(&self, run: &mut FinishedRun) -> Class {
         let system = &self.runner.settings.system;
         let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
         // `sort` divides the violations: `met` has 1 or 0 for each expected failure, and `others` has the rest.
         let sorted = sort(&expected, &run.record.judged, run.record.path());
-        let is_expected = sorted.are_all_expected();
-        let undecided =
-            if is_expected { sorted.undecided.map(|why| Undecided::beside_violations(why, system)) } else { None };
-        let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
-        run.reached.get_or_insert_default().expected = sorted.met;
+        let mut class =
+            Class::of(&run.record.judged, &sorted, Some(&run.record).filter(|_| self.args.runs > 1), system);
+        if sorted.are_all_expected() && class.outcome != RunOutcome::Expected {
+            run.notes.push(wrap(&format!("apart from expected failures, {}", class.why), 2));
+        } else if run.exit != Exit::from(run.record.verdict()) {
+            // The run was aborted, or has lost files.
+            class = Class::new(RunOutcome::with_exit(&run.record.judged, run.exit), "");
+        }
 
         // Unexpected witnesses go first, because only the first few are shown.
+        let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
+        run.reached.get_or_insert_default().expected = sorted.met;
         for property in &mut run.record.judged.verdict.properties {
             property.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence));
         }
-        if let Some(undecided) = &undecided {
-            run.notes.push(wrap(&format!("apart from expected failures, {}", undecided.why), 2));
-        }
-        Expectation { is_expected, undecided }
+        class
     }
 
-    /// Adds the outcome and the coverage of a run to the totals.
-    fn count(&mut self, plan: &Plan, run: &mut FinishedRun, Expectation { is_expected, mut undecided }: Expectation) {
-        if undecided.is_none() && self.args.runs > 1 && run.exit != Exit::Failed {
-            undecided = Undecided::of(&run.record, &self.runner.settings.system);
+    /// Adds the class and the coverage of a run to the totals.
+    fn count(&mut self, run: &mut FinishedRun, class: &Class) {
+        if let Some(why) = class.undecided().filter(|why| !why.why.is_empty()) {
+            // The reason for the missing verdict may itself be an expected failure. Count it under that failure's label.
+            run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
+            self.undecided.add(why, Some(run.record.path().display().to_string()));
         }
-        let outcome = match undecided {
-            Some(why) => RunOutcome::Undecided(self.list_undecided(plan, run, why)),
-            None if is_expected => RunOutcome::Expected,
-            None => RunOutcome::with_exit(&run.record.judged, run.exit),
-        };
-
-        self.tally.add(&outcome);
+        self.tally.add(&class.outcome);
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
+    }
+
+    /// Lists an attempt that was repeated. A late one keeps its files, since a livelock makes the host late too.
+    fn add_repeated(&mut self, plan: &Plan, earlier: Finished, attempt: &Attempt) -> Result<()> {
+        let Ok(run) = earlier.execution else { return Ok(()) };
+        if attempt.is_excused_by_limit() {
+            note(&format!("seed {}: it was too close to a limit of the host, so it ran again", plan.seed));
+            return remove(&run);
+        }
+        note(&format!("seed {}: the host was late, so it ran again", plan.seed));
+        self.tally.late_attempts += 1;
+        let why = Undecided::new(Doubt::Host, &format!("repeated, because {}", reason(run.record.verdict())));
+        self.undecided.add(why, Some(run.record.path().display().to_string()));
+        Ok(())
     }
 
     /// Makes this the run that is shown at the end, unless an earlier one had a violation.
@@ -270,51 +267,12 @@ impl<'a> Runs<'a> {
         self.shown = Some(run);
     }
 
-    /// Lists a run that has no verdict, or queues it to be repeated. Returns what it counts as.
-    fn list_undecided(&mut self, plan: &Plan, run: &mut FinishedRun, mut why: Undecided) -> Doubt {
-        // If the host is late even when the run is alone, the run itself is the cause.
-        if why.doubt == Doubt::Host && self.is_alone {
-            why = Undecided::blame_the_plan(&why.why);
-        }
-        // The reason for the missing verdict may itself be an expected failure. Count it under that failure's label.
-        run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
-
-        // Late runs are only repeated while they are at most one in `LATE_ONE_IN`.
-        let doubt = why.doubt;
-        let folder = run.record.path().display().to_string();
-        if doubt == Doubt::Host && (self.tally.late + 1) * LATE_ONE_IN <= self.args.runs {
-            self.late.push(LateRun { plan: plan.clone(), why, folder });
-        } else {
-            self.undecided.add(why, Some(folder));
-        }
-        doubt
-    }
-
-    /// Repeats the few runs on a late host one by one, because a livelock makes the host late too.
-    fn repeat_late_runs(&mut self) -> Result<()> {
-        self.is_alone = true;
-        for LateRun { plan, why, folder } in std::mem::take(&mut self.late) {
-            if !self.wants_more() || self.tally.late * LATE_ONE_IN > self.args.runs {
-                self.undecided.add(why, Some(folder));
-                continue;
-            }
-
-            note(&format!("seed {}: running it again, alone, because the host was late", plan.seed));
-            let folder = open(&self.runner.spec(&plan, &self.args.out));
-            let execution = self.runner.run_in(&plan, folder, &self.interrupts).execution?;
-            let run = finish(self.args, &self.runner.settings, &plan, execution)?;
-            self.tally.remove_late_run();
-            self.add(&plan, run)?;
-        }
-        Ok(())
-    }
-
     /// Reports all runs together, and returns the exit code.
     fn conclude(self) -> Result<Exit> {
         let args = self.args;
         let tally = &self.tally;
         let mut exit = tally.exit();
-        if self.interrupts.count() > 0 && tally.runs - tally.late < args.runs {
+        if self.interrupts.count() > 0 && tally.runs < args.runs {
             note(&format!("interrupted by {} before all runs had finished", self.interrupts.name()));
             exit = exit.worst(Exit::Inconclusive);
         }
@@ -388,8 +346,16 @@ impl<'a> Runs<'a> {
     fn report_in_order(&mut self) -> Result<()> {
         while let Some(entry) = self.open.first_entry().filter(|entry| entry.get().finished.is_some()) {
             let OpenRun { plan, finished } = entry.remove();
-            let Some(Finished { execution, is_stopped, .. }) = finished else { continue };
+            let Some(Repeated { attempts, earlier, last, .. }) = finished else { continue };
+            let Finished { execution, is_stopped, .. } = last;
             let is_surplus = self.is_over || is_stopped;
+            for (earlier, attempt) in earlier.into_iter().zip(&attempts) {
+                if is_surplus {
+                    earlier.execution.iter().try_for_each(remove)?;
+                } else {
+                    self.add_repeated(&plan, earlier, attempt)?;
+                }
+            }
             let execution = match execution {
                 Err(_) if is_surplus => continue,
                 execution => execution?,
@@ -401,10 +367,9 @@ impl<'a> Runs<'a> {
             let is_wanted = if execution.exit() == Exit::Violation { wants_violation } else { !is_surplus };
             if is_wanted {
                 let run = finish(self.args, &self.runner.settings, &plan, execution)?;
-                self.add(&plan, run)?;
+                self.add(&plan, run, &attempts)?;
             } else {
-                let path = execution.record.path();
-                std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
+                remove(&execution)?;
             }
         }
         Ok(())
@@ -418,12 +383,12 @@ impl<'a> Runs<'a> {
 }
 
 impl<'a> Source<'a> for Runs<'a> {
-    type Output = Finished;
+    type Output = Repeated<Finished>;
 
-    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+    fn next(&mut self, _: usize) -> Option<Job<'a, Self::Output>> {
         // The first run begins even after an interrupt.
         let is_first = self.begun == 0 && !self.is_over;
-        if running >= self.pace.now() || self.begun == self.args.runs || !is_first && !self.wants_more() {
+        if self.begun == self.args.runs || !is_first && !self.wants_more() {
             return None;
         }
         self.begin().map_err(|error| self.stop_with(error)).ok()
@@ -433,12 +398,7 @@ impl<'a> Source<'a> for Runs<'a> {
         self.wants_more()
     }
 
-    fn finished(&mut self, at: u64, finished: Finished) {
-        // A late host gets fewer runs at once.
-        if !finished.is_stopped {
-            self.pace.heed(finished.is_late);
-        }
-
+    fn finished(&mut self, at: u64, finished: Self::Output) {
         self.open.entry(at).and_modify(|open| open.finished = Some(finished));
         if let Err(error) = self.report_in_order() {
             self.stop_with(error);
@@ -446,11 +406,17 @@ impl<'a> Source<'a> for Runs<'a> {
     }
 }
 
+fn remove(run: &ExecutedRun) -> Result<()> {
+    let path = run.record.path();
+    std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))
+}
+
 /// The line with the counts of all outcomes. `runs` is the number that was asked for.
 fn in_words(tally: &Tally, runs: u64) -> String {
     let mut text = format!("{} of {}, {} with a violation", tally.runs, counted(runs, "run", "runs"), tally.failed);
     let others = [
         (tally.expected, "with an expected failure"),
+        (tally.unexercised, "untested"),
         (tally.untested, "hardly tested"),
         (tally.partial, "in which a requested fault had no effect"),
         (tally.starts.failed, "that failed to start"),

@@ -21,12 +21,12 @@ pub(crate) use self::choices::Needs;
 pub(super) use self::milestones::Milestone;
 use self::round::{Purpose, Round};
 use super::cause::Cause;
-use super::pool;
+use super::pool::Pool;
 use super::settings::Runner;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::report::violations::diagnosis;
 use crate::runner::expected::sort;
-use crate::runner::pace::{self, Pace};
+use crate::runner::pace;
 use crate::runner::plan_clock::PlanClock;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::mentioned;
@@ -59,7 +59,7 @@ pub(crate) struct RealSearch<'a> {
     /// The time that the current step has to leave for later ones.
     kept: Duration,
     interrupts: Interrupts,
-    pace: Pace,
+    pool: Pool,
     clues: Clues,
     original: Plan,
     /// The plan of the past run without its faults.
@@ -114,7 +114,7 @@ impl<'a> RealSearch<'a> {
         let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
         let clues = Clues::read(&past.plan, &run, &cause, None)?;
         let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
-        let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));
+        let width = (2..=pace::on_processes()).rev().find(fits).unwrap_or(1);
         Ok(Self {
             original: past.plan.clone(),
             calm: clues.suspects.without_faults(&past.plan),
@@ -131,7 +131,7 @@ impl<'a> RealSearch<'a> {
             is_quiet: false,
             budget,
             kept: Duration::ZERO,
-            pace,
+            pool: Pool::of_width(width, runner.settings.executor),
             clues,
             evidence: None,
             tried: 0,
@@ -140,14 +140,14 @@ impl<'a> RealSearch<'a> {
         })
     }
 
-    /// The same as one of several searches: with so many runs at once, and without a line for each.
-    pub(crate) fn beside_others(self, width: usize) -> Self {
-        Self { pace: Pace::new(width), is_quiet: true, ..self }
+    /// The same as one of several searches: in the places of their pool, and without a line for each run.
+    pub(crate) fn beside_others(self, pool: &Pool) -> Self {
+        Self { pool: pool.clone(), is_quiet: true, ..self }
     }
 
     /// The most simultaneous runs.
     pub(crate) fn width(&self) -> usize {
-        self.pace.now()
+        self.pool.width()
     }
 
     /// The time of one run of the smallest plan, and roughly that of shrinking it further.
@@ -195,7 +195,7 @@ impl<'a> RealSearch<'a> {
     /// Returns the position of the preferred candidate that failed, and the counts.
     fn run(&mut self, candidates: &[Candidate], purpose: Purpose) -> (Option<usize>, Confirmed) {
         let mut round = Round::new(self, candidates, purpose);
-        let trouble = pool::run(&mut round).err();
+        let trouble = self.pool.run(&mut round).err();
         let round::Outcome { chosen, counts, lacked_time, error } = round.outcome;
         self.tried += counts.judged;
         self.lacked_time |= lacked_time;

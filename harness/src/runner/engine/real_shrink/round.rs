@@ -14,6 +14,7 @@ use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::pool::{Job, Source};
+use crate::runner::engine::scheduler::{Policy, Request};
 use crate::runner::engine::settings::Finished;
 use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
@@ -82,7 +83,7 @@ impl<'a> Round<'a> {
     }
 
     /// Records a run that came to its end, and returns its result in words.
-    fn judge(&mut self, at: usize, execution: ExecutedRun, took: Duration, is_late: bool) -> String {
+    fn judge(&mut self, at: usize, execution: ExecutedRun, took: Duration) -> String {
         let (property, verdict) = (&self.search.cause.property, execution.record.verdict());
         let broken = first_failure(verdict).map(|failure| failure.property);
         let fails = self.fails(&execution);
@@ -96,11 +97,6 @@ impl<'a> Round<'a> {
             Some(other) if other == *property => ("fails with another error".to_owned(), true),
             Some(other) => (format!("violates {other} first"), true),
             None if is_decided && !execution.is_aborted => ("holds".to_owned(), true),
-            // Fewer runs go on at once from now on, so this ends.
-            None if is_late && self.search.width() > 1 => {
-                self.waiting.push_front(at);
-                ("the host was too busy; retrying".to_owned(), false)
-            }
             None => ("inconclusive".to_owned(), false),
         };
         self.outcome.counts.judged += u64::from(is_judged);
@@ -143,14 +139,18 @@ impl<'a> Round<'a> {
 impl<'a> Source<'a> for Round<'a> {
     type Output = Finished;
 
-    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+    fn next(&mut self, _: usize) -> Option<Job<'a, Finished>> {
         let RealSearch { runner, scratch, .. } = *self.search;
-        while running < self.search.width() && self.goes_on() && !self.has_found() {
+        while self.goes_on() && !self.has_found() {
             let at = self.waiting.pop_front()?;
             let plan = &self.candidates[at].plan;
-            if self.search.clues.estimate.of(plan) < self.left() {
+            let expected = self.search.clues.estimate.of(plan);
+            if expected < self.left() {
                 self.report(at, "begins");
-                return Some(Job::new(at as u64, move |stop| runner.run(plan, scratch, stop)));
+                let request = Request { expected, ..Request::new(Policy::SHRINK) };
+                return Some(Job::new(at as u64, move |place| {
+                    place.run_with(request, |stop| runner.run(plan, scratch, stop))
+                }));
             }
             self.outcome.lacked_time = true;
         }
@@ -161,7 +161,7 @@ impl<'a> Source<'a> for Round<'a> {
         self.goes_on() && !self.left().is_zero() && (!self.has_found() || self.is_preferred(id as usize))
     }
 
-    fn finished(&mut self, id: u64, Finished { execution, took, is_stopped, is_late }: Finished) {
+    fn finished(&mut self, id: u64, Finished { execution, took, is_stopped, .. }: Finished) {
         let at = id as usize;
         match execution {
             _ if is_stopped => {
@@ -175,8 +175,7 @@ impl<'a> Source<'a> for Round<'a> {
             }
             Ok(mut execution) if execution.exit() == Exit::Failed => self.outcome.error = execution.failures.pop(),
             Ok(execution) => {
-                self.search.pace.heed(is_late);
-                let result = self.judge(at, execution, took, is_late);
+                let result = self.judge(at, execution, took);
                 self.report(at, &result);
                 let is_chosen = self.outcome.chosen.as_ref().is_some_and(|(chosen, ..)| *chosen == at);
                 if is_chosen && self.purpose == Purpose::Shrink {

@@ -163,7 +163,7 @@ impl Worker<'_, '_> {
         if let Some(result) = self.try_shortcut(state)? {
             return Ok(result.has_held());
         }
-        Ok(self.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held)
+        Ok(self.place.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held)
     }
 }
 

@@ -45,7 +45,7 @@ impl<'w> Worker<'w, '_> {
         let ready_us = Some(self.explorer.runs.store.init_timeout_us);
         let mut held = 0;
         for aim in aims {
-            while held < wanted && self.interrupts.count() == 0 {
+            while held < wanted && self.place.interrupts.count() == 0 {
                 let mut run = self.run(suspect, None, aim.apply_to(plan), ready_us)?;
                 if run.finding != Finding::Held && !run.finding.is_proven_failure() {
                     run = self.run(suspect, None, aim.apply_to(plan), None)?;
@@ -91,7 +91,7 @@ impl<'w> Worker<'w, '_> {
             records: true,
             recorded: None,
         };
-        self.explorer.runs.run(plan, continuation, self.interrupts)
+        self.explorer.runs.run(plan, continuation, self.place)
     }
 }
 

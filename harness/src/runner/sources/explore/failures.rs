@@ -322,7 +322,7 @@ impl<'w> Worker<'w, '_> {
             RealKills::Failed(real) => return Ok(Some(*real)),
             RealKills::Held(count) => count,
         };
-        if self.interrupts.count() > 0 {
+        if self.place.interrupts.count() > 0 {
             run.finding = Finding::Aborted;
             return Ok(Some(run));
         }
@@ -389,7 +389,7 @@ impl<'w> Worker<'w, '_> {
             if !seen.insert((state.disk.digest(), state.is_kill(), state.call().progress.ended)) {
                 continue;
             }
-            if begun.elapsed() > SMALLER_TIME || self.interrupts.count() > 0 {
+            if begun.elapsed() > SMALLER_TIME || self.place.interrupts.count() > 0 {
                 break;
             }
             if self.try_shortcut(&state)?.is_some_and(|result| result.has_held()) {

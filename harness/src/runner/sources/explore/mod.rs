@@ -40,9 +40,10 @@ use temblor_workloads::validity::check_against;
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
-use crate::executor::processes::{Continuation, Interrupts};
+use crate::executor::processes::Continuation;
 use crate::host::exit::usage;
 use crate::runner::engine::outcome::Doubt;
+use crate::runner::engine::pool::Place;
 use crate::runner::sources::worklist::Outcome;
 use crate::store::excused_exits::ExcusedExits;
 use crate::systems::System;
@@ -134,7 +135,7 @@ pub(crate) enum KeptFor {
 /// The work of one thread on a part.
 struct Worker<'w, 'a> {
     explorer: &'w Explorer<'a>,
-    interrupts: &'w Interrupts,
+    place: &'w Place,
     /// The folder that a kept run is moved to.
     folder: &'w Path,
     part: Part,
@@ -205,10 +206,9 @@ impl<'a> Explorer<'a> {
     }
 
     /// Runs tasks until `is_enough` returns true, or a run has to be kept. A kept run is moved to `folder`.
-    pub fn work(&self, folder: &Path, interrupts: &Interrupts, is_enough: impl Fn(&Part) -> bool) -> Result<Part> {
-        let mut worker =
-            Worker { explorer: self, interrupts, folder, part: Part::default(), machine: None, is_late: false };
-        while worker.part.kept.is_none() && !self.is_done() && interrupts.count() == 0 {
+    pub fn work(&self, folder: &Path, place: &Place, is_enough: impl Fn(&Part) -> bool) -> Result<Part> {
+        let mut worker = Worker { explorer: self, place, folder, part: Part::default(), machine: None, is_late: false };
+        while worker.part.kept.is_none() && !self.is_done() && place.interrupts.count() == 0 {
             worker.is_late = is_enough(&worker.part);
             // States that have failed are decided even when the time is up.
             if worker.is_late && self.queue().retries.is_empty() {
@@ -321,7 +321,7 @@ impl<'w> Worker<'w, '_> {
 
     /// Reopens a state in a hasty run with an ordinary start.
     fn try_state(&self, state: &State) -> Result<Run<'w>> {
-        self.explorer.runs.run(state.plan(), self.hasty_continuation(state), self.interrupts)
+        self.explorer.runs.run(state.plan(), self.hasty_continuation(state), self.place)
     }
 
     /// The settings for a hasty run that continues from a state and does not record.

@@ -149,7 +149,7 @@ impl Worker<'_, '_> {
         let past = base.as_ref().map(State::past);
         let continuation =
             Continuation { node: lineage.node, past, hasty_ready_us: Some(ready_us), records: true, recorded: None };
-        let mut run = explorer.runs.run(plan, continuation, self.interrupts)?;
+        let mut run = explorer.runs.run(plan, continuation, self.place)?;
         if run.finding == Finding::Aborted {
             return Ok(());
         }

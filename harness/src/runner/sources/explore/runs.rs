@@ -21,14 +21,16 @@ use temblor_workloads::workloads;
 
 use super::Store;
 use crate::config::options::Executor;
-use crate::executor::processes::{Continuation, Interrupts, Recorded};
+use crate::executor::processes::{Continuation, Recorded};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
+use crate::runner::engine::pool::Place;
+use crate::runner::engine::scheduler::{Attempt, Policy, Request};
+use crate::runner::engine::settings::attempt;
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::{Sorted, sort};
-use crate::runner::host_limits;
 use crate::store::crashes::FIRST_START;
 use crate::store::folder::{RunFolder, move_run};
 use crate::store::ranking::{Violation, broken, violations};
@@ -178,13 +180,18 @@ impl<'a> Runs<'a> {
     }
 
     /// Executes a plan and judges it.
-    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
-        let mut execution = host_limits::execute(
-            self.run_folder()?,
-            interrupts,
-            || self.run_folder(),
-            |folder| block_on(execute_continued(&self.spec(&plan), folder, interrupts, &mut continuation)),
-        )?;
+    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, place: &Place) -> Result<Run<'_>> {
+        let repeated = place.attempts(Request::new(Policy::ONCE), |stop| {
+            let execute = |folder| block_on(execute_continued(&self.spec(&plan), folder, stop, &mut continuation));
+            let execution = self.run_folder().and_then(execute);
+            // Hasty runs are late all the time, which says nothing about the host.
+            (Attempt { is_late: false, ..attempt(&execution, self.store.system, &plan) }, execution)
+        });
+        for earlier in repeated.earlier.iter().flatten() {
+            // Whatever stays goes with the scratch folder.
+            let _ = std::fs::remove_dir_all(earlier.record.path());
+        }
+        let mut execution = repeated.last?;
 
         // A file that could not be written is an error, unless that would hide a violation.
         if let Some(failure) = execution.failures.pop()
@@ -193,7 +200,7 @@ impl<'a> Runs<'a> {
             return Err(failure);
         }
         let mut finding = self.finding(&plan, &execution.record);
-        if !finding.is_proven_failure() && interrupts.count() > 0 {
+        if !finding.is_proven_failure() && place.interrupts.count() > 0 {
             finding = Finding::Aborted;
         }
         Ok(Run { plan, execution, recorded: continuation.recorded, finding, free: &self.free })

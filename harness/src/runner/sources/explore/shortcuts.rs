@@ -15,7 +15,6 @@ use super::{Store, Worker};
 use crate::executor::processes::{ReplyCache, Setup, Shortcut};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::execution::header;
-use crate::runner::host_limits;
 use crate::store::folder::RunFolder;
 
 /// Shortcuts are given up once their misses outnumber their hits by this much.
@@ -106,10 +105,9 @@ impl Worker<'_, '_> {
             folder,
             bound_ms: system.bound_ms(plan),
             init_timeout_us,
-            interrupts: self.interrupts,
+            interrupts: &self.place.interrupts,
         };
-        let reopened =
-            host_limits::beside_runs(self.interrupts, || shortcut.history(&setup, &continuation, &shortcuts.cache));
+        let reopened = self.place.beside_runs(|| shortcut.history(&setup, &continuation, &shortcuts.cache));
         let Some((history, is_cached)) = reopened else {
             return Ok(None);
         };

@@ -9,9 +9,9 @@ use temblor_workloads::plan::Crash;
 
 use super::candidates::Candidate;
 use super::{Recording, Screener};
-use crate::executor::processes::{FailureKind, Interrupts, Recovery, RecoveryFailure, Setup, Solo};
+use crate::executor::processes::{FailureKind, Recovery, RecoveryFailure, Setup, Solo};
+use crate::runner::engine::pool::Place;
 use crate::runner::execution::block_on;
-use crate::runner::host_limits;
 use crate::store::folder::RunFolder;
 use crate::testbed::disk::served::DiskState;
 
@@ -25,13 +25,13 @@ const STARTS_PER_RUN: u32 = 4;
 /// Where, and for how long, a thread may start nodes.
 pub(crate) struct Site<'a> {
     pub scratch: &'a Path,
-    pub interrupts: &'a Interrupts,
+    pub place: &'a Place,
     pub goes_on: &'a dyn Fn() -> bool,
 }
 
 impl Site<'_> {
     pub(super) fn has_time(&self) -> bool {
-        (self.goes_on)() && self.interrupts.count() == 0
+        (self.goes_on)() && self.place.interrupts.count() == 0
     }
 }
 
@@ -190,9 +190,7 @@ fn with_solo<T>(
         folder: &RunFolder::again(scratch.path().to_owned())?,
         bound_ms: settings.system.bound_ms(plan),
         init_timeout_us: settings.init_timeout_us,
-        interrupts: site.interrupts,
+        interrupts: &site.place.interrupts,
     };
-    host_limits::beside_runs(site.interrupts, || {
-        block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await })
-    })
+    site.place.beside_runs(|| block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await }))
 }

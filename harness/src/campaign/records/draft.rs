@@ -1,0 +1,189 @@
+//! A finished run before it is in the journal. Its line gets its mark last, from its class.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::verdict::Verdict;
+use temblor_workloads::plan::Plan;
+
+use super::expected_causes::ExpectedCauses;
+use super::identity::Symptom;
+use super::line_state::MarkReason;
+use super::reached::Reached;
+use super::record::{FailureLine, RunLine, has_causes};
+use super::status::{RunMark, is_promised, mark_of};
+use crate::campaign::settings::cells::Cell;
+use crate::report::excused_losses;
+use crate::runner::engine::cause::{causes_in, wording};
+use crate::runner::engine::class::Class;
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
+use crate::runner::engine::tally::Tolerance;
+use crate::runner::expected::{Sorted, sort};
+use crate::runner::hunt::violates;
+use crate::runner::trial::first_failure;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::RunFacts;
+
+pub(crate) struct Draft {
+    /// All but the mark and its reason.
+    pub line: RunLine,
+    pub class: Class,
+    /// Whether all that counts is whether the run found a planted bug.
+    has_planted_bug: bool,
+}
+
+impl Draft {
+    /// A run of this class without any statistics.
+    pub fn new(k: u64, cell: &Cell, plan: &Plan, class: Class) -> Self {
+        Self { line: RunLine::failed(k, cell, plan, ""), class, has_planted_bug: cell.planted.is_some() }
+    }
+
+    /// A part of an exploration, which stands for many runs.
+    pub fn of_line(line: RunLine, class: Class) -> Self {
+        Self { line, class, has_planted_bug: false }
+    }
+
+    /// A run that temblor could not make.
+    pub fn broken(k: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
+        Self::new(k, cell, plan, Class::new(RunOutcome::Undecided(Doubt::Harness), why))
+    }
+
+    /// A judged run, with all that it reached.
+    pub fn of_run(k: u64, cell: &Cell, plan: &Plan, run: &RunRecord) -> Self {
+        let sorted = sort(&cell.system.expected_failures(), &run.judged, run.path());
+        let class = Class::of(&run.judged, &sorted, Some(run), &cell.system);
+        let mut draft = Self::of_verdict(k, cell, plan, run.verdict(), class);
+        draft.add_facts(cell, run.verdict(), run.facts());
+        draft.set_expected_aside(sorted);
+        if has_causes(cell) {
+            draft.find_causes(cell, run);
+        }
+        draft
+    }
+
+    /// The same for a run that has left no files in its `scratch` folder.
+    pub fn in_memory(
+        k: u64,
+        cell: &Cell,
+        plan: &Plan,
+        judged: &TypedVerdict,
+        facts: &RunFacts,
+        scratch: &Path,
+    ) -> Self {
+        let sorted = sort(&cell.system.expected_failures(), judged, scratch);
+        let class = Class::of(judged, &sorted, None, &cell.system);
+        let mut draft = Self::of_verdict(k, cell, plan, &judged.verdict, class);
+        draft.add_facts(cell, &judged.verdict, facts);
+        draft.set_expected_aside(sorted);
+        draft
+    }
+
+    /// A run with the statistics of its verdict. `class` is what it has proved, whatever its cell is meant to test.
+    pub(super) fn of_verdict(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, class: Class) -> Self {
+        let class = match cell.planted {
+            Some(bug) if violates(verdict, bug.property) => {
+                Class::new(RunOutcome::Held, format!("{} violated {}", bug.name, bug.property))
+            }
+            Some(bug) => Class::new(
+                RunOutcome::untested(Gap::PlantedBug),
+                format!("{} did not violate {}", bug.name, bug.property),
+            ),
+            None => class.under_faults(&cell.classes(), verdict),
+        };
+        let mut draft = Self::new(k, cell, plan, Class { outcome: Tolerance::SEARCH.apply(class.outcome), ..class });
+
+        let promised = verdict.properties.iter().filter(|property| is_promised(property));
+        let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
+        let failure = first_failure(verdict).filter(|_| draft.class.outcome == RunOutcome::Failed);
+        draft.line = RunLine {
+            failure: failure.map(|failure| FailureLine::new(failure, verdict)),
+            ops: verdict.counts.ops,
+            exercised: promised.map(|property| (property.property.clone(), property.exercised)).collect(),
+            bites: verdict.counts.bites.clone(),
+            recovery_us: recoveries.map(|(fault, times)| (fault.clone(), times.longest_us)).collect(),
+            ..draft.line
+        };
+        draft
+    }
+
+    /// Whether it has a violation, even an expected one.
+    pub fn is_violation(&self) -> bool {
+        matches!(self.class.outcome, RunOutcome::Failed | RunOutcome::Expected)
+    }
+
+    /// The line for the journal.
+    pub fn into_line(self) -> RunLine {
+        let Self { mut line, class: Class { outcome, why, declared_by }, has_planted_bug } = self;
+        let reason = match outcome {
+            RunOutcome::Undecided(Doubt::Harness) | RunOutcome::Untested { gap: Gap::PlantedBug, .. } => None,
+            RunOutcome::Undecided(doubt) => Some(MarkReason::of(doubt)),
+            RunOutcome::Untested { gap: Gap::Recording, .. } => Some(MarkReason::Recording),
+            RunOutcome::Untested { .. } => Some(MarkReason::Other),
+            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => None,
+        };
+        if reason.is_some() {
+            let reached = line.reached.get_or_insert_default();
+            reached.reason = reason;
+            reached.untested_runs = u64::from(outcome.gap() == Some(Gap::Promises));
+            reached.expected.extend(declared_by.map(|label| (label, 1)));
+        }
+
+        let is_found = has_planted_bug && outcome == RunOutcome::Held;
+        RunLine { mark: if is_found { RunMark::Found } else { mark_of(&outcome) }, why, ..line }
+    }
+
+    /// Adds what the run reached, and the caveats of reports: how much of the replicas was compared, whether lost data was excused, and
+    /// whether a property that was never exercised fails the campaign.
+    fn add_facts(&mut self, cell: &Cell, verdict: &Verdict, facts: &RunFacts) {
+        let line = &mut self.line;
+        line.reached = Reached::of_run(facts);
+        if let Some(copies) = line.reached.as_mut().and_then(|reached| reached.copies.as_mut()) {
+            copies.checked_parts = line.exercised.get(temblor_checkers::copies::PROPERTY).copied();
+        }
+        if excused_losses::of_run(verdict).is_some() {
+            // The field counts runs, and this is one.
+            line.reached.get_or_insert_default().excused_losses = Some(1);
+        }
+        if cell.system.fails_unexercised {
+            line.reached.get_or_insert_default().fail_unexercised = true;
+        }
+    }
+
+    /// Makes the first unexpected violation the run's failure, and counts the expected ones.
+    fn set_expected_aside(&mut self, sorted: Sorted<'_>) {
+        let line = &mut self.line;
+        if sorted.met.values().any(|count| *count > 0) {
+            line.failure = sorted.others.first().map(|(property, witness)| FailureLine {
+                property: property.property.clone(),
+                shape: witness.shape.clone(),
+                sentence: witness.sentence.clone(),
+                symptoms: sorted.others.iter().copied().map(Symptom::of).collect(),
+            });
+        }
+
+        // An independent witness with the property and shape of the failure, but another wording, may show another bug.
+        if let Some(failure) = &line.failure {
+            let mut seen = BTreeSet::from([wording(&failure.sentence)]);
+            for (judged, witness) in &sorted.others {
+                let is_alike = judged.property == failure.property && witness.shape == failure.shape;
+                if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
+                    line.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
+                }
+            }
+        }
+        if !sorted.met.is_empty() {
+            line.reached.get_or_insert_default().expected = sorted.met;
+        }
+    }
+
+    /// Records the run's distinct failures.
+    fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
+        if self.line.failure.is_some() {
+            self.line.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
+        } else if self.class.outcome == RunOutcome::Expected {
+            let reached = self.line.reached.get_or_insert_default();
+            reached.expected_causes = ExpectedCauses::of_run(run, &reached.expected);
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! Measures what the host's limits leave of memory and of *tasks*, which are threads and processes.
+
+use std::fmt;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use nix::sys::resource::{Resource, getrlimit};
+use nix::unistd::getuid;
+
+use super::cgroup::{Cgroups, field, read};
+use super::containment::outer_proc;
+
+/// How often the room is measured under a limit, and otherwise.
+const INTERVAL_UNDER_LIMIT: Duration = Duration::from_millis(15);
+const INTERVAL: Duration = Duration::from_millis(250);
+/// From this `ulimit -u` on, the user's tasks are not counted.
+const USER_LIMIT_MAX: u64 = 16_384;
+/// They are counted again once the host has created this part of the tasks that were left.
+const RECOUNT_PART: u64 = 16;
+
+/// A resource that runs can use up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Memory,
+    Tasks,
+}
+
+impl fmt::Display for Limit {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Memory => "memory",
+            Self::Tasks => "threads or processes",
+        })
+    }
+}
+
+/// What is left, in bytes and in tasks; `None` if that is unknown or unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Room {
+    pub memory: Option<u64>,
+    pub tasks: Option<u64>,
+}
+
+pub(crate) struct Meter {
+    cgroups: Cgroups,
+    user_limit: Option<UserLimit>,
+    has_memory_limit: bool,
+    next_measurement: Instant,
+}
+
+impl Meter {
+    pub fn new() -> Self {
+        let (cgroups, user_limit) = (Cgroups::own(), UserLimit::find());
+        Self { cgroups, user_limit, has_memory_limit: false, next_measurement: Instant::now() }
+    }
+
+    /// Whether a control group left less memory than the host had, at the last measurement.
+    pub fn has_memory_limit(&self) -> bool {
+        self.has_memory_limit
+    }
+
+    pub fn measure_if_due(&mut self) -> Option<Room> {
+        (Instant::now() >= self.next_measurement).then(|| self.measure())
+    }
+
+    pub fn measure(&mut self) -> Room {
+        let (of_host, of_group) = (memory_of_host(), self.cgroups.available_memory());
+        self.has_memory_limit = of_group.is_some_and(|of_group| of_host.is_none_or(|of_host| of_group < of_host));
+        let of_user = self.user_limit.as_mut().map(UserLimit::available);
+        let tasks = self.cgroups.available_tasks().into_iter().chain(of_user).min();
+
+        let is_limited = self.has_memory_limit || tasks.is_some();
+        self.next_measurement = Instant::now() + if is_limited { INTERVAL_UNDER_LIMIT } else { INTERVAL };
+        Room { memory: of_host.into_iter().chain(of_group).min(), tasks }
+    }
+}
+
+/// The bytes that the whole host has available.
+pub(super) fn memory_of_host() -> Option<u64> {
+    field(&read(Path::new("/proc/meminfo")), "MemAvailable:").map(|kilobytes| kilobytes << 10)
+}
+
+/// Notices when the kernel may have refused a thread or a process.
+pub(crate) struct TaskWatch {
+    cgroups: Cgroups,
+    /// How many tasks the control groups had refused at first, if they have a limit.
+    refusals: Option<u64>,
+    user_limit: Option<UserLimit>,
+}
+
+impl TaskWatch {
+    /// `None` if there is no limit.
+    pub fn begin() -> Option<Self> {
+        let cgroups = Cgroups::own();
+        let refusals = cgroups.task_limit().map(|_| cgroups.refused_tasks());
+        let user_limit = UserLimit::find();
+        (refusals.is_some() || user_limit.is_some()).then_some(Self { cgroups, refusals, user_limit })
+    }
+
+    /// The limit that was reached since the last look, in words.
+    pub fn look(&mut self) -> Option<String> {
+        if self.refusals.is_some_and(|earlier| self.cgroups.refused_tasks() > earlier) {
+            return Some(format!("the control group's limit of {} tasks (pids.max)", self.cgroups.task_limit()?));
+        }
+
+        let limit = self.user_limit.as_mut()?;
+        let earlier = limit.count;
+        limit.recount_if_due();
+        let was_reached = limit.count.peak_since(&earlier) >= limit.most;
+        was_reached.then(|| format!("the user's limit of {} threads and processes (ulimit -u)", limit.most))
+    }
+}
+
+/// `RLIMIT_NPROC`, which counts all tasks of a user.
+struct UserLimit {
+    most: u64,
+    count: TaskCount,
+    counted_at: Instant,
+}
+
+/// The tasks on the host at one time.
+#[derive(Clone, Copy)]
+struct TaskCount {
+    of_user: u64,
+    of_others: u64,
+    /// How many the host had created since it booted.
+    forks: u64,
+}
+
+impl UserLimit {
+    /// `None` if it is too high to matter. It never applies to the host's root, but does to the root of a container without one.
+    fn find() -> Option<Self> {
+        let (most, _) = getrlimit(Resource::RLIMIT_NPROC).ok()?;
+        let is_host_root = || getuid().is_root() && read(Path::new("/proc/self/uid_map")).contains(" 4294967295");
+        (most < USER_LIMIT_MAX && !is_host_root()).then(|| Self {
+            most,
+            count: TaskCount::take(),
+            counted_at: Instant::now(),
+        })
+    }
+
+    fn available(&mut self) -> u64 {
+        self.recount_if_due();
+        self.most.saturating_sub(self.count.of_user)
+    }
+
+    /// A count looks at every process, so it is only renewed once new tasks may have taken a good part of what was left.
+    fn recount_if_due(&mut self) {
+        let left = self.most.saturating_sub(self.count.of_user);
+        if forks().saturating_sub(self.count.forks) >= left / RECOUNT_PART || self.counted_at.elapsed() >= INTERVAL {
+            self.count = TaskCount::take();
+            self.counted_at = Instant::now();
+        }
+    }
+}
+
+impl TaskCount {
+    fn take() -> Self {
+        let mut count = Self { of_user: 0, of_others: 0, forks: forks() };
+        let user = getuid().as_raw();
+        for process in fs::read_dir(outer_proc()).into_iter().flatten().flatten() {
+            let is_process = process.file_name().to_str().is_some_and(|name| name.parse::<u32>().is_ok());
+            if is_process && let Ok(threads) = fs::metadata(process.path().join("task")) {
+                let sum = if threads.uid() == user { &mut count.of_user } else { &mut count.of_others };
+                // A folder has two links, and one more for each folder in it.
+                *sum += threads.nlink().saturating_sub(2);
+            }
+        }
+        count
+    }
+
+    /// The most tasks that the user may have had since an earlier count. The kernel counts no refusals under this limit, and a
+    /// program that meets it may be gone before the next count.
+    fn peak_since(&self, earlier: &Self) -> u64 {
+        let new_of_others = self.of_others.saturating_sub(earlier.of_others);
+        let new_of_user = self.forks.saturating_sub(earlier.forks).saturating_sub(new_of_others);
+        self.of_user.max(earlier.of_user + new_of_user)
+    }
+}
+
+/// How many tasks the host has created since it booted.
+fn forks() -> u64 {
+    field(&read(Path::new("/proc/stat")), "processes").unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TaskCount;
+
+    #[test]
+    fn only_new_tasks_that_may_be_the_users_own_count_towards_its_limit() {
+        let earlier = TaskCount { of_user: 150, of_others: 500, forks: 9_000 };
+        for (what, of_user, of_others, forks, expected) in [
+            ("a server starts 50 threads and crashes", 149, 500, 9_050, 200),
+            ("the same while threads of others end", 149, 440, 9_050, 200),
+            ("another user starts 350 threads", 150, 850, 9_350, 150),
+            ("both start threads", 149, 850, 9_400, 200),
+        ] {
+            assert_eq!(TaskCount { of_user, of_others, forks }.peak_since(&earlier), expected, "{what}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The class of a run: what it proved, with the reason in words. It travels with the run until that is reported.
+
+use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::verdict::Verdict;
+
+use super::outcome::{Doubt, Gap, RunOutcome, checks, reason};
+use super::undecided::Undecided;
+use crate::host::text::counted;
+use crate::runner::expected::Sorted;
+use crate::store::ranking::names;
+use crate::store::record::RunRecord;
+use crate::systems::System;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Class {
+    pub outcome: RunOutcome,
+    pub why: String,
+    /// The label of the entry in `[[expected]]` that accepts its lack of a verdict.
+    pub declared_by: Option<String>,
+}
+
+impl Class {
+    pub fn new(outcome: RunOutcome, why: impl Into<String>) -> Self {
+        Self { outcome, why: why.into(), declared_by: None }
+    }
+
+    /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its `files`,
+    /// the reason for a missing verdict is less precise.
+    pub fn of(judged: &TypedVerdict, sorted: &Sorted<'_>, files: Option<&RunRecord>, system: &System) -> Self {
+        if sorted.are_all_expected() {
+            // The run is still no pass if a test or a checker has left something open.
+            return match sorted.undecided {
+                Some(why) => Undecided::beside_violations(why, system).into(),
+                None => Self::of_outcome(RunOutcome::Expected, &judged.verdict),
+            };
+        }
+        match files.and_then(|run| Undecided::of(run, system)) {
+            Some(undecided) => undecided.into(),
+            None => Self::of_outcome(RunOutcome::of(judged), &judged.verdict),
+        }
+    }
+
+    /// The class of a run with this outcome and verdict.
+    pub fn of_outcome(outcome: RunOutcome, verdict: &Verdict) -> Self {
+        let why = match outcome {
+            RunOutcome::Failed | RunOutcome::Expected => format!("violated {}", names(verdict)),
+            RunOutcome::Untested { gap: Gap::Promises | Gap::AllButSurvival, .. } => {
+                "nothing happened that could violate a property".to_owned()
+            }
+            RunOutcome::Held | RunOutcome::Untested { gap: Gap::LeaderUnderFaults, .. } => {
+                counted(checks(verdict), "check", "checks")
+            }
+            RunOutcome::Untested { .. } | RunOutcome::Undecided(_) => reason(verdict),
+        };
+        Self::new(outcome, why)
+    }
+
+    /// The class of the same run, if it was meant to test these classes of faults.
+    pub fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
+        let has_no_effect = |class: &&&str| verdict.counts.bites.get(**class).is_none_or(|bites| *bites == 0);
+        match (&self.outcome, classes.iter().find(has_no_effect)) {
+            (RunOutcome::Held | RunOutcome::Untested { .. }, Some(class)) => {
+                Self::new(RunOutcome::untested(Gap::AllFaults), format!("{class} had no effect"))
+            }
+            _ => self,
+        }
+    }
+
+    /// Why the run has no verdict, if it has none although temblor made it.
+    pub fn undecided(&self) -> Option<Undecided> {
+        match self.outcome {
+            RunOutcome::Undecided(doubt) if doubt != Doubt::Harness => {
+                Some(Undecided { expected: self.declared_by.clone(), ..Undecided::new(doubt, &self.why) })
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<Undecided> for Class {
+    fn from(Undecided { doubt, why, expected, .. }: Undecided) -> Self {
+        Self { outcome: RunOutcome::Undecided(doubt), why, declared_by: expected }
+    }
+}

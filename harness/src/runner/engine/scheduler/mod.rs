@@ -1,0 +1,374 @@
+//! Decides when runs start, stop and are repeated. It does no I/O: [`super::pool`] gives it the time and the host's
+//! measurements, and executes its commands.
+//!
+//! A *job* is work for one thread, and holds *places*. It may have jobs of its own, which share those places. To run a
+//! plan, a job makes a *request*. The scheduler answers with one or more *attempts*, and then says to record the last.
+
+mod job;
+mod limits;
+mod pace;
+mod repetition;
+#[cfg(test)]
+mod simulation;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use self::job::{Job, Running, State};
+pub(crate) use self::job::{JobId, Request};
+pub(crate) use self::limits::{Limits, Resource};
+pub(crate) use self::pace::{FULL, IDLE, Pace};
+pub(crate) use self::repetition::{Attempt, Company, Next, Policy, final_class, next};
+use super::outcome::RunOutcome;
+use crate::host::limits::Room;
+
+/// Attempts are cut short this long before the deadline, which leaves the time to judge them.
+pub(crate) const CLOSING: Duration = Duration::from_millis(800);
+
+/// What the scheduler is told.
+#[derive(Clone, Debug)]
+pub(crate) enum Input {
+    /// The time since the scheduler was created, and what the host has left, if that was measured.
+    Tick {
+        now: Duration,
+        room: Option<Room>,
+    },
+    /// The share of the processors that was busy lately, in percent. It comes about once a second, or never.
+    Load {
+        busy: u64,
+        are_starting: bool,
+    },
+    /// A job takes its places.
+    Begun {
+        job: JobId,
+        parent: Option<JobId>,
+        places: usize,
+    },
+    Requested {
+        job: JobId,
+        request: Request,
+    },
+    Ended {
+        job: JobId,
+        attempt: Attempt,
+    },
+    /// Nobody needs the job's result any more, for example after an interrupt.
+    Cancelled {
+        job: JobId,
+    },
+    /// A job gives its places back.
+    Finished {
+        job: JobId,
+    },
+}
+
+/// What the scheduler decides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Command {
+    Start {
+        job: JobId,
+    },
+    Stop {
+        job: JobId,
+    },
+    /// The request is over, and the last of these attempts counts.
+    Record {
+        job: JobId,
+        attempts: Vec<Attempt>,
+        next: Next,
+    },
+}
+
+/// The state of all jobs of one command.
+#[derive(Debug)]
+pub(crate) struct Scheduler {
+    now: Duration,
+    deadline: Option<Duration>,
+    pace: Pace,
+    /// How many attempts may hang while others take their places.
+    spares: usize,
+    limits: Limits,
+    /// Whether processors are idle. On a busy host, a slow attempt does not hang.
+    is_idle: bool,
+    /// Whether a start has succeeded, or has failed while no other run was under way.
+    has_tried_start: bool,
+    jobs: BTreeMap<JobId, Job>,
+    /// The jobs that wait for an attempt, the earliest first.
+    queue: Vec<JobId>,
+}
+
+impl Scheduler {
+    pub fn new(pace: Pace, spares: usize, limits: Limits, deadline: Option<Duration>) -> Self {
+        Self {
+            now: Duration::ZERO,
+            deadline,
+            pace: pace.within(limits.fitting()),
+            spares,
+            limits,
+            is_idle: false,
+            has_tried_start: false,
+            jobs: BTreeMap::new(),
+            queue: Vec::new(),
+        }
+    }
+
+    pub fn pace(&self) -> &Pace {
+        &self.pace
+    }
+
+    /// How many places there are for the jobs of this parent.
+    pub fn width(&self, parent: Option<JobId>) -> usize {
+        parent.map_or(self.pace.now(), |parent| self.jobs[&parent].places)
+    }
+
+    /// How many of those are free.
+    pub fn vacancies(&self, parent: Option<JobId>) -> usize {
+        let taken: usize = self.jobs.values().filter(|job| job.parent == parent).map(|job| job.places).sum();
+        if parent.is_some() {
+            return self.width(parent).saturating_sub(taken);
+        }
+        if self.has_job_with(Company::Alone) {
+            return 0;
+        }
+        let width = if self.has_job_with(Company::Fewer) { self.reduced_pace() } else { self.pace.now() };
+        (width + self.hanging()).saturating_sub(taken)
+    }
+
+    /// Takes one input, and returns what follows from it.
+    pub fn handle(&mut self, input: Input) -> Vec<Command> {
+        let mut commands = Vec::new();
+        match input {
+            Input::Tick { now, room } => {
+                self.now = now;
+                commands.extend(room.and_then(|room| self.follow_room(room)));
+            }
+            Input::Load { busy, are_starting } => self.follow_load(busy, are_starting),
+            Input::Begun { job, parent, places } => _ = self.jobs.insert(job, Job::new(parent, places)),
+            Input::Requested { job, request } => {
+                self.job(job).request = request;
+                self.enqueue(job, Company::Any);
+            }
+            Input::Ended { job, attempt } => commands.extend(self.end_attempt(job, attempt)),
+            Input::Cancelled { job } => self.job(job).is_cancelled = true,
+            Input::Finished { job } => _ = self.jobs.remove(&job),
+        }
+
+        self.pace.limit(self.limits.fitting());
+        self.serve_queue(&mut commands);
+        self.stop_unwanted(&mut commands);
+        commands
+    }
+
+    fn follow_load(&mut self, busy: u64, are_starting: bool) {
+        self.is_idle = busy < IDLE && self.running().count() < self.limits.fitting();
+        // A repetition has fewer runs beside it, so idle processors say nothing then.
+        let is_held_back = self.has_job_with(Company::Fewer) || self.has_job_with(Company::Alone);
+        if !is_held_back {
+            let taken: usize = self.jobs.values().filter(|job| job.parent.is_none()).map(|job| job.places).sum();
+            self.pace.follow(taken.saturating_sub(self.hanging()));
+        }
+        self.pace.adapt(if is_held_back || are_starting { busy.max(IDLE) } else { busy });
+    }
+
+    /// Learns what a run needs. Near a limit, stops the youngest run before the kernel kills one.
+    fn follow_room(&mut self, room: Room) -> Option<Command> {
+        let counts = |(id, _): &(JobId, &Running)| self.jobs[id].request.starts_processes;
+        let running = self.running().filter(counts).count();
+        let stopping = self.running().filter(counts).filter(|(_, running)| running.is_stopped).count();
+        let stoppable =
+            self.running().filter(counts).filter(|(id, of)| !of.is_stopped && !self.jobs[id].request.is_opaque);
+        let youngest = stoppable.max_by_key(|(id, running)| (running.since, *id)).map(|(id, _)| id);
+
+        self.limits.observe(self.now, room, running);
+        // The last run is never stopped: if it needs more than there is, it may have a leak.
+        let job = youngest.filter(|_| running - stopping >= 2 && self.limits.is_near(stopping > 0))?;
+        self.limits.lower(running);
+        if let State::Running(running) = &mut self.job(job).state {
+            running.is_stopped = true;
+            running.makes_way = true;
+        }
+        Some(Command::Stop { job })
+    }
+
+    fn end_attempt(&mut self, id: JobId, mut attempt: Attempt) -> Option<Command> {
+        let State::Running(running) = std::mem::replace(&mut self.job(id).state, State::Working) else {
+            unreachable!("only an attempt that has started can end");
+        };
+        if self.jobs[&id].request.is_opaque {
+            return Some(self.record(id, Next::Keep));
+        }
+
+        attempt.company = running.company;
+        attempt.had_company = running.peak > 1;
+        attempt.made_way = running.makes_way && attempt.is_aborted;
+        attempt.is_crowded_start = attempt.was_host_busy && attempt.had_company && !self.has_tried_start;
+        if running.is_void && attempt.outcome != RunOutcome::Failed {
+            // It has no verdict anyway, and another attempt would be stopped too.
+            attempt.limit = None;
+        }
+        if !running.is_stopped {
+            self.learn_from(id, &attempt, running.peak);
+        }
+
+        let time_left = self.time_left(id);
+        let job = self.job(id);
+        job.attempts.push(attempt);
+        match next(&job.request.policy, &job.attempts, time_left) {
+            Next::Repeat(company) => {
+                self.enqueue(id, company);
+                None
+            }
+            next => Some(self.record(id, next)),
+        }
+    }
+
+    /// Adapts the pace and the limits to an attempt that came to its end as one of so many.
+    fn learn_from(&mut self, id: JobId, attempt: &Attempt, running: usize) {
+        let has_started = !attempt.outcome.never_started();
+        self.has_tried_start |= has_started || attempt.company == Company::Alone;
+        if attempt.is_crowded_start {
+            self.pace.restart();
+        } else if attempt.is_late || has_started {
+            self.pace.heed(attempt.is_late);
+        }
+
+        if attempt.is_excused_by_limit() {
+            self.limits.lower(running);
+        } else if has_started && self.jobs[&id].request.starts_processes {
+            self.limits.confirm_need();
+        }
+    }
+
+    /// Starts the waiting attempts that may start, and drops the repetitions that are no longer of use.
+    fn serve_queue(&mut self, commands: &mut Vec<Command>) {
+        for id in self.queue.clone() {
+            if self.is_repetition_futile(id) {
+                self.queue.retain(|other| *other != id);
+                commands.push(self.record(id, Next::Keep));
+            }
+        }
+        for id in self.queue.clone() {
+            if self.may_start(id) {
+                self.queue.retain(|other| *other != id);
+                self.start(id);
+                commands.push(Command::Start { job: id });
+            }
+        }
+    }
+
+    fn is_repetition_futile(&self, id: JobId) -> bool {
+        let job = &self.jobs[&id];
+        match job.attempts.last() {
+            // Such an attempt says nothing about the system, so it must not be the last.
+            Some(last) if last.is_excused_by_limit() => false,
+            Some(last) if last.is_crowded_start => self.has_tried_start || self.is_unwanted(job, Duration::ZERO),
+            Some(_) => self.time_left(id).is_zero(),
+            None => false,
+        }
+    }
+
+    fn may_start(&self, id: JobId) -> bool {
+        let job = &self.jobs[&id];
+        let State::Waiting { company, since } = job.state else { return false };
+        if self.running().any(|(_, running)| running.company == Company::Alone) {
+            return false;
+        }
+        // It is stopped as it starts, and so needs no room.
+        if self.is_unwanted(job, Duration::ZERO) {
+            return true;
+        }
+
+        let running = self.running().count();
+        if company == Company::Alone {
+            return running == 0;
+        }
+        if self.has_job_with(Company::Alone) || running >= self.limits.fitting() {
+            return false;
+        }
+        let expected = job.request.expected;
+        let can_wait = company == Company::Fewer && self.now - since <= expected && self.time_left(id) > expected;
+        running - self.hanging() < if can_wait { self.reduced_pace() } else { self.pace.now() }
+    }
+
+    fn start(&mut self, id: JobId) {
+        let peak = self.running().count() + 1;
+        for job in self.jobs.values_mut() {
+            if let State::Running(other) = &mut job.state {
+                other.peak = other.peak.max(peak);
+            }
+        }
+
+        let job = &self.jobs[&id];
+        let is_void = self.is_unwanted(job, Duration::ZERO);
+        let company = job.company().filter(|_| !is_void).unwrap_or(Company::Any);
+        let running = Running { company, since: self.now, peak, is_void, is_stopped: false, makes_way: false };
+        self.job(id).state = State::Running(running);
+    }
+
+    fn stop_unwanted(&mut self, commands: &mut Vec<Command>) {
+        let unwanted = self
+            .running()
+            .filter(|(id, running)| !running.is_stopped && self.is_unwanted(&self.jobs[id], self.now - running.since));
+        for id in Vec::from_iter(unwanted.map(|(id, _)| id)) {
+            if let State::Running(running) = &mut self.job(id).state {
+                running.is_stopped = true;
+            }
+            commands.push(Command::Stop { job: id });
+        }
+    }
+
+    /// Whether an attempt that has run for so long has to stop.
+    fn is_unwanted(&self, job: &Job, running_for: Duration) -> bool {
+        let is_closing = self.deadline.is_some_and(|deadline| self.now + CLOSING >= deadline);
+        job.is_cancelled || is_closing && job.request.grace.is_some_and(|grace| running_for >= grace)
+    }
+
+    /// For how much longer another attempt of this job can start, and probably still end in time.
+    fn time_left(&self, id: JobId) -> Duration {
+        let job = &self.jobs[&id];
+        match self.deadline {
+            _ if self.is_unwanted(job, Duration::ZERO) => Duration::ZERO,
+            Some(deadline) => (deadline + job.request.overrun).saturating_sub(self.now + job.request.expected),
+            None => Duration::MAX,
+        }
+    }
+
+    fn enqueue(&mut self, id: JobId, company: Company) {
+        self.job(id).state = State::Waiting { company, since: self.now };
+        self.queue.push(id);
+    }
+
+    fn record(&mut self, id: JobId, next: Next) -> Command {
+        let job = self.job(id);
+        job.state = State::Working;
+        Command::Record { job: id, attempts: std::mem::take(&mut job.attempts), next }
+    }
+
+    /// The pace while a repetition needs fewer runs beside it.
+    fn reduced_pace(&self) -> usize {
+        (self.pace.now() - self.pace.now().div_ceil(3)).max(1)
+    }
+
+    /// How many attempts hang, and have left their places to others.
+    fn hanging(&self) -> usize {
+        if !self.is_idle || self.spares == 0 {
+            return 0;
+        }
+        self.jobs.values().filter(|job| job.hangs(self.now)).count().min(self.spares)
+    }
+
+    fn has_job_with(&self, company: Company) -> bool {
+        self.jobs.values().any(|job| job.company() == Some(company))
+    }
+
+    fn running(&self) -> impl Iterator<Item = (JobId, &Running)> {
+        self.jobs.iter().filter_map(|(id, job)| match &job.state {
+            State::Running(running) => Some((*id, running)),
+            State::Working | State::Waiting { .. } => None,
+        })
+    }
+
+    fn job(&mut self, id: JobId) -> &mut Job {
+        self.jobs.get_mut(&id).expect("the job has begun")
+    }
+}
