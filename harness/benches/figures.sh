@@ -28,6 +28,7 @@ measurements=(
   "machines machines"
   "long-campaigns campaigns growth"
   "search-cpu campaigns cpu"
+  "search-pace campaigns pace"
   "check-broadcast judge 2000000"
   "check-groups judge command 1500000"
   "check-logs log_files"

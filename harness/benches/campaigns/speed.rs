@@ -1,9 +1,10 @@
 //! Runs an hour, and what a run costs beside its main phase.
 
+use std::path::Path;
 use std::time::Instant;
 
 use crate::figures::median;
-use crate::{campaign, finished};
+use crate::{campaign_of, finished, programs};
 
 /// The algorithms and faults of the smoke campaign's first scenario, so that executors are compared on the same work.
 const SCENARIO: &str = r#"
@@ -22,6 +23,13 @@ const EXECUTORS: &[(&str, usize)] = &[("processes", 32), ("lockstep", 320), ("si
 pub fn measure() {
     println!("\nruns an hour: eager, fifo, causal, total-sequencer under none, kill, partition, link;");
     println!("4 nodes, main phase 1 s, as many at once as the campaign thinks right");
+    for (name, program) in programs() {
+        println!("{name}:");
+        measure_program(&program);
+    }
+}
+
+fn measure_program(program: &Path) {
     println!("{:10} {:>6} {:>8} {:>12} {:>22}", "executor", "runs", "took, s", "runs an hour", "median of a run, ms");
     for (executor, runs) in EXECUTORS {
         let folder = tempfile::tempdir().expect("a temporary directory");
@@ -29,7 +37,7 @@ pub fn measure() {
         std::fs::write(folder.path().join("speed.toml"), text).expect("a file can be written");
         let begun = Instant::now();
         let runs = runs.to_string();
-        let status = campaign(folder.path(), &["speed.toml", "--seed", "1", "--runs", &runs]).status();
+        let status = campaign_of(program, folder.path(), &["speed.toml", "--seed", "1", "--runs", &runs]).status();
         let took = begun.elapsed().as_secs_f64();
         assert!(status.expect("temblor starts").success(), "a correct system held");
         let lines = finished(&folder.path().join("results/latest"));
