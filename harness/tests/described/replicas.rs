@@ -67,7 +67,7 @@ pub fn trials() -> Vec<Trial> {
         trial("replicas: the plan has the drawn kinds, and no fault for their machine", drawn_kinds),
         trial("replicas: a drawn size is the number of nodes, in runs, replays and shrinking", drawn_size),
         trial("replicas: a search warns of a command that prints nothing", silent_command),
-        trial("replicas: a search warns of a command that reads from the leader", reads_from_leader),
+        trial("replicas: a campaign warns of a command that reads from the leader", reads_from_leader),
         trial("replicas: two roles are compared, and drawn variants combine by their rules", roles),
         trial("replicas: a regression whose drawn value is gone is unclear", lost_value),
         trial("replicas: a regression is unclear if its background request no longer succeeds", refused_kind),
@@ -199,6 +199,8 @@ fn drawn_kinds() {
 
 fn invalid_draw() {
     let temblor = followers("none");
+    // A follower that lags can't catch up if the heal leaves the leader out.
+    edit(&temblor, "format = 1", "format = 1\nneeds-all-nodes = true");
     edit(&temblor, "values = [64, 1]", "values = [64, 0]");
     edit(&temblor, "values = [50, 1]", "values = [50, 1]\nretired = true");
     assert_says(&temblor.run_in_time(&format!("{QUIET} --variant cache=0"), 4), "the cache can't be empty");
@@ -258,7 +260,10 @@ fn reads_from_leader() {
     edit(&temblor, "/dev/tcp/{address}", "/dev/tcp/{first.address}");
     // Such a command has no answer if the heal leaves the leader out.
     edit(&temblor, "format = 1", "format = 1\nneeds-all-nodes = true");
-    assert_says(&search(&temblor, "runs = 12\n[search]", 0), "reads each node's own copy, not the leader's");
+    // It does answer under this fault, which lasts until the heal in most plans.
+    let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['duplicate']\ntime-limit = '1s'";
+    temblor.write("night.toml", format!("seed = 1\njobs = 2\nruns = 16\ncanary = false\n{scenario}"));
+    assert_says(&temblor.run_in_time("campaign night.toml", 0), "reads each node's own copy, not the leader's");
 }
 
 fn roles() {
