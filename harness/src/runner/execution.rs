@@ -304,6 +304,11 @@ async fn execute_as_is(
     // Look up in the logs the error of each exit that a fault excuses.
     ended.facts.find_errors_of_exits(folder.path());
     ended.notes.extend(watch.iter().flat_map(BinWatch::refusals));
+    // The user has not described the role that temblor adds for tests, and faults are not aimed at it.
+    let added_role = system.real().and_then(|real| real.description.roles.iter().find(|role| role.is_added));
+    if let Some((role, reached)) = added_role.zip(ended.facts.reached.as_mut()) {
+        reached.roles.leave_out(&role.name);
+    }
 
     // The facts are written now, in case judging fails or is killed.
     file.run = Some(ended.facts.clone());

@@ -36,6 +36,14 @@ impl RoleFaults {
         }
     }
 
+    /// Drops a role, and with it a single other one.
+    pub fn leave_out(&mut self, role: &str) {
+        self.0.remove(role);
+        if self.0.len() < 2 {
+            self.0.clear();
+        }
+    }
+
     /// The counts, and the roles that may fail but were spared. Nothing if there were no faults.
     pub fn lines(&self) -> Vec<String> {
         if self.0.values().all(|counts| counts.faults == 0) {

@@ -263,7 +263,9 @@ fn reads_from_leader() {
     // It does answer under this fault, which lasts until the heal in most plans.
     let scenario = "[[scenario]]\nsystems = ['store.toml']\nfaults = ['duplicate']\ntime-limit = '1s'";
     temblor.write("night.toml", format!("seed = 1\njobs = 2\nruns = 16\ncanary = false\n{scenario}"));
-    assert_says(&temblor.run_in_time("campaign night.toml", 0), "reads each node's own copy, not the leader's");
+    let ended = temblor.run_in_time("campaign night.toml", 0);
+    assert_says(&ended, "reads each node's own copy, not the leader's");
+    assert!(!ended.out.contains("faults by role"), "the machine of background requests is no role: {}", ended.out);
 }
 
 fn roles() {

@@ -53,9 +53,7 @@ fn ends_of_links(op: &FaultOp, evidence: &Value) -> Vec<String> {
 
 impl Conductor<'_> {
     pub(super) fn faults_by_role(&self) -> RoleFaults {
-        // A role that only sends background requests is not in the plan, and no fault can hit it.
-        let is_planned = |nodes: &[String]| nodes.iter().any(|node| self.task.plan.nodes.contains(node));
-        let roles = Vec::from_iter(self.task.header.roles.iter().filter(|role| is_planned(&role.nodes)));
+        let roles = &self.task.header.roles;
         if roles.len() < 2 {
             return RoleFaults::default();
         }
@@ -72,34 +70,5 @@ impl Conductor<'_> {
             counts.insert(role.name.clone(), own);
         }
         RoleFaults(counts)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-    use temblor_workloads::plan::Plan;
-
-    use crate::run::conductor::{Conductor, Task};
-    use crate::run::recorder::Recorder;
-
-    /// The roles whose faults are counted, in a run whose plan has these nodes.
-    fn counted_roles(planned: &[&str]) -> Vec<String> {
-        let plan = json!({ "format": 1, "algorithm": "own", "seed": 1, "nodes": planned, "length_us": 100 });
-        let plan = Plan::parse(&plan.to_string()).unwrap();
-        let roles =
-            ["a", "b", "c"].map(|name| json!({ "name": name, "nodes": [name], "serves": true, "faulty_max": 0 }));
-        let header = json!({ "format": 1, "system": "own", "nodes": ["a", "b", "c"], "crashes": "stop", "faulty_max": 0,
-                             "ok": "taken", "promises": {}, "roles": roles });
-        let header = serde_json::from_value(header).unwrap();
-        let task = Task { plan: &plan, header: &header, bound_ms: 1_000, init_timeout_us: 1_000, is_real: false };
-        let conductor = Conductor::new(task, Recorder::begin(None, 0, &header).unwrap());
-        conductor.faults_by_role().0.into_keys().collect()
-    }
-
-    #[test]
-    fn a_role_of_background_requests_is_not_counted() {
-        assert_eq!(counted_roles(&["a", "b"]), ["a", "b"]);
-        assert!(counted_roles(&["a"]).is_empty());
     }
 }
