@@ -6,11 +6,14 @@
 
 use super::ProcessExecutor;
 use crate::host::text::listed;
-use crate::store::logs::{first_error, last_lines};
+use crate::store::logs::{first_error, last_lines, part};
+use crate::systems::daemons::{SHARED_LOCALHOST_HINT, names_localhost};
 use crate::testbed::machines::ended_daemon;
 
 /// The number of lines to show from the log of a misbehaving node.
 const LOG_LINES: usize = 5;
+/// The end of a log in which hints are looked for.
+const SEARCHED_BYTES: u64 = 16 << 10;
 
 impl ProcessExecutor<'_> {
     /// The misbehaviour of nodes, with the details for debugging.
@@ -38,8 +41,19 @@ impl ProcessExecutor<'_> {
         let mut hints = real.confinement_hints();
         if hints.is_empty() && self.conductor.has_failed_start() {
             hints.extend(real.version_hint());
+            if real.is_own() && !real.description.shares_localhost() && self.was_refused_on_localhost() {
+                hints.push(SHARED_LOCALHOST_HINT.to_owned());
+            }
         }
         hints
+    }
+
+    /// Whether the log of a daemon ends with a refused connection to localhost.
+    fn was_refused_on_localhost(&self) -> bool {
+        let logs = self.node_handles.iter().flat_map(|handle| &handle.logs).filter(|(daemon, _)| daemon.is_some());
+        let ends = logs.filter_map(|(_, log)| Some((log.path(), log.path().metadata().ok()?.len())));
+        ends.map(|(log, length)| part(log, length.saturating_sub(SEARCHED_BYTES)..length))
+            .any(|text| text.lines().any(|line| names_localhost(line) && line.to_lowercase().contains("refused")))
     }
 
     /// Adds the notes on a trouble that `node` was the first to have.

@@ -27,6 +27,7 @@ use crate::run::order::{Admin, Order, Outcome};
 use crate::run::recorder::Type;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
+use crate::systems::daemons::{SHARED_LOCALHOST_HINT, names_localhost};
 use crate::testbed::machines::control::{FLOODED, JobId};
 
 /// How long a machine may take to confirm that it has cancelled an execution, in ns.
@@ -436,11 +437,16 @@ impl Conductor<'_> {
         }
         self.report.notes.push(format!("log: nodes/{name}.test-{test}.log"));
 
-        let is_local = ["localhost", "127.0.0.1", "::1"].iter().any(|host| output.contains(host));
-        if is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons {
+        if self.layout.shares_localhost {
+            return;
+        }
+        let is_local = names_localhost(output);
+        if self.layout.forwards_ports && (is_local || output.to_lowercase().contains("refused")) {
+            self.report.notes.push(SHARED_LOCALHOST_HINT.to_owned());
+        } else if is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons {
             self.report.notes.push(format!(
-                "the test runs on {name}, where no server listens on localhost; \
-                 add `localhost = [PORT]` to the description to forward a port"
+                "the test runs on {name}, where no server listens on localhost; add `localhost = [PORT]` to the \
+                 description to forward a port, or `localhost = \"shared\"` if the servers listen on localhost"
             ));
         }
     }

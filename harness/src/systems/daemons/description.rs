@@ -22,7 +22,7 @@ use super::containers::Within;
 use super::drawn::DrawnVariant;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Leadership, Lock, Majority};
-use super::localhost::LocalPort;
+use super::localhost::Localhost;
 use super::mistakes::of_reader;
 use super::nodes::ListedNode;
 pub use super::process::Process;
@@ -95,9 +95,9 @@ pub struct Description {
     pub nemesis: Vec<String>,
     /// The default number of requests a second.
     pub(crate) rate: Option<Spanned<Rate>>,
-    /// The ports of servers that client machines have on their localhost.
+    /// The ports of servers that client machines have on their localhost, or one localhost for all machines.
     #[serde(default)]
-    pub(super) localhost: Vec<Spanned<LocalPort>>,
+    pub(super) localhost: Localhost,
     /// Placeholders for lists with one entry per node, such as a list of peers: the template of an entry, by name.
     #[serde(default)]
     pub each: BTreeMap<String, String>,

@@ -38,6 +38,10 @@ pub(crate) struct Layout {
     pub awaits_setup: bool,
     /// Whether the judge reads events from logs that the conductor does not see.
     pub has_event_logs: bool,
+    /// Whether all machines have one localhost.
+    pub shares_localhost: bool,
+    /// Whether client machines have ports of servers on their localhost.
+    pub forwards_ports: bool,
     /// The settings of the description's own requests, by their names.
     pub requests: BTreeMap<String, RequestLayout>,
 }
@@ -126,6 +130,8 @@ impl Layout {
             replicas: ReplicaLayout::default(),
             awaits_setup: false,
             has_event_logs: false,
+            shares_localhost: false,
+            forwards_ports: false,
             requests: BTreeMap::new(),
         }
     }
@@ -202,6 +208,8 @@ impl Description {
             replicas: ReplicaLayout::default(),
             awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
             has_event_logs: self.process.iter().any(|process| process.has_ordered_events()),
+            shares_localhost: self.shares_localhost(),
+            forwards_ports: !self.forwarded_ports().is_empty(),
             requests: self.request_layouts(&plan.workload),
         }
     }

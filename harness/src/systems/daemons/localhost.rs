@@ -1,21 +1,29 @@
 //! The key `localhost` of a description (`harness/docs/networks.md`).
 //!
-//! Each entry forwards a port on the localhost of every client machine to a server. This file reads and checks the entries,
-//! and turns them into the [`NetworkServices`] of a run.
+//! It is "shared", or a list whose entries each forward a port on the localhost of every client machine to a server. This file
+//! reads and checks the key, and turns it into the [`NetworkServices`] of a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde::de::{Error, MapAccess, Visitor, value};
+use serde::de::{Error, MapAccess, SeqAccess, Unexpected, Visitor, value};
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
-use crate::testbed::machines::{NetworkServices, Protocol, PublishedPort, Zone, address};
+use crate::testbed::machines::{NetworkServices, Protocol, PublishedPort, SharedLocalhost, Zone, address};
 
 /// The most entries. Each port takes two file descriptors on each client machine.
 const PORTS_MAX: usize = 256;
+
+/// The value of the key.
+#[derive(Clone, Debug)]
+pub(super) enum Localhost {
+    Forwarded(Vec<Spanned<LocalPort>>),
+    /// All machines have one localhost.
+    Shared,
+}
 
 /// One entry of `localhost`: a table, or only a port number.
 #[derive(Clone, Debug)]
@@ -34,14 +42,31 @@ struct Keys {
     protocol: Protocol,
 }
 
+impl Default for Localhost {
+    fn default() -> Self {
+        Self::Forwarded(Vec::new())
+    }
+}
+
 impl Description {
+    pub(crate) fn shares_localhost(&self) -> bool {
+        matches!(self.localhost, Localhost::Shared)
+    }
+
+    pub(super) fn forwarded_ports(&self) -> &[Spanned<LocalPort>] {
+        match &self.localhost {
+            Localhost::Forwarded(ports) => ports,
+            Localhost::Shared => &[],
+        }
+    }
+
     /// Checks that the ports are valid and unique, and that each `node` names a server.
     pub(super) fn check_localhost(&self) -> Result<(), Mistake> {
-        if let Some(entry) = self.localhost.get(PORTS_MAX) {
+        if let Some(entry) = self.forwarded_ports().get(PORTS_MAX) {
             return Err(Mistake::at(entry, format!("`localhost` can list at most {PORTS_MAX} ports")));
         }
         let mut taken = BTreeSet::new();
-        for entry in &self.localhost {
+        for entry in self.forwarded_ports() {
             let Keys { port, node, to, protocol } = &entry.get_ref().0;
             if let Some(number) = to.iter().chain([port]).find(|number| !(1..=65_535).contains(*number)) {
                 return Err(Mistake::at(entry, format!("{number} is not a valid port; use a number from 1 to 65535")));
@@ -82,7 +107,7 @@ impl Real {
                 server: (address(server), server_port).into(),
             })
         };
-        let ports = Vec::from_iter(description.localhost.iter().filter_map(published));
+        let ports = Vec::from_iter(description.forwarded_ports().iter().filter_map(published));
         // A client has no daemons. The main role never counts: without daemons, its adapter is itself the server.
         let is_client = |node: &usize| {
             description.processes_of(self.role(&names[*node])).next().is_none()
@@ -92,7 +117,34 @@ impl Real {
             zone: Arc::new(Zone::new(names.iter().zip((0..).map(address)), &self.hosts(names))),
             clients: (0..names.len()).filter(is_client).collect(),
             ports,
+            shared: description.shares_localhost().then(|| Arc::new(SharedLocalhost::new(names.len(), false))),
         }
+    }
+}
+
+impl<'de> Deserialize<'de> for Localhost {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct SharedOrList;
+        impl<'de> Visitor<'de> for SharedOrList {
+            type Value = Localhost;
+
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("\"shared\", or a list of ports")
+            }
+
+            fn visit_str<E: Error>(self, word: &str) -> Result<Localhost, E> {
+                if word == "shared" {
+                    Ok(Localhost::Shared)
+                } else {
+                    Err(E::invalid_value(Unexpected::Str(word), &self))
+                }
+            }
+
+            fn visit_seq<S: SeqAccess<'de>>(self, ports: S) -> Result<Localhost, S::Error> {
+                Vec::deserialize(value::SeqAccessDeserializer::new(ports)).map(Localhost::Forwarded)
+            }
+        }
+        deserializer.deserialize_any(SharedOrList)
     }
 }
 

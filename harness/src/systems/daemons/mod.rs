@@ -66,4 +66,5 @@ pub(crate) use memory_errors::MemoryReport;
 pub(crate) use process::Process;
 pub(crate) use replicas::ReplicaLayout;
 pub(crate) use roles::{Role, Which, node_name};
+pub(crate) use start_hints::{SHARED_LOCALHOST_HINT, names_localhost};
 pub(crate) use upgrades::Upgrade;

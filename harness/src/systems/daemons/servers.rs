@@ -101,7 +101,9 @@ impl Description {
             hosts.extend(other.listed.iter().flat_map(|node| node.hosts()).map(str::to_owned));
             let may_name = !is_own || other.nodes != Some(1);
             let has_host = hosts.iter().any(|host| texts.iter().any(|text| mentions(text, host)));
-            if has_placeholder || may_name && has_host {
+            // On a shared localhost, the addresses may be built into the programs.
+            let may_reach = self.shares_localhost() && self.has_daemons(other) && other.server != Some(false);
+            if has_placeholder || may_name && (has_host || may_reach) {
                 named.insert(position);
             }
         }

@@ -7,6 +7,14 @@ use super::programs::file_name;
 use crate::host::apparmor::Profile;
 use crate::host::text::quoted_path;
 
+/// The hint for a connection to localhost that was refused.
+pub(crate) const SHARED_LOCALHOST_HINT: &str = "each machine has its own localhost; if the servers listen there or reach \
+    each other there, set `localhost = \"shared\"` in the description";
+
+pub(crate) fn names_localhost(text: &str) -> bool {
+    ["localhost", "127.0.0.", "::1"].iter().any(|host| text.contains(host))
+}
+
 impl Real {
     /// Notes on the first program that an AppArmor profile confines, with the ways out.
     pub(crate) fn confinement_hints(&self) -> Vec<String> {

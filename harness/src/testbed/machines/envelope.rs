@@ -6,12 +6,13 @@ use super::netlink::MAC;
 use super::packet::{HEADERS, TCP, checksum};
 
 /// The size of struct virtio_net_hdr, its flag for an incomplete checksum, and its kinds of long TCP segments.
-const VIRTIO: usize = 10;
+pub(super) const VIRTIO: usize = 10;
 const NEEDS_CHECKSUM: u8 = 1;
 const LONG_V4: u8 = 1;
 const LONG_V6: u8 = 4;
-/// Where TCP has its checksum.
-const TCP_CHECKSUM: usize = 16;
+/// The least length of the headers of TCP and UDP, and where they have their checksums.
+const TCP_HEADER: (u16, u16) = (20, 16);
+const UDP_HEADER: (u16, u16) = (8, 6);
 
 /// Both addresses are of one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,20 +81,27 @@ impl Envelope {
     }
 }
 
-/// The TCP segment of a frame between other ends, which may have the other version of IP. `tcp` has a whole header.
-pub(super) fn readdressed(frame: &[u8], tcp: &[u8], from: SocketAddr, to: SocketAddr) -> Vec<u8> {
-    let envelope = Envelope { from: from.ip(), to: to.ip(), protocol: TCP };
-    let mut new = envelope.around(tcp);
-    let begin = new.len() - tcp.len();
+/// The TCP segment or UDP datagram of a frame between other ends, which may have the other version of IP. `payload` has a whole header.
+pub(super) fn readdressed(frame: &[u8], protocol: u8, payload: &[u8], from: SocketAddr, to: SocketAddr) -> Vec<u8> {
+    let envelope = Envelope { from: from.ip(), to: to.ip(), protocol };
+    let mut new = envelope.around(payload);
+    let begin = new.len() - payload.len();
     new[begin..][..4].copy_from_slice([from.port(), to.port()].map(u16::to_be_bytes).as_flattened());
+
     // As in the kernel's own frames, the checksum leaves out the payload.
-    let sum = !checksum(&envelope.pseudo_header(tcp.len()));
-    new[begin + TCP_CHECKSUM..][..2].copy_from_slice(&sum.to_be_bytes());
-    let long = if to.is_ipv4() { LONG_V4 } else { LONG_V6 };
+    let (header, offset) = if protocol == TCP { TCP_HEADER } else { UDP_HEADER };
+    let sum = !checksum(&envelope.pseudo_header(payload.len()));
+    new[begin + usize::from(offset)..][..2].copy_from_slice(&sum.to_be_bytes());
+
+    let kind = match frame[1] {
+        kind if kind == 0 || protocol != TCP => kind,
+        _ if to.is_ipv4() => LONG_V4,
+        _ => LONG_V6,
+    };
     let start = (begin - VIRTIO) as u16;
-    let [headers, start, offset] = [start + 20, start, TCP_CHECKSUM as u16].map(u16::to_ne_bytes);
+    let [headers, start, offset] = [start + header, start, offset].map(u16::to_ne_bytes);
     // Flags and kind, the length of the headers, that of each short segment, and the place of the checksum.
-    let virtio = [[NEEDS_CHECKSUM, if frame[1] == 0 { 0 } else { long }], headers, [frame[4], frame[5]], start, offset];
+    let virtio = [[NEEDS_CHECKSUM, kind], headers, [frame[4], frame[5]], start, offset];
     new[..VIRTIO].copy_from_slice(virtio.as_flattened());
     new
 }

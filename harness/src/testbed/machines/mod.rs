@@ -59,7 +59,7 @@ pub use veth::{Namespace, address, address6};
 pub(crate) use dns::{RESOLV_CONF, Zone};
 pub(crate) use init::EXITED;
 pub(crate) use init::ended_daemon;
-pub(crate) use localhost::{Protocol, PublishedPort};
+pub(crate) use localhost::{Protocol, PublishedPort, SharedLocalhost};
 pub(crate) use provision::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, boot_id};
 pub(crate) use provision::{seen_inside, user_inside};
 pub(crate) use tap::NetworkServices;

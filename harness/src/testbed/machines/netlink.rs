@@ -1,9 +1,9 @@
-//! Interfaces, addresses and routes over rtnetlink(7): the requests that connect a machine.
+//! Interfaces, addresses and routes over rtnetlink(7): the requests that connect a machine. Also its sockets, over sock_diag(7).
 //!
 //! Requests apply to the network namespace of the thread that opens the connection.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 
 use nix::libc;
@@ -23,6 +23,8 @@ const INFO: (u16, u16) = (1, 2);
 /// `IFLA_INET_CONF` of linux/if_link.h, and `IPV4_DEVCONF_ACCEPT_LOCAL` and `IPV4_DEVCONF_ROUTE_LOCALNET` of linux/ip.h.
 const INET_CONF: u16 = 1;
 const LOOPBACK_SETTINGS: [u16; 2] = [23, 26];
+/// `SOCK_DIAG_BY_FAMILY` of linux/sock_diag.h.
+const FIND_SOCKET: u16 = 20;
 
 /// A connection to the kernel.
 #[derive(Debug)]
@@ -42,9 +44,41 @@ pub struct VethEnd<'a> {
 impl Netlink {
     /// Connects to the network namespace of this thread.
     pub fn open() -> io::Result<Self> {
-        let flags = SockFlag::SOCK_CLOEXEC;
-        let socket = socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkRoute)?;
-        Ok(Self { socket })
+        Self::open_for(SockProtocol::NetlinkRoute)
+    }
+
+    /// Connects for questions about the sockets of that namespace.
+    pub fn open_sockets() -> io::Result<Self> {
+        Self::open_for(SockProtocol::NetlinkSockDiag)
+    }
+
+    fn open_for(protocol: SockProtocol) -> io::Result<Self> {
+        Ok(Self { socket: socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)? })
+    }
+
+    /// Whether a socket would take a new TCP connection or a UDP datagram between these addresses.
+    pub fn has_receiver(&self, protocol: u8, mut from: SocketAddr, to: SocketAddr) -> bool {
+        // The kernel wants the receiver first for TCP, and last for UDP. Without the client's port, it finds only listeners.
+        let ends = if i32::from(protocol) == libc::IPPROTO_TCP {
+            from.set_port(0);
+            [to, from]
+        } else {
+            [from, to]
+        };
+
+        // struct inet_diag_req_v2: family, protocol, extensions, padding, states; ports, addresses, interface, no cookie.
+        let mut body = [[family_and_octets(to.ip()).0, protocol, 0, 0], [u8::MAX; 4]].concat();
+        body.extend(ends.iter().flat_map(|end| end.port().to_be_bytes()));
+        for end in ends {
+            let mut octets = family_and_octets(end.ip()).1;
+            octets.resize(16, 0);
+            body.extend(octets);
+        }
+        body.extend([[0; 4], [u8::MAX; 4], [u8::MAX; 4]].as_flattened());
+
+        // struct nlmsghdr begins with the length and the type. Without such a socket, the reply is an error.
+        let reply = self.exchange(FIND_SOCKET, libc::NLM_F_REQUEST, &body);
+        reply.is_ok_and(|reply| reply.get(4..6) == Some(&FIND_SOCKET.to_ne_bytes()))
     }
 
     /// Creates a pair of interfaces, both down: `here`, and `there` in another network namespace.
@@ -69,12 +103,9 @@ impl Netlink {
 
     /// Gives an interface an address, in a network with a prefix of this many bits.
     pub fn give_address(&self, index: u32, address: IpAddr, prefix: u8) -> io::Result<()> {
-        let (family, octets) = match address {
-            IpAddr::V4(address) => (libc::AF_INET, address.octets().to_vec()),
-            IpAddr::V6(address) => (libc::AF_INET6, address.octets().to_vec()),
-        };
+        let (family, octets) = family_and_octets(address);
         // struct ifaddrmsg: family, prefix, flags, scope, index. Nobody is asked whether the address is free.
-        let message = [&[family as u8, prefix, libc::IFA_F_NODAD as u8, 0], &index.to_ne_bytes()[..]].concat();
+        let message = [&[family, prefix, libc::IFA_F_NODAD as u8, 0], &index.to_ne_bytes()[..]].concat();
         let mut body = [message, attribute(libc::IFA_LOCAL, &octets), attribute(libc::IFA_ADDRESS, &octets)].concat();
         if let IpAddr::V4(address) = address {
             // Programs ask the interface where to broadcast.
@@ -100,6 +131,15 @@ impl Netlink {
         )
     }
 
+    /// Makes an interface send the packets for an address to [`MAC`].
+    pub fn add_neighbour(&self, index: u32, address: IpAddr) -> io::Result<()> {
+        let (family, octets) = family_and_octets(address);
+        // struct ndmsg: family, padding, index, state, flags and type.
+        let message = [&[family, 0, 0, 0][..], &index.to_ne_bytes(), &libc::NUD_PERMANENT.to_ne_bytes(), &[0, 0]];
+        let body = [message.concat(), attribute(libc::NDA_DST, &octets), attribute(libc::NDA_LLADDR, &MAC)];
+        self.request(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, &body.concat())
+    }
+
     /// Lets an interface exchange packets of 127.0.0.0/8 with the router. Unlike /proc/sys, this works in a container too.
     pub fn allow_loopback_addresses(&self, index: u32) -> io::Result<()> {
         let settings = LOOPBACK_SETTINGS.map(|setting| attribute(setting, &1_u32.to_ne_bytes())).concat();
@@ -117,19 +157,31 @@ impl Netlink {
 
     /// Sends a request and waits for its acknowledgement.
     fn request(&self, kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
-        let length = u32::try_from(HEADER + body.len()).expect("requests are short");
-        let flags = (libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags) as u16;
-        let head = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8]].concat();
-        send(self.socket.as_raw_fd(), &[&head, body].concat(), MsgFlags::empty())?;
-        let mut reply = [0; 4 << 10];
-        let count = recv(self.socket.as_raw_fd(), &mut reply, MsgFlags::empty())?;
+        let reply = self.exchange(kind, libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags, body)?;
         // struct nlmsgerr: the error, and the request.
-        let error = reply[..count].get(HEADER..HEADER + 4).and_then(|bytes| bytes.try_into().ok());
+        let error = reply.get(HEADER..HEADER + 4).and_then(|bytes| bytes.try_into().ok());
         match error.map(i32::from_ne_bytes) {
             Some(0) => Ok(()),
             Some(error) => Err(io::Error::from_raw_os_error(-error)),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
+    }
+
+    /// Sends a message, and returns the reply.
+    fn exchange(&self, kind: u16, flags: i32, body: &[u8]) -> io::Result<Vec<u8>> {
+        let length = u32::try_from(HEADER + body.len()).expect("requests are short");
+        let head = [&length.to_ne_bytes()[..], &kind.to_ne_bytes(), &(flags as u16).to_ne_bytes(), &[0; 8]].concat();
+        send(self.socket.as_raw_fd(), &[&head, body].concat(), MsgFlags::empty())?;
+        let mut reply = [0; 4 << 10];
+        let count = recv(self.socket.as_raw_fd(), &mut reply, MsgFlags::empty())?;
+        Ok(reply[..count].to_vec())
+    }
+}
+
+fn family_and_octets(address: IpAddr) -> (u8, Vec<u8>) {
+    match address {
+        IpAddr::V4(address) => (libc::AF_INET as u8, address.octets().to_vec()),
+        IpAddr::V6(address) => (libc::AF_INET6 as u8, address.octets().to_vec()),
     }
 }
 

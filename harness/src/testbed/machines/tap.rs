@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::dns::Zone;
 use super::gateway;
-use super::localhost::{Localhost, PublishedPort};
+use super::localhost::{Localhost, PublishedPort, SharedLocalhost};
 use super::packet_socket::PacketSocket;
 use super::veth::{Namespace, address};
 
@@ -17,6 +17,8 @@ pub(crate) struct NetworkServices {
     pub ports: Vec<PublishedPort>,
     /// The positions of the machines that have these ports on their localhost.
     pub clients: Vec<usize>,
+    /// The localhost of all machines, if they have only one.
+    pub shared: Option<Arc<SharedLocalhost>>,
 }
 
 /// One machine's veth pair, at the router's end.
@@ -43,8 +45,8 @@ impl Tap {
         services: &NetworkServices,
     ) -> io::Result<Self> {
         let has_ports = !services.ports.is_empty() && services.clients.contains(&machine);
-        let open = || namespace.within(|| Localhost::open(machine, &services.ports, namespace, veth.as_fd()));
-        let localhost = has_ports.then(open).transpose()?;
+        let open = || namespace.within(|| Localhost::open(machine, services, namespace, veth.as_fd()));
+        let localhost = (has_ports || services.shared.is_some()).then(open).transpose()?;
         Ok(Self { veth, zone: Arc::clone(&services.zone), localhost })
     }
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use nix::sys::epoll::{Epoll, EpollEvent, EpollFlags};
 
-use super::{PublishedPort, bind_both};
+use super::published::{PublishedPort, bind_both};
 use crate::testbed::machines::veth::Namespace;
 
 /// The most senders that can get replies. The one that has been silent for longest gives way.
