@@ -28,7 +28,8 @@ from adapter import (
 from clients import Http
 from transactions import requests, uncommitted
 
-ADDRESS, VARIANT, PORT = sys.argv[1], sys.argv[2:], 2379
+ADDRESS, _, OWN_PORT = sys.argv[1].partition(":")
+VARIANT, PORT = sys.argv[2:], int(OWN_PORT or 2379)
 LOCK_WAIT = 4.5  # seconds
 PAGE = 18  # keys; so many of the largest values fit into 4 MB
 Json = dict[str, Any]

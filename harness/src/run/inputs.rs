@@ -17,6 +17,8 @@ use crate::testbed::machines::traffic::{ConnectionReport, Exchange};
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     Begin,
+    /// In place of `Begin`: the launcher has not started the servers, for this reason.
+    LaunchFailed(String),
     Event(Event),
     /// Handle one entry that is due, or all of them.
     Wake,
@@ -208,6 +210,7 @@ impl Conductor<'_> {
         let (mut applied, recorded) = (Applied::default(), self.input_count());
         match input {
             Input::Begin => self.begin_run(now_ns),
+            Input::LaunchFailed(reason) => self.launch_failed(now_ns, &reason),
             Input::Event(event) => self.handle_event(now_ns, event),
             Input::Wake => applied.has_advanced = self.handle_due(now_ns),
             Input::WakeAll => while self.handle_due(now_ns) {},

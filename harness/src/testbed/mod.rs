@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub mod disk;
 pub(crate) mod images;
+pub(crate) mod launcher;
 pub mod machines;
 pub mod proxy;
 mod seccomp;

@@ -28,6 +28,7 @@ use crate::host::size::shown;
 use crate::host::sort::SortCold;
 use crate::host::text::counted;
 use crate::store::excused_exits::KEPT_EXITS_MAX;
+use crate::testbed::launcher::Workspace;
 
 /// The run folders of a campaign, and their bound.
 #[derive(Debug)]
@@ -221,7 +222,9 @@ fn data_directories(run: &Path) -> Vec<PathBuf> {
 /// The space that the files below a folder take, in bytes. The holes of sparse files don't count.
 fn size(folder: &Path) -> u64 {
     let mut bytes = 0;
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    // A launcher's workspace shows the user's whole project, for as long as its run lasts.
+    let workspace = Workspace::folder_in(folder);
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten().filter(|entry| entry.path() != workspace) {
         let Ok(metadata) = entry.metadata() else { continue };
         bytes += if metadata.is_dir() { size(&entry.path()) } else { metadata.len().min(metadata.blocks() * 512) };
     }

@@ -120,12 +120,17 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let s3 = clap::Arg::new("s3").long("s3").value_name("SERVER").value_parser(["minio", "seaweedfs"]).help(about);
     let s3 = s3.num_args(0..=1).default_missing_value("minio");
     let s3 = s3.conflicts_with_all(["library", "lang", "command", "from", "env", "like", "init", "load", "check"]);
+    let about = "Run COMMAND once, and test the servers that it starts on localhost";
+    let launch = clap::Arg::new("launch").long("launch").value_name("COMMAND").help(about);
+    let launch = launch.conflicts_with_all(["library", "lang", "command", "from", "like", "s3", "protocol"]);
+    let about = "With --launch, a program that is a server [default: guessed]";
+    let server = clap::Arg::new("server").long("server").value_name("PROGRAM").requires("launch").help(about);
     let protocols = PROTOCOLS.map(|(name, _, help)| {
         let flag = clap::Arg::new(name).long(name).action(clap::ArgAction::SetTrue).group("protocol").help(help);
         flag.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"])
     });
     let optional = |arg: clap::Arg| {
-        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "replicated-log"])
+        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "launch", "replicated-log"])
     };
     let shell = |name: &'static str, needs: &'static str, help: &'static str| {
         let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);
@@ -139,6 +144,8 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
         .arg(shell("load", "check", "With --library, repeat COMMAND in the data directory as the workload"))
         .arg(shell("check", "load", "With --load, the command that must succeed after each crash"))
         .args(protocols)
+        .arg(launch.value_parser(clap::builder::NonEmptyStringValueParser::new()))
+        .arg(server.action(clap::ArgAction::Append))
         .args([like, s3, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
@@ -153,6 +160,8 @@ pub(in crate::cli) struct SystemFlags {
     pub commands: Vec<(&'static str, String)>,
     pub like: Option<String>,
     pub s3: Option<String>,
+    pub launch: Option<String>,
+    pub servers: Vec<String>,
     pub from: Option<PathBuf>,
     pub variables: Vec<String>,
 }
@@ -169,6 +178,8 @@ impl SystemFlags {
                 .collect(),
             like: flags.try_get_one("like").ok().flatten().cloned(),
             s3: flags.try_get_one("s3").ok().flatten().cloned(),
+            launch: flags.try_get_one("launch").ok().flatten().cloned(),
+            servers: flags.try_get_many::<String>("server").ok().flatten().into_iter().flatten().cloned().collect(),
             from: flags.try_get_one("from").ok().flatten().cloned(),
             variables: flags.try_get_many::<String>("env").ok().flatten().into_iter().flatten().cloned().collect(),
         }

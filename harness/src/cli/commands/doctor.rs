@@ -32,10 +32,12 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     // It forks, so it must come before the first thread.
     let probe = probe();
     let machines = examine_contained();
+    let launchers = crate::testbed::launcher::examine_contained();
     die_of_panics();
     let mut checks = block_on(with_nodes())?;
     checks.extend(examine(&probe, &args.out));
     checks.extend([doctor::machines(&machines), doctor::disks(), doctor::clocks(), doctor::images(&args.out)]);
+    checks.push(doctor::launchers(&launchers));
     let nodes = nodes_allowed();
     let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {

@@ -1,6 +1,7 @@
 //! `temblor new`: creates a node, or the description of a system, to start from.
 
 pub(crate) mod compose;
+mod launcher;
 mod protocols;
 mod s3;
 mod system;
@@ -113,6 +114,7 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
             Deed::LinKv => node(args, &lin_kv(args.lang), next_of_store),
         },
         NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
+        NewWhat::System(args) if flags.system.launch.is_some() => launcher::system(args, &flags.system),
         NewWhat::System(args) if flags.system.is_library => system::library(args),
         NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
             (Some(bundled), ..) => system::like(args, bundled),

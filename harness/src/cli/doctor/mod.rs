@@ -8,6 +8,7 @@ mod cores;
 mod disks;
 mod images;
 mod kernel;
+mod launchers;
 mod limits;
 mod machines;
 mod network;
@@ -25,6 +26,7 @@ use crate::host::containment::Probe;
 pub(crate) use clocks::clocks;
 pub(crate) use disks::disks;
 pub(crate) use images::images;
+pub(crate) use launchers::launchers;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 

@@ -93,7 +93,8 @@ impl ProcessExecutor<'_> {
             let disk = self.disks.of(node).expect("it has been copied");
             // `AfterFault` records no crash points, so it only gets a final copy.
             let (points, last, memory) = disk.take_points().unwrap_or_else(|| (CrashPoints::default(), disk.copy(), 0));
-            *captured = Some(Captured { node, members: self.conductor.view().clone(), first, last, points, memory });
+            let members = self.launched.completed(self.conductor.view());
+            *captured = Some(Captured { node, members, first, last, points, memory });
         }
     }
 

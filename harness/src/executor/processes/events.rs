@@ -81,3 +81,17 @@ pub enum ControllerEvent {
     /// A message between nodes that the plan waits for has been seen. The number is its index among the awaited ones.
     Frame(usize),
 }
+
+impl ControllerEvent {
+    /// The node whose life has caused the event.
+    pub fn node(&self) -> Option<usize> {
+        match self {
+            Self::Output { node, .. }
+            | Self::Torn { node, .. }
+            | Self::Flood { node, .. }
+            | Self::Responded { node, .. }
+            | Self::Exited { node, .. } => Some(*node),
+            _ => None,
+        }
+    }
+}

@@ -26,6 +26,7 @@ mod events;
 mod input;
 mod interrupts;
 mod lag_monitor;
+mod launcher;
 mod layers;
 mod log_times;
 mod logs;
@@ -68,6 +69,7 @@ pub(crate) use continuation::{Continuation, Past, Recorded};
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
+pub(crate) use launcher::{Survey, survey};
 pub use processor::Waits;
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
@@ -95,6 +97,7 @@ use disks::Disks;
 use event_logs::Collected;
 use events::ControllerEvent;
 use lag_monitor::LagMonitor;
+use launcher::Launched;
 use network::Network;
 use node_handle::NodeHandle;
 use output::PausedNode;
@@ -177,6 +180,8 @@ struct ProcessExecutor<'a> {
     clocks: Clocks,
     /// The state of each node.
     node_handles: Vec<NodeHandle>,
+    /// The launcher of a real system, and the servers that it has started.
+    launched: Launched,
     /// The queue for events from the tasks around the run.
     sender: mpsc::Sender<ControllerEvent>,
     events: mpsc::Receiver<ControllerEvent>,
@@ -280,6 +285,7 @@ pub(crate) async fn run_in(
         disks: Disks::open(plan, script.is_some(), &sender).context("failed to set up the disks")?,
         clocks: Clocks::open(plan, has_clocks).context("failed to set up the clocks")?,
         node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
+        launched: Launched::default(),
         sender,
         events,
         paused_nodes: BTreeMap::new(),
@@ -341,7 +347,9 @@ impl ProcessExecutor<'_> {
         }
 
         let log_times = tokio::task::spawn_local(log_times::record(self.setup.folder.file("nodes"), self.clock));
-        self.event_loop().await;
+        if self.launch().await {
+            self.event_loop().await;
+        }
         log_times.abort();
         self.tear_down(continuation).await
     }
@@ -358,6 +366,10 @@ impl ProcessExecutor<'_> {
         let resumes_earlier_run = self.recording.boots.is_some();
         if !resumes_earlier_run {
             self.apply(Input::Begin);
+        }
+        if !self.launched.deferred.is_empty() {
+            self.catch_up().await;
+            std::mem::take(&mut self.launched.deferred).into_iter().for_each(|event| self.handle(event));
         }
 
         loop {

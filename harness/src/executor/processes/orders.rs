@@ -261,21 +261,12 @@ impl<'a> ProcessExecutor<'a> {
     fn start(&mut self, node: usize, life: Life) {
         // If the run's caller asked for copies of this node's disk, they may begin or end at this start.
         self.advance_capture(Some(node));
-        // Open the logs before the start, or a daemon's first lines would count as old ones.
-        let launch = self.launch_of(node);
-        let logs = self.open_logs(node);
-        let life_starts = super::logs::lengths(&logs);
-
-        let process = match self.spawn(node, launch) {
-            Ok(process) => process,
-            Err(error) => return self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") }),
-        };
-        // temblor may run in a PID namespace. Keep the pid that is valid outside it.
-        let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
-        let handle = &mut self.node_handles[node];
-        handle.begin(process, pid.as_raw(), self.clock.now_ns());
-        handle.logs = logs;
-        handle.life_starts = life_starts;
+        // The node of a launcher's server runs already.
+        if !self.launched.early.remove(&node)
+            && let Err(error) = self.begin_life(node)
+        {
+            return self.notify(order::Event::NotStarted { node, why: format!("{}: {error}", self.launch_of(node)) });
+        }
 
         // The start is in the history before the node gets `init`.
         self.notify(order::Event::Started(node));
@@ -286,13 +277,30 @@ impl<'a> ProcessExecutor<'a> {
         let _ = self.node_handles[node].send(init_line(self.setup, &self.network, node, life));
     }
 
+    /// Starts the process of a node, and opens its logs.
+    pub(super) fn begin_life(&mut self, node: usize) -> std::io::Result<()> {
+        // Open the logs before the start, or a daemon's first lines would count as old ones.
+        let logs = self.open_logs(node);
+        let life_starts = super::logs::lengths(&logs);
+
+        let process = self.spawn(node, self.launch_of(node))?;
+        // temblor may run in a PID namespace. Keep the pid that is valid outside it.
+        let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
+        let handle = &mut self.node_handles[node];
+        handle.begin(process, pid.as_raw(), self.clock.now_ns());
+        handle.logs = logs;
+        handle.life_starts = life_starts;
+        Ok(())
+    }
+
     /// Spawns the process of a node, in namespaces of its own if the run uses them.
     fn spawn(&self, node: usize, launch: &Launch) -> std::io::Result<child::NodeProcess> {
         let Setup { folder, plan, .. } = *self.setup;
         let name = &plan.nodes[node];
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
 
-        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, self.conductor.view(), node)?;
+        let view = self.launched.completed(self.conductor.view());
+        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, &view, node)?;
         let boots = self.node_handles[node].boots;
         let sandbox = sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after_power_failures(boots));
         child::NodeProcess::start(launch, &place, sandbox, self.sender.clone())

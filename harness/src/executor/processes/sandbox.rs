@@ -23,6 +23,7 @@ use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::served::ServedDisk;
 use crate::testbed::images::WritableLayers;
+use crate::testbed::launcher::SERVER_VARIABLE;
 use crate::testbed::machines::{
     self, BOOT_VARIABLE, HOSTS_VARIABLE, MachineSpec, Namespace, Program, address, boot_id,
 };
@@ -38,6 +39,8 @@ pub struct Sandbox<'a> {
     unset: Vec<OsString>,
     /// The host names of all machines that have some of their own, as JSON.
     hosts: String,
+    /// The command and the environment of a launcher's server, which the spec file must not have.
+    server: Option<String>,
     disk: Option<&'a ServedDisk>,
     /// The served disks of other nodes that this machine reads, by node name.
     views: Vec<(String, &'a ServedDisk)>,
@@ -98,6 +101,7 @@ impl<'a> Sandbox<'a> {
             disk.import(&machine_spec.data)?;
         }
 
+        let server = machine_spec.daemons.iter_mut().find_map(|daemon| daemon.environment.remove(SERVER_VARIABLE));
         let unset = real.unset();
         let hosts = serde_json::to_string(&real.hosts(&plan.nodes))?;
         let mut views = Vec::new();
@@ -109,7 +113,7 @@ impl<'a> Sandbox<'a> {
                 views.push((other.to_owned(), disk));
             }
         }
-        Ok(Some(Self { unset, hosts, disk, views, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
+        Ok(Some(Self { unset, hosts, server, disk, views, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
     }
 
     /// Writes the spec file and gets a network namespace without traces of the machine's earlier starts. The sandbox
@@ -120,17 +124,33 @@ impl<'a> Sandbox<'a> {
         node: usize,
         machine_spec: &MachineSpec,
     ) -> io::Result<Self> {
+        Ok(Self { seed: mix(seed, &[node as u64]), ..Self::new(network.begin_life(node)?, machine_spec)? })
+    }
+
+    /// The machine of a launcher, without the user's variables in `unset`.
+    pub(super) fn of_launcher(
+        network: Namespace,
+        machine_spec: &MachineSpec,
+        unset: Vec<OsString>,
+    ) -> io::Result<Self> {
+        // Its host name has to lead to the servers, wherever they run.
+        let hosts = serde_json::json!({ &machine_spec.name: ["localhost"] }).to_string();
+        Ok(Self { unset, hosts, ..Self::new(network, machine_spec)? })
+    }
+
+    fn new(network: Namespace, machine_spec: &MachineSpec) -> io::Result<Self> {
         let path = machine_spec.logs.join(format!("{}.machine.json", machine_spec.name));
         std::fs::write(&path, serde_json::to_vec_pretty(machine_spec)?)?;
         Ok(Self {
-            network: network.begin_life(node)?,
+            network,
             machine_spec: path,
             unset: Vec::new(),
             hosts: String::new(),
+            server: None,
             disk: None,
             views: Vec::new(),
             clock: None,
-            seed: mix(seed, &[node as u64]),
+            seed: 0,
         })
     }
 
@@ -165,6 +185,7 @@ impl<'a> Sandbox<'a> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("machine").arg(self.machine_spec).env(HOSTS_VARIABLE, self.hosts);
         command.env(BOOT_VARIABLE, boot_id_of(self.seed));
+        command.envs(self.server.map(|server| (SERVER_VARIABLE, server)));
         for name in self.unset {
             command.env_remove(name);
         }

@@ -9,6 +9,7 @@
 //! requests. Its *daemons* are the server processes of the real system, such as etcd.
 
 use std::collections::BTreeSet;
+use std::path::absolute;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -32,6 +33,7 @@ use crate::store::logs::last_error;
 use crate::systems::daemons::{Extent, Membership, Sign};
 use crate::testbed::disk::served::{DiskState, ServedDisk, pattern_of_file};
 use crate::testbed::images::WritableLayers;
+use crate::testbed::launcher::Workspace;
 use crate::testbed::machines::control::Response;
 
 /// The longest time for a recovery, and the most steps that are kept of it.
@@ -53,6 +55,8 @@ pub(crate) struct Solo<'a> {
     disks: Disks,
     sender: mpsc::Sender<ControllerEvent>,
     events: mpsc::Receiver<ControllerEvent>,
+    /// The files that the server of a launcher shares with it.
+    _workspace: Option<Workspace>,
 }
 
 /// What a node did after its start.
@@ -122,7 +126,12 @@ impl<'a> Solo<'a> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let network = network::open(setup, RunClock::start())?;
         // `false`: no script will request disk faults.
-        Ok(Self { setup, captured, goes_on, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
+        let disks = Disks::open(setup.plan, false, &sender)?;
+        let _workspace = match setup.launch.real.as_ref().filter(|real| real.has_launcher()) {
+            Some(real) => Some(Workspace::create(&absolute(setup.folder.file("nodes"))?, &real.launcher_folder()?)?),
+            None => None,
+        };
+        Ok(Self { setup, captured, goes_on, network, disks, sender, events, _workspace })
     }
 
     /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time

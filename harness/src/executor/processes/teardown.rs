@@ -27,6 +27,7 @@ impl ProcessExecutor<'_> {
         // `stop_programs` sends SIGTERM first, so that daemons flush the logs that are part of the history.
         self.stop_programs().await;
         self.end_processes().await;
+        let launcher_notes = self.end_launcher().await;
         let disk_full = self.free_space.error();
         if disk_full.is_some() {
             // Delete the nodes' files. They are incomplete anyway, and the history and the verdict need room.
@@ -48,6 +49,7 @@ impl ProcessExecutor<'_> {
         // SDK, and what the kernel refused to do for a fault.
         let mut notes = self.describe_troubles();
         notes.extend(self.network.overrun_note());
+        notes.extend(launcher_notes);
         notes.extend(file_notes);
         if self.collects_assertions() {
             notes.extend(self.conductor.notes_on_sdk());

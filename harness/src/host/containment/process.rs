@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, exit};
 use std::sync::OnceLock;
 
 use nix::errno::Errno;
@@ -17,7 +17,7 @@ use nix::libc;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::sys::signal::{SigHandler, SigSet, Signal, raise, signal};
 use nix::sys::stat::Mode;
 use nix::unistd::{ForkResult, Pid, getpid, getppid, write};
 
@@ -203,6 +203,16 @@ pub fn status_text(status: ExitStatus) -> String {
         (None, Some(signal)) => format!("signal {signal}"),
         (None, None) => format!("status {}", status.into_raw()),
     }
+}
+
+/// Ends this process as its child has ended, so that a crash is known as one.
+pub(crate) fn end_as(status: ExitStatus) -> ! {
+    if let Some(signal) = status.signal().and_then(|signal| Signal::try_from(signal).ok()) {
+        let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0).and(SigSet::all().thread_unblock());
+        // The standard library's handler of SIGSEGV takes the first one.
+        let _ = raise(signal).and(raise(signal));
+    }
+    exit(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
 }
 
 /// Whether this process was started with the signal ignored, as nohup(1) does.

@@ -288,7 +288,9 @@ impl Conductor<'_> {
         // A search injects faults into the first start only if it knows how long that takes. The time is withheld if
         // tests or a set-up event have to come before any fault. It is unknown if the plan began without waiting for
         // the nodes to be ready (`from_first_start`), or never began.
-        let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
+        let is_prepared = self.layout.awaits_setup
+            || self.layout.has_launcher
+            || self.layout.tests.iter().any(|test| test.when == When::Before);
         let has_plain_start =
             !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
 

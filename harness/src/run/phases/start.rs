@@ -191,6 +191,18 @@ impl Conductor<'_> {
 
         // End the user's tests on all nodes (`None`). `drained` marks the end of the run in the history.
         self.end_executions(None, "the system never started");
+        self.end_unstarted_run();
+    }
+
+    /// Records that the set-up is wrong, before any node has got `init`.
+    pub(in crate::run) fn launch_failed(&mut self, now_ns: u64, reason: &str) {
+        self.set_time(now_ns);
+        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "unstarted": true }));
+        self.phases.has_failed_start = true;
+        self.end_unstarted_run();
+    }
+
+    fn end_unstarted_run(&mut self) {
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;
     }

@@ -37,7 +37,8 @@ impl Description {
                 commands.push(placed(command, prepare.image.is_none()));
             }
         }
-        for process in &self.process {
+        commands.extend(self.launcher.iter().map(|launcher| placed(&launcher.get_ref().command, true)));
+        for process in self.process.iter().filter(|process| !process.is_launched()) {
             commands.push(placed(&process.command, process.image.is_none()));
         }
         for role in &self.roles {
@@ -102,7 +103,8 @@ impl Description {
 
     /// Checks all commands. `text` is the source of the description, in which a mistake is located.
     pub(super) fn check_commands(&self, text: &str) -> Result<(), Mistake> {
-        let host_daemons = Vec::from_iter(self.all_daemons().filter(|daemon| daemon.image.is_none()));
+        let host_daemons =
+            Vec::from_iter(self.all_daemons().filter(|daemon| daemon.image.is_none() && !daemon.is_launched()));
         self.check_commands_are_given(&host_daemons, text)?;
         let mut memberships = self.roles.iter().filter_map(|role| role.membership.as_ref());
         if memberships.any(|membership| membership.min_members == 0) {

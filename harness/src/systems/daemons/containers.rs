@@ -158,7 +158,8 @@ impl Description {
         }
         for (position, role) in self.roles.iter().enumerate() {
             let daemons = self.daemons_in_all_forms(role);
-            for daemon in &daemons {
+            // The `data` of a launched process are folders of its project.
+            for daemon in daemons.iter().filter(|daemon| !daemon.is_launched()) {
                 self.check_placement(&daemon.placement(), role, text)?;
             }
             for placement in self.placements_besides_daemons(position) {

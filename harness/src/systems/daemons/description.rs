@@ -22,6 +22,7 @@ use super::containers::Within;
 use super::drawn::DrawnVariant;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Leadership, Lock, Majority};
+use super::launcher::Launcher;
 use super::localhost::Localhost;
 use super::mistakes::of_reader;
 use super::nodes::ListedNode;
@@ -98,6 +99,8 @@ pub struct Description {
     /// The ports of servers that client machines have on their localhost, or one localhost for all machines.
     #[serde(default)]
     pub(super) localhost: Localhost,
+    /// The command that starts the processes with `started-as`.
+    pub(super) launcher: Option<Spanned<Launcher>>,
     /// Placeholders for lists with one entry per node, such as a list of peers: the template of an entry, by name.
     #[serde(default)]
     pub each: BTreeMap<String, String>,
@@ -388,6 +391,7 @@ impl Description {
 
         // Fill in the fields that serde skips, since the checks rely on them.
         description.gather_roles(text)?;
+        description.fix_launched_sizes();
         description.gather_replicas()?;
         description.gather_drawn(text)?;
         description.check(text)?;

@@ -11,7 +11,7 @@ use temblor_workloads::setting::{Action, RoleSetting};
 use super::antithesis::Antithesis;
 use super::roles::{Role, Which};
 use super::test_commands::{Test, TestLayout};
-use super::{Description, ReplicaLayout, Upgrade};
+use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
 use crate::host::sort::SortCold;
 
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
@@ -38,6 +38,8 @@ pub(crate) struct Layout {
     pub awaits_setup: bool,
     /// Whether the judge reads events from logs that the conductor does not see.
     pub has_event_logs: bool,
+    /// Whether a launcher has started the servers before the run begins.
+    pub has_launcher: bool,
     /// Whether all machines have one localhost.
     pub shares_localhost: bool,
     /// Whether client machines have ports of servers on their localhost.
@@ -106,6 +108,8 @@ pub(crate) struct MemberView {
     pub joined: BTreeMap<usize, u32>,
     /// The nodes that have lost all their files after the cluster was founded.
     pub wiped: BTreeSet<usize>,
+    /// The servers that a launcher has started. Only the executor knows them.
+    pub launched: BTreeMap<usize, LaunchedServer>,
 }
 
 impl MemberView {
@@ -130,6 +134,7 @@ impl Layout {
             replicas: ReplicaLayout::default(),
             awaits_setup: false,
             has_event_logs: false,
+            has_launcher: false,
             shares_localhost: false,
             forwards_ports: false,
             requests: BTreeMap::new(),
@@ -208,6 +213,7 @@ impl Description {
             replicas: ReplicaLayout::default(),
             awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
             has_event_logs: self.process.iter().any(|process| process.has_ordered_events()),
+            has_launcher: self.launcher.is_some(),
             shares_localhost: self.shares_localhost(),
             forwards_ports: !self.forwarded_ports().is_empty(),
             requests: self.request_layouts(&plan.workload),

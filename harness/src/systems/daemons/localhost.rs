@@ -117,7 +117,9 @@ impl Real {
             zone: Arc::new(Zone::new(names.iter().zip((0..).map(address)), &self.hosts(names))),
             clients: (0..names.len()).filter(is_client).collect(),
             ports,
-            shared: description.shares_localhost().then(|| Arc::new(SharedLocalhost::new(names.len(), false))),
+            shared: description
+                .shares_localhost()
+                .then(|| Arc::new(SharedLocalhost::new(names.len(), self.has_launcher()))),
         }
     }
 }

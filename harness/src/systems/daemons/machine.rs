@@ -29,11 +29,12 @@ use super::roles::Role;
 use super::site::{Life, Site, Written};
 use super::{Claims, MemberView, Real, line_buffering};
 use crate::host::wildcard::Wildcard;
+use crate::testbed::launcher::files::NodeFiles;
 use crate::testbed::machines::control::{STDOUT_LOG, STDOUT_VARIABLE};
 use crate::testbed::machines::{EXITED, MachineSpec, Program, address, seen_inside};
 
 /// The folders of daemons that are not in the usual `PATH`.
-const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
+pub(crate) const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 /// The variables that name a proxy, in either case.
 const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 
@@ -120,7 +121,11 @@ impl Real {
         let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
         let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
 
+        let launched = view.launched.get(&node);
         if is_new {
+            if let Some(server) = launched {
+                server.files.copy(&logs, &data, &NodeFiles::default())?;
+            }
             // temblor writes the files from outside the machine, so their paths need the host's folders.
             let host_words = self.words(cluster, view, &data, &here);
             for file in self.files_on(names, node) {
@@ -136,6 +141,11 @@ impl Real {
         let processes = self.daemons_on(names, node);
         let mut daemons = Vec::new();
         for process in &processes {
+            if process.is_launched() {
+                let server = launched.ok_or_else(|| io::Error::other("the launcher has not started its server"))?;
+                daemons.push(self.server_program(&site, process, server)?);
+                continue;
+            }
             let joined: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
             daemons.push(self.daemon_program(&site, process, joined, environment())?);
         }

@@ -131,6 +131,9 @@ impl Description {
             known.extend(with_spread_form("kinds".to_owned()));
         }
         known.extend(self.drawn.iter().filter(|(_, variant)| variant.has_values).map(|(name, _)| name.clone()));
+        if self.process.iter().any(|process| !process.ports.is_empty()) {
+            known.push("port".to_owned());
+        }
         if self.lists_nodes() {
             known.push("host".to_owned());
         }

@@ -13,6 +13,7 @@ use temblor_checkers::messaging::Messaging;
 use toml::Spanned;
 
 use super::description::{File, top};
+use super::launcher::{OnRestart, StartedAs};
 use super::mistakes::near;
 use super::placeholders::Words;
 use super::{Description, Real};
@@ -28,9 +29,19 @@ use crate::testbed::machines::{address, address6};
 pub struct Process {
     /// The daemon's name in logs.
     pub name: String,
-    /// The program and its arguments. With an image, it replaces that image's command.
+    /// The program and its arguments. With an image, it replaces that image's command. With `started-as`, it has only
+    /// further arguments.
     #[serde(default)]
     pub command: Vec<String>,
+    /// The patterns of the commands by which the launcher starts the daemon.
+    #[serde(rename = "started-as")]
+    pub(super) started_as: Option<StartedAs>,
+    /// How the arguments of such a daemon change for a restart.
+    #[serde(default, rename = "on-restart")]
+    pub(super) on_restart: OnRestart,
+    /// The value of `{port}` on each node.
+    #[serde(default)]
+    pub(super) ports: Vec<u16>,
     /// The image in which the daemon runs. The next four keys override the image's settings.
     pub(super) image: Option<Spanned<String>>,
     pub(super) entrypoint: Option<Vec<String>>,

@@ -86,6 +86,7 @@ impl Real {
         let description = &self.description;
         let mut texts: Vec<&String> = self.commands().flatten().collect();
         texts.extend(description.process.iter().flat_map(|process| process.variables()));
+        texts.extend(description.process.iter().flat_map(|process| &process.started_as).flat_map(|it| it.patterns()));
         texts.extend(description.adapters().flat_map(|adapter| adapter.environment.values()));
         texts.extend(description.file.iter().flat_map(|file| [&file.text, &file.others]));
         let listed = description.programs.iter().map(String::as_str).filter(|program| file_name(program) == name);
@@ -142,6 +143,7 @@ impl Real {
     pub(crate) fn obstacle(&self) -> Option<String> {
         self.obstacle_to_venvs()
             .or_else(|| self.obstacle_to_preparations())
+            .or_else(|| self.obstacle_to_launcher())
             .or_else(|| self.obstacle_to_daemons())
             .or_else(|| self.obstacle_to_clients())
             .or_else(|| self.obstacle_to_tests())
@@ -168,7 +170,8 @@ impl Real {
 
     /// Why a daemon without an image can't start.
     fn obstacle_to_daemons(&self) -> Option<String> {
-        let mut daemons = self.description.all_daemons().filter(|daemon| daemon.image.is_none());
+        let mut daemons =
+            self.description.all_daemons().filter(|daemon| daemon.image.is_none() && !daemon.is_launched());
         daemons.find_map(|daemon| self.obstacle_to_command(&daemon.command, self.environment(), &daemon.environment))
     }
 
@@ -232,7 +235,7 @@ impl Real {
     }
 
     /// Why a command can't start in `environment`, to which it adds its `own` variables. An empty command is fine.
-    fn obstacle_to_command(
+    pub(super) fn obstacle_to_command(
         &self,
         command: &[String],
         mut environment: BTreeMap<String, String>,

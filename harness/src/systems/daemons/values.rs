@@ -113,6 +113,9 @@ impl Viewpoint<'_> {
         if description.has_roles() {
             words = words.with("role", &role.name);
         }
+        if let Some(port) = description.port_of(role, self.real.number(self.names, node)) {
+            words = words.with("port", port.to_string());
+        }
         if role.membership.is_some() {
             words = words.with("generation", self.view.generation(node).to_string());
         }

@@ -338,6 +338,11 @@ fn looks_secret(path: &Path) -> bool {
     is_key || !is_code && ["secret", "credential", "password", "id_rsa"].iter().any(|word| name.contains(word))
 }
 
+/// Whether a file of a project has to stay out of a run's folder.
+pub(crate) fn is_private(path: &Path) -> bool {
+    is_hidden(path) || looks_secret(path)
+}
+
 fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }

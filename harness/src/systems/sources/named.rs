@@ -19,8 +19,20 @@ use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
 /// The keys whose texts are no paths of the host.
-const NO_PATHS: [&str; 10] =
-    ["about", "install", "leader", "events", "notable", "forbidden", "allowed", "data", "tmpfs", "volumes"];
+const NO_PATHS: [&str; 12] = [
+    "started-as",
+    "on-restart",
+    "about",
+    "install",
+    "leader",
+    "events",
+    "notable",
+    "forbidden",
+    "allowed",
+    "data",
+    "tmpfs",
+    "volumes",
+];
 /// The keys of the system's own programs.
 const SYSTEM_KEYS: [&str; 5] = ["programs", "process", "node", "prepare", "version"];
 /// The folders of the operating system and its packages.
@@ -287,7 +299,9 @@ fn gather<'a>(
         }
 
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-        let is_test = key == "command" && keys.last() == Some(&"test");
+        // Like a test, a launcher needs the project around it.
+        let is_launcher = key == "launcher" && value.is_array() || key == "command" && keys.last() == Some(&"launcher");
+        let is_test = is_launcher || key == "command" && keys.last() == Some(&"test");
         if is_test || key == "check" {
             let words = values.iter().filter_map(Value::as_str).map(str::to_owned).collect();
             commands.push(Command { words, folder: table.get("folder").and_then(Value::as_str), is_test });

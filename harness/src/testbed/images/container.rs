@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, RawFd};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, exit};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::{SigSet, Signal, kill, raise};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, close, dup2_stderr, dup2_stdout, gethostname, pipe2};
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use super::config::{Account, stop_signal};
 use super::one_user_hints;
 use super::{Image, init, root};
-use crate::host::containment::{ANY, Wait, fork, open_pid, reap};
+use crate::host::containment::{ANY, Wait, end_as, fork, open_pid, reap};
 use crate::host::files::replace;
 use crate::host::terminal::{note, unfiltered};
 use crate::testbed::machines::control::SDK_VARIABLE;
@@ -312,16 +312,6 @@ fn close_inherited() {
     let numbers = Vec::from_iter(names.filter_map(|entry| entry.file_name().to_str()?.parse::<RawFd>().ok()));
     // One of them was that of the listing.
     numbers.into_iter().filter(|number| *number > 2).for_each(|number| _ = close(number));
-}
-
-/// Ends this process as its child has ended, so that a crash is known as one.
-fn end_as(status: ExitStatus) -> ! {
-    if let Some(signal) = status.signal().and_then(|signal| Signal::try_from(signal).ok()) {
-        let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0).and(SigSet::all().thread_unblock());
-        // The standard library's handler of SIGSEGV takes the first one.
-        let _ = raise(signal).and(raise(signal));
-    }
-    exit(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
 }
 
 fn fail(error: &anyhow::Error, code: i32) -> ! {

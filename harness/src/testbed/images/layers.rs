@@ -14,7 +14,7 @@ use crate::host::sort::SortCold;
 use crate::testbed::disk::directory::entries;
 
 /// What a layer has: the changes, with the work folder of overlayfs; or a whole copy of the image.
-pub(super) const UPPER: &str = "upper";
+pub(crate) const UPPER: &str = "upper";
 pub(super) const WORK: &str = "work";
 pub(super) const COPY: &str = "copy";
 /// The part of that copy that is in memory, if any.

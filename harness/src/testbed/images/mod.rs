@@ -36,11 +36,11 @@ pub(crate) use calls::start_helper;
 pub(crate) use config::{Config, stop_signal};
 pub(crate) use container::{Beside, Container, Invocation, Mount, MountKind, beside};
 pub(crate) use host_check::{Support, examine};
-pub(crate) use layers::WritableLayers;
-pub(crate) use root::OWN_PROGRAMS;
+pub(crate) use layers::{UPPER, WritableLayers};
+pub(crate) use root::{OWN_PROGRAMS, mount_overlay};
 pub(crate) use sources::{is_image_file, without_tag};
 pub(crate) use tools::{TOOLS, is_reference};
-pub(crate) use tree::{copy, is_plain, resolve};
+pub(crate) use tree::{copy, is_plain, remove, resolve};
 
 use cache::Entry;
 
@@ -51,7 +51,8 @@ pub(crate) fn run_if_asked() {
         Some(calls::VERB) => std::process::exit(calls::serve().is_err().into()),
         Some(container::VERB) => container::main(words),
         Some(super::machines::probe::VERB) => super::machines::probe::main(words),
-        _ => {}
+        Some(verb) => super::launcher::run_if_asked(verb, words),
+        None => {}
     }
 }
 

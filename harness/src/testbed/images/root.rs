@@ -145,7 +145,8 @@ fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
     Ok(top::mount_copy(layer, root)?)
 }
 
-fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<()> {
+/// Mounts `image` at `root`, with its changes in `layer`.
+pub(crate) fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<()> {
     let upper = layer.join(UPPER);
     let work = layer.join(WORK);
     // A volatile mount leaves a mark in the work directory, which would make the next mount fail.

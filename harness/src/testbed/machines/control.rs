@@ -78,6 +78,8 @@ pub(crate) enum Request {
     Terminate { fault: u32 },
     /// The same, but wait for the adapter too. It gets the signal, unless its input has ended.
     Close { fault: u32, by_signal: bool },
+    /// Pass a signal of the launcher on to a daemon.
+    Signal { daemon: String, signal: i32 },
     /// The log of a daemon that has exited is read, so it may start again.
     Release { daemon: String },
     /// Do something to one daemon, while the rest of the machine goes on.

@@ -4,7 +4,9 @@ use std::env;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
+use super::localhost::SharedLocalhost;
 use super::refusal::Refusal;
 use super::tap::NetworkServices;
 use super::veth::{Namespace, Veth};
@@ -34,6 +36,18 @@ pub fn examine() -> Result<(), Refusal> {
 /// # Panics
 /// If other threads exist, as [`contain`] does.
 pub fn examine_contained() -> Result<(), Refusal> {
+    try_contained(examine)
+}
+
+/// Sets up the network of a machine on a shared localhost.
+pub(crate) fn examine_shared_localhost() -> Result<(), Refusal> {
+    let services = NetworkServices { shared: Some(Arc::new(SharedLocalhost::new(1, false))), ..Default::default() };
+    let veth = Namespace::create().and_then(|center| Veth::lay(0, &center, &services));
+    veth.map(drop).map_err(|error| Refusal::of("create a network namespace", error))
+}
+
+/// Runs a check inside a containment. There must be no other thread.
+pub(crate) fn try_contained(examine: fn() -> Result<(), Refusal>) -> Result<(), Refusal> {
     let (mut here, mut there) = UnixStream::pair().map_err(|error| Refusal::of("create a socket pair", error))?;
     let code = contain(ContainmentMode::Auto, move || match examine() {
         Ok(()) => 0,

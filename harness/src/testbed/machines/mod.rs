@@ -13,6 +13,7 @@
 //! silent.
 
 mod actions;
+mod bypass;
 pub(crate) mod calls;
 mod connections;
 pub(crate) mod control;
@@ -40,6 +41,7 @@ pub(crate) mod reuse;
 mod router;
 mod runtime_dir;
 mod sniffer;
+pub(crate) mod sockets;
 mod supervisor;
 mod switch;
 mod syncs;
@@ -57,11 +59,13 @@ pub use switch::{Losses, SwitchSettings};
 pub use veth::{Namespace, address, address6};
 
 pub(crate) use dns::{RESOLV_CONF, Zone};
+pub(crate) use host_check::{examine_shared_localhost, try_contained};
 pub(crate) use init::EXITED;
 pub(crate) use init::ended_daemon;
 pub(crate) use localhost::{Protocol, PublishedPort, SharedLocalhost};
 pub(crate) use provision::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, boot_id};
 pub(crate) use provision::{seen_inside, user_inside};
+pub(crate) use supervisor::watch_children;
 pub(crate) use tap::NetworkServices;
 
 #[allow(deprecated, reason = "released names")]

@@ -81,6 +81,13 @@ impl MachineNetwork {
         Ok(())
     }
 
+    /// Connects one more machine for a launcher. Returns its namespace.
+    pub(crate) fn plug_in_launcher(&self) -> io::Result<Namespace> {
+        let Veth { namespace, tap } = Veth::lay(self.places.borrow().len(), &self.center, &self.services)?;
+        self.router.with(|board| board.launcher = Some(tap.into()));
+        Ok(namespace)
+    }
+
     /// Disconnects a machine immediately, like a power failure: nobody gets the kernel's messages about the end of its
     /// processes.
     pub fn unplug(&self, machine: usize) {

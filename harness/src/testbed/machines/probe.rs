@@ -11,9 +11,8 @@
 //! node's log. `code` turns an exit status into a shell's exit code, and `PROVISIONING_FAILED` is the exit code 125.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio, exit};
 use std::thread::sleep;
@@ -26,6 +25,7 @@ use serde_json::{Value, json};
 
 use super::control::line;
 use super::init::{PROVISIONING_FAILED, code};
+use super::sockets::{SocketState, open_sockets};
 use crate::host::containment::status_text;
 use crate::host::terminal::{note, unfiltered};
 use crate::host::text::{abridged, seconds};
@@ -257,8 +257,8 @@ fn send(body: &Value) -> io::Result<()> {
 
 /// The TCP ports on which this machine listens, in words.
 fn open_ports() -> String {
-    let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default());
-    let sockets = tables.iter().flat_map(|table| table.lines()).filter_map(listener);
+    let listeners = open_sockets().into_iter().filter(|socket| socket.state == SocketState::Listening);
+    let sockets = listeners.map(|socket| socket.address);
     // The machine's own resolver is no part of the system.
     let sockets = sockets.filter(|socket| socket.port() != 53 || !socket.ip().is_loopback());
 
@@ -271,20 +271,4 @@ fn open_ports() -> String {
         ports if ports.is_empty() => "no TCP port is open".to_owned(),
         ports => format!("open TCP ports: {ports}"),
     }
-}
-
-/// The address in a row of `/proc/net/tcp`, if its socket listens.
-fn listener(row: &str) -> Option<SocketAddr> {
-    let fields = Vec::from_iter(row.split_whitespace());
-    // The state 0A is LISTEN.
-    if fields.get(3) != Some(&"0A") {
-        return None;
-    }
-
-    // The local address is in hex, as 32-bit words in the host's byte order.
-    let (address, port) = fields[1].split_once(':')?;
-    let words = (0..address.len()).step_by(8).filter_map(|at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok());
-    let bytes = Vec::from_iter(words.flat_map(u32::to_ne_bytes));
-    let address = <[u8; 4]>::try_from(&*bytes).map(IpAddr::from).or(<[u8; 16]>::try_from(&*bytes).map(IpAddr::from));
-    Some(SocketAddr::new(address.ok()?.to_canonical(), u16::from_str_radix(port, 16).ok()?))
 }

@@ -172,6 +172,10 @@ impl<'a> Supervisor<'a> {
                         self.respond(&Response::Done { fault, effect });
                     }
                 }
+                Request::Signal { daemon, signal } => {
+                    let running = self.daemons.running.iter().filter(|(_, program)| program.name == daemon);
+                    send(running.map(|(pid, _)| pid), Signal::try_from(signal)?);
+                }
                 Request::Release { daemon } => self.restarts.release(&daemon),
                 Request::Terminate { fault } => self.terminate(fault, false),
                 Request::Close { fault, by_signal } => {
@@ -308,7 +312,7 @@ fn entries(processes: impl IntoIterator<Item = Pid>) -> Vec<ProcEntry> {
 }
 
 /// A descriptor that is readable when there is a child to wait for.
-pub(super) fn watch_children() -> nix::Result<SignalFd> {
+pub(crate) fn watch_children() -> nix::Result<SignalFd> {
     children().thread_block()?;
     SignalFd::with_flags(&children(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
 }

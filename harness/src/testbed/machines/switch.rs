@@ -54,7 +54,9 @@ pub struct Switch {
     seed: u64,
     clock: RunClock,
     /// The interface of each machine, while it is connected.
-    taps: Vec<Option<Arc<Tap>>>,
+    pub(super) taps: Vec<Option<Arc<Tap>>>,
+    /// The interface of a launcher's machine.
+    pub(super) launcher: Option<Arc<Tap>>,
     /// All links, by sender and then by receiver; see [`Self::place`].
     links: Vec<MachineLink>,
     /// The links with waiting frames.
@@ -97,6 +99,7 @@ impl Switch {
             seed,
             clock,
             taps: (0..count).map(|_| None).collect(),
+            launcher: None,
             links: (0..count * count).map(|_| MachineLink::default()).collect(),
             waiting: BTreeSet::new(),
             connections: Connections::default(),
@@ -111,7 +114,8 @@ impl Switch {
         }
     }
 
-    /// The taps of the connected machines, with their positions. With n machines, the twin of machine i has n + i.
+    /// The taps of the connected machines, with their positions. With n machines, the twin of machine i has n + i,
+    /// and a launcher has 2n.
     pub fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
         let twins =
             (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.twins.iter().cloned()));
@@ -120,6 +124,7 @@ impl Switch {
             .enumerate()
             .filter_map(|(at, tap)| Some((at, Arc::clone(tap.as_ref()?))))
             .chain(twins)
+            .chain(self.launcher.iter().map(|tap| (2 * self.taps.len(), Arc::clone(tap))))
             .collect()
     }
 
@@ -162,6 +167,9 @@ impl Switch {
 
     /// Handles a frame from the machine or twin at this position.
     pub fn carry(&mut self, machine: usize, frame: &[u8]) {
+        if self.bypass(frame) {
+            return;
+        }
         let in_ns = self.clock.now_ns();
         let is_twin = machine >= self.taps.len();
         let machine = machine % self.taps.len();

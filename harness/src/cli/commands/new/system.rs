@@ -17,12 +17,12 @@ use crate::host::text::{quoted, suggested};
 use crate::systems::daemons::{Description, bundled, files_of};
 
 /// A file to create: its name, its text, and whether it is executable.
-type TemplateFile<'a> = (&'a str, &'a str, bool);
+pub(super) type TemplateFile<'a> = (&'a str, &'a str, bool);
 
 const DESCRIPTION_FILE: &str = "%NAME%.toml";
 const CAMPAIGN_FILE: &str = "campaign.toml";
 const SCHEMA_FILE: &str = "description.schema.json";
-const SYSTEM_CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
+pub(super) const SYSTEM_CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
 const LIBRARY_CAMPAIGN: &str = include_str!("../../templates/library/campaign.toml");
 
 /// The script that prints a node's own copy of the data (for `[replicas]`) and sends background requests, and its
@@ -33,7 +33,7 @@ const REPLICA_FILES: &[TemplateFile<'_>] = &[
 ];
 
 /// The files that every kind of system gets, with these texts for the description and the campaign.
-fn common_files<'a>(description: &'a str, campaign: &'a str) -> [TemplateFile<'a>; 3] {
+pub(super) fn common_files<'a>(description: &'a str, campaign: &'a str) -> [TemplateFile<'a>; 3] {
     [
         (DESCRIPTION_FILE, description, false),
         (CAMPAIGN_FILE, campaign, false),
@@ -42,7 +42,7 @@ fn common_files<'a>(description: &'a str, campaign: &'a str) -> [TemplateFile<'a
 }
 
 /// The template of an adapter. Its first file is the one that the user has to complete.
-fn adapter(language: AdapterLanguage) -> Template {
+pub(super) fn adapter(language: AdapterLanguage) -> Template {
     match language {
         AdapterLanguage::Python => Template {
             files: &[
@@ -288,12 +288,12 @@ fn ready_check(port: u16) -> String {
     format!(r#"ready = ["bash", "-c", "exec 3<>/dev/tcp/{{address}}/{port}"]  # succeeds once the node is up"#)
 }
 
-fn target_folder(args: &NewSystemArgs) -> PathBuf {
+pub(super) fn target_folder(args: &NewSystemArgs) -> PathBuf {
     args.folder.clone().unwrap_or_else(|| PathBuf::from(format!("{}-test", args.name)))
 }
 
 /// The path from `folder` to `./regressions`, where failures are saved, as a TOML string.
-fn regressions_path(folder: &Path) -> Result<String> {
+pub(super) fn regressions_path(folder: &Path) -> Result<String> {
     Ok(list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]))
 }
 
@@ -310,12 +310,7 @@ pub(super) fn test_keys(folder: &Path, test: &str) -> Result<String> {
 
 /// Like [`test_keys`], but returns the entry for `environment` separately. Only pytest needs one, to report its cases.
 pub(super) fn test_keys_and_variable(folder: &Path, test: &str) -> Result<(String, Option<&'static str>)> {
-    // Special characters and a leading assignment need a shell.
-    let is_plain = test.chars().all(|c| c.is_alphanumeric() || " -_./:=,@+{}".contains(c));
-    let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
-    let needs_shell = !is_plain || words.first().is_none_or(|word| word.contains('='));
-    let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
-
+    let words = words_of(test);
     let keys = format!(
         "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
         list(&words),
@@ -324,8 +319,16 @@ pub(super) fn test_keys_and_variable(folder: &Path, test: &str) -> Result<(Strin
     Ok((keys, test.contains("pytest").then_some("PYTEST_ADDOPTS = \"--junitxml={junit}\"")))
 }
 
+/// The words of a command line. Special characters and a leading assignment need a shell.
+pub(super) fn words_of(command: &str) -> Vec<String> {
+    let is_plain = command.chars().all(|c| c.is_alphanumeric() || " -_./:=,@+{}".contains(c));
+    let words = Vec::from_iter(command.split_whitespace().map(str::to_owned));
+    let needs_shell = !is_plain || words.first().is_none_or(|word| word.contains('='));
+    if needs_shell { ["sh", "-c", command].map(str::to_owned).into() } else { words }
+}
+
 /// Replaces the placeholders in the names and texts of files.
-fn fill_files(files: &[TemplateFile<'_>], values: &[(&str, String)]) -> Vec<(String, String, bool)> {
+pub(super) fn fill_files(files: &[TemplateFile<'_>], values: &[(&str, String)]) -> Vec<(String, String, bool)> {
     files
         .iter()
         .map(|(name, text, is_executable)| (filled(name, values), filled(text, values), *is_executable))
@@ -373,7 +376,7 @@ fn is_script(word: &str) -> bool {
 }
 
 /// Rewrites a path from the command line for a description in `folder`. An absolute one stays as it is.
-fn placed_in(folder: &Path, path: &str) -> Result<String> {
+pub(super) fn placed_in(folder: &Path, path: &str) -> Result<String> {
     if Path::new(path).is_absolute() {
         return Ok(path.to_owned());
     }

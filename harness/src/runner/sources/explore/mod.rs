@@ -164,6 +164,11 @@ impl Store<'_> {
         if system.real().is_none() {
             return Err(usage(format!("{name} is not a real system; only a description can be explored")));
         }
+        if system.real().is_some_and(|real| real.has_launcher()) {
+            return Err(usage(format!(
+                "{name} has a launcher, which `explore` can't repeat; give its server a `command`"
+            )));
+        }
         system
             .check_nodes(&system.node_names(1))
             .map_err(|why| usage(format!("only one node can be explored, but {why}")))?;

@@ -28,6 +28,7 @@ impl Description {
         self.check_texts(text)?;
         self.check_nodes(text)?;
         self.check_restarts(text)?;
+        self.check_launcher(text)?;
         self.check_commands(text)?;
         self.check_containers(text)?;
         self.check_localhost()?;

@@ -10,7 +10,7 @@ use crate::testbed::disk::directory::{Directory, entries};
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
 
-/// Moves the files of a folder to an empty volume, where they are durable. Returns their paths.
+/// Moves the files of a folder to a volume, where they are durable and replace their namesakes. Returns their paths.
 pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<String>> {
     let (mut directories, mut paths) = (BTreeMap::from([(folder.to_owned(), ROOT)]), Vec::new());
     for (path, facts) in entries(folder)? {
@@ -18,7 +18,13 @@ pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<Strin
         else {
             continue;
         };
-        let ino = volume.create((*directory, name), facts.mode())?;
+        let ino = match volume.find((*directory, name)) {
+            Ok(ino) if facts.is_dir() => ino,
+            Ok(_) => {
+                volume.unlink((*directory, name)).and_then(|()| volume.create((*directory, name), facts.mode()))?
+            }
+            Err(_) => volume.create((*directory, name), facts.mode())?,
+        };
         if facts.is_dir() {
             directories.insert(path, ino);
         } else if facts.is_symlink() {

@@ -1,0 +1,372 @@
+//! Runs a description's launcher, and starts a node for each server that it starts ([`crate::testbed::launcher`]).
+//!
+//! This happens before the conductor begins. The launcher may stop and start its servers as it likes, and no node gets `init`
+//! until it is done. To the conductor, the nodes then merely start very quickly.
+
+mod process;
+mod progress;
+mod slots;
+mod stand_ins;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf, absolute};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use temblor_checkers::status::{ProcessStatus, crash_signal};
+
+use super::events::ControllerEvent;
+use super::{Network, ProcessExecutor, status_text};
+use crate::host::size::shown;
+use crate::host::text::{abridged, counted, quoted};
+use crate::run::inputs::Input;
+use crate::systems::daemons::{LaunchedServer, MemberView, Real};
+use crate::testbed::launcher::{Match, Reply, Request, ServerCommand, Workspace};
+use crate::testbed::machines::MachineNetwork;
+use crate::testbed::machines::control::{self, Response};
+use crate::testbed::machines::sockets::{OpenSocket, open_sockets};
+use process::LauncherProcess;
+use progress::{Progress, Servers, Stage};
+use slots::{Refusal, Slots};
+use stand_ins::{StandInEvent, StandIns};
+pub(crate) use survey::{Survey, survey};
+
+/// How often the launcher's progress is looked at.
+const LOOK: Duration = Duration::from_millis(5);
+/// The most characters of a command in a message.
+const COMMAND_MAX: usize = 120;
+
+/// What a run keeps of its launcher.
+#[derive(Default)]
+pub(super) struct Launched {
+    /// The launcher goes on, because its other programs may serve too.
+    process: Option<LauncherProcess>,
+    servers: BTreeMap<usize, LaunchedServer>,
+    /// The nodes that run, but that the conductor has yet to start.
+    pub early: BTreeSet<usize>,
+    /// The events of those nodes so far.
+    pub deferred: Vec<ControllerEvent>,
+    /// What had been written to the workspace when the launcher was done.
+    written: BTreeMap<PathBuf, u64>,
+    workspace: Option<Workspace>,
+}
+
+/// A launch that is under way.
+struct Launch<'a> {
+    real: &'a Real,
+    network: std::rc::Rc<MachineNetwork>,
+    logs: PathBuf,
+    stand_ins: StandIns,
+    slots: Slots,
+    progress: Progress,
+    /// The servers that wait for a node, each with its stand-in.
+    pending: Vec<(usize, Match, ServerCommand)>,
+}
+
+impl Launched {
+    /// The conductor's view of the members, with the servers of the launcher.
+    pub fn completed(&self, view: &MemberView) -> MemberView {
+        MemberView { launched: self.servers.clone(), ..view.clone() }
+    }
+}
+
+impl<'a> ProcessExecutor<'a> {
+    /// Runs the launcher until it is done, if there is one. Returns whether the run can begin; otherwise it is over.
+    pub(super) async fn launch(&mut self) -> bool {
+        let Some(real) = self.setup.launch.real.as_deref().filter(|real| real.has_launcher()) else { return true };
+        let interrupts = self.setup.interrupts;
+        let launched = tokio::select! {
+            launched = self.run_launcher(real) => launched,
+            () = interrupts.beyond(0) => {
+                self.conductor.interrupt(self.clock.now_ns(), &interrupts.name());
+                self.conductor.abort();
+                return false;
+            }
+        };
+
+        if let Err(error) = &launched {
+            if let Some(process) = &mut self.launched.process {
+                process.end().await;
+                self.refusals.extend(process.last_words());
+            }
+            self.apply(Input::LaunchFailed(format!("{error:#}")));
+        }
+        launched.is_ok()
+    }
+
+    async fn run_launcher(&mut self, real: &'a Real) -> Result<()> {
+        let mut launch = self.start_launcher(real)?;
+        let mut looks = tokio::time::interval(LOOK);
+        loop {
+            let process = self.launched.process.as_mut().expect("it has been started");
+            tokio::select! {
+                reports = process.reports() => reports?.into_iter().for_each(|report| launch.progress.take(report)),
+                event = launch.stand_ins.next() => self.handle_stand_in(&mut launch, event),
+                Some(event) = self.events.recv() => self.handle_early_event(&mut launch, event)?,
+                _ = looks.tick() => self.release_background_servers(&mut launch),
+            }
+            self.start_pending(&mut launch)?;
+
+            let servers = self.state_of_servers(&launch);
+            match launch.progress.stage(servers, Instant::now(), || self.are_all_listening(&launch.network)) {
+                Stage::Open => {}
+                Stage::Done => return self.end_launch(&launch),
+                Stage::Failed(what) => bail!("the launcher {what}{}", self.explain_missing(&launch)),
+            }
+        }
+    }
+
+    fn start_launcher(&mut self, real: &'a Real) -> Result<Launch<'a>> {
+        let Network::Packets(network) = &self.network else { unreachable!("real systems run on machines") };
+        let names = &self.setup.plan.nodes;
+        let logs = absolute(self.setup.folder.file("nodes"))?;
+        let workspace = self.launched.workspace.insert(Workspace::create(&logs, &real.launcher_folder()?)?);
+
+        let namespace = network.plug_in_launcher().context("failed to connect the launcher's machine")?;
+        let stand_ins = StandIns::listen(&namespace).context("failed to listen for the launcher's servers")?;
+        let machine_spec = real.launcher_spec(names, &logs, &workspace.roots)?;
+        self.launched.process = Some(LauncherProcess::start(&machine_spec, namespace, real.unset())?);
+
+        let (wait, limit) = real.launcher_times();
+        let limit = limit.max(Duration::from_micros(self.setup.init_timeout_us));
+        Ok(Launch {
+            real,
+            network: network.clone(),
+            logs,
+            stand_ins,
+            slots: Slots::new(real.server_patterns(names)),
+            progress: Progress::new(wait, limit, Instant::now()),
+            pending: Vec::new(),
+        })
+    }
+
+    fn handle_stand_in(&mut self, launch: &mut Launch<'_>, (stand_in, event): (usize, StandInEvent)) {
+        let node = launch.slots.node_of(stand_in);
+        match (event, node) {
+            (StandInEvent::Request(Request::Start(found, command)), _) => {
+                launch.progress.note_stand_in(Instant::now());
+                launch.pending.push((stand_in, found, *command));
+            }
+            (StandInEvent::Request(Request::Signal(signal)), Some(node)) => {
+                let daemon = launch.slots.note_signal(node).to_owned();
+                // A machine that takes no requests has ended.
+                let _ = self.node_handles[node].request(&control::Request::Signal { daemon, signal });
+            }
+            (StandInEvent::Closed, Some(node)) => {
+                launch.slots.note_signal(node);
+                self.kill(node);
+            }
+            // A server that has no node yet has no handler for a signal either.
+            (StandInEvent::Request(Request::Signal(signal)), None) => {
+                launch.pending.retain(|(waiting, ..)| *waiting != stand_in);
+                launch.stand_ins.reply(stand_in, &Reply::Ended(format!("signal {signal}")));
+            }
+            (StandInEvent::Closed, None) => launch.pending.retain(|(waiting, ..)| *waiting != stand_in),
+        }
+    }
+
+    /// Gives the waiting servers their nodes.
+    fn start_pending(&mut self, launch: &mut Launch<'_>) -> Result<()> {
+        // Servers that start together arrive in any order. A replay needs each on the same node again, so they are sorted.
+        launch
+            .pending
+            .sort_by(|(.., one), (.., other)| (&one.arguments, &one.folder).cmp(&(&other.arguments, &other.folder)));
+        let are_all_there = launch.progress.has_no_more_servers_now(Instant::now())
+            || launch.pending.len() >= launch.slots.vacant().len();
+
+        for (stand_in, found, command) in std::mem::take(&mut launch.pending) {
+            if !are_all_there && launch.slots.has_choice(found) {
+                launch.pending.push((stand_in, found, command));
+                continue;
+            }
+            match launch.slots.assign(stand_in, found, &command) {
+                Ok(node) => self.start_server(launch, stand_in, node, command)?,
+                // A server that the launcher has just stopped may still be on its way out.
+                Err(Refusal::Taken) if launch.progress.may_still_free_a_node(Instant::now()) => {
+                    launch.pending.push((stand_in, found, command));
+                }
+                Err(refusal) => {
+                    let why = launch.slots.explain(found, refusal, launch.pending_like(found), &self.setup.plan.nodes);
+                    bail!("the launcher started `{}`, but {why}", shown_command(&command));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn start_server(
+        &mut self,
+        launch: &mut Launch<'_>,
+        stand_in: usize,
+        node: usize,
+        command: ServerCommand,
+    ) -> Result<()> {
+        let name = &self.setup.plan.nodes[node];
+        let failed = || format!("failed to start the server of {name}");
+        let workspace = self.launched.workspace.as_ref().expect("the launcher has one");
+        let server = launch.real.launched(name, command, workspace).with_context(failed)?;
+        if let Some(earlier) = self.launched.servers.get(&node) {
+            self.update_files(&launch.logs, node, &server, earlier).with_context(failed)?;
+        }
+        self.launched.servers.insert(node, server);
+
+        let logs = launch.real.server_logs(name, &launch.logs);
+        let ends = logs.map(|log| (log.metadata().map_or(0, |facts| facts.len()), log));
+        launch.stand_ins.reply(stand_in, &Reply::Logs(ends.map(|(end, log)| (log, end)).into()));
+        self.begin_life(node).with_context(failed)?;
+        self.launched.early.insert(node);
+        Ok(())
+    }
+
+    /// Gives a node that the launcher starts again the files that the launcher has changed since.
+    fn update_files(&self, logs: &Path, node: usize, server: &LaunchedServer, earlier: &LaunchedServer) -> Result<()> {
+        let data = logs.join(&self.setup.plan.nodes[node]);
+        server.files.copy(logs, &data, &earlier.files)?;
+        if let Some(disk) = self.disks.of(node) {
+            disk.import(&data)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the stand-ins of the servers that have gone into the background.
+    fn release_background_servers(&self, launch: &mut Launch<'_>) {
+        for node in &self.launched.early {
+            let marker = Workspace::background_marker(&launch.logs, &self.setup.plan.nodes[*node]);
+            if std::fs::remove_file(marker).is_ok()
+                && let Some(stand_in) = launch.slots.release_stand_in(*node)
+            {
+                launch.stand_ins.reply(stand_in, &Reply::Ended("code 0".to_owned()));
+            }
+        }
+    }
+
+    /// Handles an event of a node that the conductor doesn't know of yet.
+    fn handle_early_event(&mut self, launch: &mut Launch<'_>, event: ControllerEvent) -> Result<()> {
+        match event {
+            ControllerEvent::Responded { node, response: Response::Ended { daemon, status, .. } } => {
+                self.node_handles[node].ended_daemon = Some((daemon, status));
+            }
+            ControllerEvent::Exited { node, status } => self.end_early_life(launch, node, &status_text(status))?,
+            event => self.launched.deferred.push(event),
+        }
+        Ok(())
+    }
+
+    /// Tells the launcher that a server has ended. It may have wanted that, unless the server has crashed.
+    fn end_early_life(&mut self, launch: &mut Launch<'_>, node: usize, of_machine: &str) -> Result<()> {
+        self.launched.early.remove(&node);
+        self.launched.deferred.retain(|event| event.node() != Some(node));
+        self.disks.of(node).inspect(|disk| disk.end_life());
+        let handle = &mut self.node_handles[node];
+        handle.life = None;
+
+        let ended = handle.ended_daemon.take();
+        let is_server =
+            handle.is_killed || ended.as_ref().is_some_and(|(daemon, _)| daemon == launch.slots.process_of(node));
+        let status = ended.map_or(of_machine.to_owned(), |(_, status)| status);
+        if !is_server || crash_signal(&status).is_some() {
+            self.troubles.push((node, format!("exited by itself ({status})")));
+            return Err(anyhow!("{} exited during the start ({status})", self.setup.plan.nodes[node]));
+        }
+
+        if let Some(stand_in) = launch.slots.release_stand_in(node) {
+            launch.stand_ins.reply(stand_in, &Reply::Ended(status.clone()));
+        }
+        launch.slots.vacate(node, status);
+        launch.progress.note_change(Instant::now());
+        Ok(())
+    }
+
+    fn state_of_servers(&self, launch: &Launch<'_>) -> Servers {
+        let vacant = launch.slots.vacant();
+        let has_failed = |node: &usize| {
+            launch.slots.unforced_exit(*node).is_some_and(|status| !ProcessStatus::parse(status).is_success())
+        };
+        match vacant.is_empty() {
+            _ if !launch.pending.is_empty() => Servers::Pending,
+            true => Servers::AllRunning,
+            false if vacant.iter().any(has_failed) => Servers::Failed,
+            false => Servers::Missing,
+        }
+    }
+
+    fn are_all_listening(&self, network: &MachineNetwork) -> bool {
+        self.launched
+            .early
+            .iter()
+            .all(|node| network.within(*node, || Ok(open_sockets().iter().any(OpenSocket::serves))).unwrap_or(false))
+    }
+
+    /// The rest of the sentence about a launcher that has failed. A server that has exited gets notes with its log.
+    fn explain_missing(&mut self, launch: &Launch<'_>) -> String {
+        let names = &self.setup.plan.nodes;
+        if let Some((node, status)) = launch.slots.first_unforced_exit() {
+            self.troubles.push((node, format!("exited by itself ({status})")));
+            return format!(", and the server of {} had exited ({status})", names[node]);
+        }
+        launch.slots.explain_vacancies(names).map_or(String::new(), |why| format!(", and {why}"))
+    }
+
+    fn end_launch(&mut self, launch: &Launch<'_>) -> Result<()> {
+        let names = &self.setup.plan.nodes;
+        let servers = Vec::from_iter(self.launched.servers.iter().map(|(node, server)| (&*names[*node], server)));
+        if let Some(removed) = launch.real.unmatched_removal(&servers) {
+            bail!("`on-restart` removes `{removed}`, but the launcher gave no server that argument");
+        }
+
+        let launched = &mut self.launched;
+        launched.servers.values_mut().for_each(|server| server.has_run = true);
+        launched.written = launched.workspace.as_ref().map(Workspace::written).unwrap_or_default();
+        launched.process.iter_mut().for_each(|process| process.finish(launch.progress.stand_ins()));
+        Ok(())
+    }
+
+    /// Ends the launcher and removes its files. Returns notes on what happened after it was done.
+    pub(super) async fn end_launcher(&mut self) -> Vec<String> {
+        let Some(mut process) = self.launched.process.take() else { return Vec::new() };
+        let late = process.end().await;
+        let mut notes = Vec::new();
+        if late.stand_ins > 0 {
+            let servers = counted(late.stand_ins, "more server", "more servers");
+            notes.push(format!("the launcher started {servers} after the cluster was ready; temblor did not run them"));
+        }
+        if let Some(status) = late.status.filter(|status| !ProcessStatus::parse(status).is_success()) {
+            notes
+                .push(format!("the launcher exited ({status}) after the cluster was ready; see nodes/launcher.stderr"));
+        }
+        if self.setup.plan.surroundings.disk.is_some() && !self.conductor.has_failed_start() {
+            notes.extend(self.note_on_shared_files());
+        }
+        self.launched.workspace = None;
+        notes
+    }
+
+    /// A warning if the servers seem to keep data in a folder that was not copied to their disks.
+    fn note_on_shared_files(&self) -> Option<String> {
+        let written = self.launched.workspace.as_ref()?.written().into_iter();
+        let grown = written.map(|(folder, bytes)| {
+            (bytes.saturating_sub(self.launched.written.get(&folder).copied().unwrap_or(0)), folder)
+        });
+        let (bytes, folder) = grown.filter(|(_, folder)| !folder.ends_with("__pycache__")).max()?;
+        (bytes > 0).then(|| {
+            format!(
+                "{} were written to {}, which disk faults don't affect; if the servers keep their data there, move it into \
+                 the project or /tmp, or add the directory to `data`",
+                shown(bytes),
+                folder.display()
+            )
+        })
+    }
+}
+
+impl Launch<'_> {
+    /// How many more servers with this pattern wait for a node.
+    fn pending_like(&self, found: Match) -> usize {
+        self.pending.iter().filter(|(_, other, _)| other.pattern == found.pattern).count()
+    }
+}
+
+fn shown_command(command: &ServerCommand) -> String {
+    abridged(&Vec::from_iter(command.arguments.iter().map(|word| quoted(word))).join(" "), COMMAND_MAX)
+}

@@ -1,0 +1,108 @@
+//! The machine of a launcher, as a child of the controller.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use nix::sys::signal::Signal;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::executor::processes::child::{LifeSetup, NodeProcess};
+use crate::executor::processes::events::ControllerEvent;
+use crate::executor::processes::sandbox::Sandbox;
+use crate::executor::processes::{END_TIMEOUT_NS, EVENTS_MAX, Launch, signals, status_text};
+use crate::store::logs::last_lines;
+use crate::testbed::launcher::{LAUNCHER, Report};
+use crate::testbed::machines::{MachineSpec, Namespace};
+
+/// How many lines of a launcher's output explain its failure.
+const LOG_LINES: usize = 8;
+
+pub(super) struct LauncherProcess {
+    process: NodeProcess,
+    events: mpsc::Receiver<ControllerEvent>,
+    log: PathBuf,
+    has_exited: bool,
+    /// The number of stand-ins when the launcher was done.
+    stand_ins: Option<usize>,
+}
+
+/// What a launcher has done since it counted as done.
+#[derive(Default)]
+pub(super) struct Late {
+    pub stand_ins: usize,
+    pub status: Option<String>,
+}
+
+impl LauncherProcess {
+    /// Starts it without the user's variables in `unset`. Call this within a `LocalSet`.
+    pub fn start(machine_spec: &MachineSpec, namespace: Namespace, unset: Vec<OsString>) -> Result<Self> {
+        let log = machine_spec.logs.join(format!("{LAUNCHER}.stderr"));
+        let place = LifeSetup { node: 0, data: machine_spec.data.clone(), stderr: log.clone() };
+        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let sandbox = Sandbox::of_launcher(namespace, machine_spec, unset);
+        let process = sandbox.and_then(|sandbox| NodeProcess::start(&Launch::default(), &place, Some(sandbox), sender));
+        let process = process.context("failed to start the launcher's machine")?;
+        Ok(Self { process, events, log, has_exited: false, stand_ins: None })
+    }
+
+    /// Waits for the tracer's next reports. It fails if the machine ends.
+    pub async fn reports(&mut self) -> Result<Vec<Report>> {
+        match self.events.recv().await {
+            Some(ControllerEvent::Output { lines, .. }) => {
+                Ok(lines.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect())
+            }
+            Some(ControllerEvent::Exited { status, .. }) => {
+                self.has_exited = true;
+                bail!("the launcher's machine ended ({})", status_text(status))
+            }
+            Some(_) => Ok(Vec::new()),
+            None => bail!("the launcher's machine has ended"),
+        }
+    }
+
+    /// Tells the tracer that the launcher is done, after so many stand-ins.
+    pub fn finish(&mut self, stand_ins: usize) {
+        self.stand_ins = Some(stand_ins);
+        self.process.input.close();
+    }
+
+    /// Kills the machine, and waits for its end. After that its log is complete.
+    pub async fn end(&mut self) -> Late {
+        let mut late = Late::default();
+        if self.has_exited {
+            return late;
+        }
+        let _ = signals::send(self.process.pid, Signal::SIGKILL);
+        while let Ok(Ok(reports)) = timeout(Duration::from_nanos(END_TIMEOUT_NS), self.reports()).await {
+            let Some(before) = self.stand_ins else { continue };
+            for report in reports {
+                match report {
+                    Report::Activity { stand_ins, .. } => late.stand_ins = stand_ins.saturating_sub(before),
+                    Report::Ended(status) => late.status = Some(status),
+                    Report::Listeners(_) | Report::NewCommand => {}
+                }
+            }
+        }
+        self.has_exited = true;
+        late
+    }
+
+    /// The end of the launcher's output.
+    pub fn last_lines(&self) -> Vec<String> {
+        last_lines(&self.log, LOG_LINES)
+    }
+
+    /// Notes with that output.
+    pub fn last_words(&self) -> Vec<String> {
+        let mut notes = Vec::from_iter(self.last_lines().iter().map(|line| format!("{LAUNCHER}: {line}")));
+        notes.push(if notes.is_empty() {
+            "the launcher wrote nothing".to_owned()
+        } else {
+            format!("log: nodes/{LAUNCHER}.stderr")
+        });
+        notes
+    }
+}

@@ -1,0 +1,146 @@
+//! Decides which node gets each server of a launcher. It does no I/O.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::host::text::{counted, listed};
+use crate::systems::daemons::ServerPattern;
+use crate::testbed::launcher::{Match, ServerCommand};
+
+pub(super) struct Slots {
+    patterns: Vec<ServerPattern>,
+    /// By node.
+    slots: BTreeMap<usize, Slot>,
+    /// The nodes whose servers have exited without a signal from the launcher, the earliest first.
+    exits: Vec<(usize, String)>,
+}
+
+#[derive(Default)]
+struct Slot {
+    pattern: usize,
+    /// The arguments and the working directory of its last server.
+    command: Option<(Vec<String>, PathBuf)>,
+    is_running: bool,
+    /// A server that has gone into the background has none.
+    stand_in: Option<usize>,
+    is_signalled: bool,
+}
+
+/// Why a server gets no node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// Its `<number>` is that of no node.
+    Number,
+    /// All nodes that could take it have a server.
+    Taken,
+}
+
+impl Slots {
+    pub fn new(patterns: Vec<ServerPattern>) -> Self {
+        let mut slots = BTreeMap::new();
+        for (position, pattern) in patterns.iter().enumerate() {
+            slots.extend(pattern.nodes.iter().map(|node| (*node, Slot { pattern: position, ..Slot::default() })));
+        }
+        Self { patterns, slots, exits: Vec::new() }
+    }
+
+    /// Whether several nodes could take such a server.
+    pub fn has_choice(&self, found: Match) -> bool {
+        found.number.is_none() && self.patterns[found.pattern].nodes.len() > 1
+    }
+
+    /// Takes the node with the server's number, or the one that has run the same command, or the first vacant one.
+    pub fn assign(&mut self, stand_in: usize, found: Match, command: &ServerCommand) -> Result<usize, Refusal> {
+        let nodes = &self.patterns[found.pattern].nodes;
+        let nodes = match found.number {
+            Some(number) => nodes.get(number.wrapping_sub(1)..number).ok_or(Refusal::Number)?,
+            None => nodes,
+        };
+        let command = Some((command.arguments.clone(), command.folder.clone()));
+        let vacant = nodes.iter().filter(|node| !self.slots[node].is_running);
+        let node = *vacant.min_by_key(|node| self.slots[node].command != command).ok_or(Refusal::Taken)?;
+
+        let slot =
+            Slot { pattern: found.pattern, command, is_running: true, stand_in: Some(stand_in), is_signalled: false };
+        self.slots.insert(node, slot);
+        self.exits.retain(|(other, _)| *other != node);
+        Ok(node)
+    }
+
+    pub fn node_of(&self, stand_in: usize) -> Option<usize> {
+        self.slots.iter().find(|(_, slot)| slot.stand_in == Some(stand_in)).map(|(node, _)| *node)
+    }
+
+    /// The name of the launched process of a node.
+    pub fn process_of(&self, node: usize) -> &str {
+        &self.patterns[self.slots[&node].pattern].process
+    }
+
+    /// Notes that the launcher has signalled the server of a node. Returns the name of its process.
+    pub fn note_signal(&mut self, node: usize) -> &str {
+        self.slot(node).is_signalled = true;
+        self.process_of(node)
+    }
+
+    pub fn release_stand_in(&mut self, node: usize) -> Option<usize> {
+        self.slot(node).stand_in.take()
+    }
+
+    pub fn vacate(&mut self, node: usize, status: String) {
+        self.slot(node).is_running = false;
+        if !self.slots[&node].is_signalled {
+            self.exits.push((node, status));
+        }
+    }
+
+    pub fn vacant(&self) -> Vec<usize> {
+        self.slots.iter().filter(|(_, slot)| !slot.is_running).map(|(node, _)| *node).collect()
+    }
+
+    /// The status with which the server of a vacant node has exited by itself.
+    pub fn unforced_exit(&self, node: usize) -> Option<&str> {
+        self.exits.iter().find(|(other, _)| *other == node).map(|(_, status)| &**status)
+    }
+
+    pub fn first_unforced_exit(&self) -> Option<(usize, &str)> {
+        self.exits.first().map(|(node, status)| (*node, &**status))
+    }
+
+    /// Why a server has no node. `others` more of its kind wait for one.
+    pub fn explain(&self, found: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
+        let ServerPattern { text, process, nodes } = &self.patterns[found.pattern];
+        let size = counted(nodes.len(), "node", "nodes");
+        match (refusal, found.number) {
+            (Refusal::Number, Some(number)) if number == nodes.len() + 1 => {
+                format!("{process} has only {size}; set `nodes` to at least {number}")
+            }
+            (Refusal::Number, _) => format!(
+                "<number> in `{text}` must be from 1 to {}; raise `nodes`, or list one pattern for each node",
+                nodes.len()
+            ),
+            (Refusal::Taken, Some(number)) => format!("{} has a server already", names[nodes[number - 1]]),
+            (Refusal::Taken, None) => format!(
+                "{process} has only {size} for `{text}`; set `nodes` to at least {}, or narrow `started-as`",
+                nodes.len() + 1 + others
+            ),
+        }
+    }
+
+    /// Which servers the launcher has never started, if any.
+    pub fn explain_vacancies(&self, names: &[String]) -> Option<String> {
+        let (_, slot) = self.slots.iter().find(|(_, slot)| slot.command.is_none())?;
+        let ServerPattern { text, nodes, .. } = &self.patterns[slot.pattern];
+        let missing = Vec::from_iter(nodes.iter().filter(|node| self.slots[node].command.is_none()));
+        Some(match nodes.len() - missing.len() {
+            0 => format!("none of its commands matched `{text}`"),
+            started => format!(
+                "it started no `{text}` for {}; if there are only {started}, set `nodes = {started}`",
+                listed(missing.iter().map(|node| &*names[**node]))
+            ),
+        })
+    }
+
+    fn slot(&mut self, node: usize) -> &mut Slot {
+        self.slots.get_mut(&node).expect("only the launcher's nodes run before the conductor begins")
+    }
+}

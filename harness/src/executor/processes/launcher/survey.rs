@@ -1,0 +1,89 @@
+//! Runs a launcher once with its servers in place, to see which programs listen where. `temblor new system --launch` needs that.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use temblor_checkers::status::ProcessStatus;
+use tokio::time::timeout;
+
+use super::process::LauncherProcess;
+use crate::host::clock::RunClock;
+use crate::host::exit::usage;
+use crate::testbed::launcher::{Activity, LauncherJob, Listener, Report, View, Workspace};
+use crate::testbed::machines::{MachineNetwork, SwitchSettings};
+
+/// How long nothing new may happen before the survey ends: if the launcher only waits, and if it sleeps or polls.
+const QUIET: Duration = Duration::from_secs(2);
+const QUIET_WHILE_BUSY: Duration = Duration::from_secs(15);
+/// The time for everything, which may include a build.
+const LIMIT: Duration = Duration::from_secs(600);
+const LOOK: Duration = Duration::from_millis(50);
+
+/// What a launcher has started.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub listeners: Vec<Listener>,
+    pub has_exited: bool,
+    /// How long it took until its last new command or port.
+    pub time: Duration,
+}
+
+/// Runs the command in `folder`, on a machine whose files go to `logs`. Call this within a `LocalSet`.
+pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, path: String) -> Result<Survey> {
+    let trace = std::fs::File::create(logs.join("messages.jsonl"))?;
+    let settings = SwitchSettings { names: vec!["n1".to_owned()], seed: 0, clock: RunClock::start(), trace };
+    let network = MachineNetwork::open(settings).map_err(|refusal| usage(refusal.remedied().to_string()))?;
+    let workspace = Workspace::create(logs, folder).map_err(|error| usage(format!("{error:#}")))?;
+
+    let view = View { logs: logs.to_owned(), roots: workspace.roots.clone(), kept: Vec::new(), copy: None };
+    let job = LauncherJob { command, folder: folder.to_owned(), patterns: Vec::new(), view };
+    let machine_spec = job.machine_spec(BTreeMap::from([("PATH".to_owned(), path)]))?;
+    let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
+
+    let watched = watch(&mut process).await;
+    process.end().await;
+    watched.map_err(|what| {
+        let lines: String = process.last_lines().iter().map(|line| format!("\n   | {line}")).collect();
+        usage(if lines.is_empty() {
+            format!("{what}, and wrote nothing")
+        } else {
+            format!("{what}; its last lines:{lines}")
+        })
+    })
+}
+
+async fn watch(process: &mut LauncherProcess) -> Result<Survey, String> {
+    let begun = Instant::now();
+    let mut survey = Survey::default();
+    let mut activity = Activity::Running;
+    let mut waiting_since = begun;
+    while begun.elapsed() < LIMIT {
+        for report in
+            timeout(LOOK, process.reports()).await.unwrap_or(Ok(Vec::new())).map_err(|error| error.to_string())?
+        {
+            match report {
+                Report::Activity { activity: now, .. } => (activity, waiting_since) = (now, Instant::now()),
+                Report::Ended(status) if ProcessStatus::parse(&status).is_success() => survey.has_exited = true,
+                Report::Ended(status) => return Err(format!("the launcher exited ({status})")),
+                Report::Listeners(listeners) => (survey.listeners, survey.time) = (listeners, begun.elapsed()),
+                Report::NewCommand => survey.time = begun.elapsed(),
+            }
+        }
+
+        let unchanged = begun.elapsed() - survey.time;
+        let is_waiting = activity >= Activity::Waiting && unchanged.min(waiting_since.elapsed()) >= QUIET;
+        let has_listeners = !survey.listeners.is_empty();
+        // A build runs for a long time without a new command.
+        let is_stalled = unchanged >= QUIET_WHILE_BUSY && (has_listeners || activity != Activity::Running);
+        if is_stalled || is_waiting && (has_listeners || activity == Activity::Gone) {
+            break;
+        }
+    }
+    if survey.listeners.is_empty() {
+        Err("the launcher started no program that listens on a port".to_owned())
+    } else {
+        Ok(survey)
+    }
+}

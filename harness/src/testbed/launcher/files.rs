@@ -1,0 +1,226 @@
+//! Chooses and copies the files that a server gets on its node's disk, as the launcher has left them.
+//!
+//! A project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and the top of the
+//! project. Everything else is *shared*: mounted from the workspace, where no disk fault reaches it. Programs always are, because a
+//! read error in a program's own code says nothing about that program.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use super::workspace::{HOME, PROJECT, TEMPORARY};
+use super::{ServerCommand, Workspace};
+use crate::host::paths::normalized;
+use crate::testbed::disk::directory::entries;
+use crate::testbed::images::remove;
+
+/// How much of the project is copied although the launcher has not written it, in entries and bytes.
+const SPARE_ENTRIES: usize = 200;
+const SPARE_BYTES: u64 = 4 << 20;
+/// The most that a node gets in all.
+const ENTRIES_MAX: usize = 50_000;
+const BYTES_MAX: u64 = 1 << 30;
+/// The most mounts on one node.
+const SHARED_MAX: usize = 2_000;
+/// Folders with programs or their sources, and files that mark such folders.
+const TOOL_FOLDERS: [&str; 2] = [".git", "node_modules"];
+const TOOL_MARKERS: [&str; 2] = [".fingerprint", "pyvenv.cfg"];
+/// How programs, libraries and jars begin.
+const PROGRAM_HEADERS: [[u8; 4]; 2] = [*b"\x7fELF", *b"PK\x03\x04"];
+
+/// The files of one node, parents first. Their paths are relative to both the workspace and the data directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeFiles(BTreeMap<PathBuf, Entry>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Entry {
+    Folder,
+    /// A file or a link, with the time of its last change.
+    Copy(i64, i64),
+    Shared,
+}
+
+/// What decides on the files of one server.
+pub(crate) struct Choice<'a> {
+    pub workspace: &'a Workspace,
+    pub command: &'a ServerCommand,
+    /// The paths that the description wants on the disk, whatever their size.
+    pub data: Vec<PathBuf>,
+    /// Whether a file must stay out of the run's folder.
+    pub is_secret: fn(&Path) -> bool,
+}
+
+struct Walk<'a> {
+    choice: &'a Choice<'a>,
+    /// The server's working directory, and the paths in its arguments.
+    named: Vec<PathBuf>,
+    data: Vec<PathBuf>,
+    /// The workspace's own place, if that is within the project.
+    own: Option<PathBuf>,
+    files: NodeFiles,
+    queue: VecDeque<PathBuf>,
+    spare_entries: usize,
+    spare_bytes: u64,
+    bytes: u64,
+}
+
+impl Choice<'_> {
+    pub fn files(&self) -> io::Result<NodeFiles> {
+        let in_project = |path: &Path| {
+            let path = normalized(&self.command.folder.join(path));
+            Some(Path::new(PROJECT).join(path.strip_prefix(&self.workspace.roots.project).ok()?))
+        };
+        let words = self.command.arguments.iter().skip(1).flat_map(|word| word.split(['=', ',', ':', ' ']));
+        let tops = TEMPORARY.map(|(name, _)| name).into_iter().chain([PROJECT]).map(PathBuf::from);
+        let mut walk = Walk {
+            choice: self,
+            named: words.chain(["."]).filter_map(|word| in_project(Path::new(word))).collect(),
+            data: self.data.iter().filter_map(|path| in_project(path)).collect(),
+            own: in_project(&self.workspace.folder.canonicalize()?),
+            files: NodeFiles(tops.clone().map(|top| (top, Entry::Folder)).collect()),
+            queue: tops.collect(),
+            spare_entries: SPARE_ENTRIES,
+            spare_bytes: SPARE_BYTES,
+            bytes: 0,
+        };
+        while let Some(folder) = walk.queue.pop_front() {
+            walk.visit(&folder)?;
+        }
+        if walk.files.shared().len() > SHARED_MAX {
+            return Err(io::Error::other(format!(
+                "its directories have more than {SHARED_MAX} large files or programs"
+            )));
+        }
+        Ok(walk.files)
+    }
+}
+
+impl Walk<'_> {
+    fn visit(&mut self, folder: &Path) -> io::Result<()> {
+        // The launcher goes on meanwhile, so any file may vanish.
+        let listed = fs::read_dir(self.choice.workspace.folder.join(folder)).into_iter().flatten().flatten();
+        let listed = listed.filter_map(|entry| Some((folder.join(entry.file_name()), entry.metadata().ok()?)));
+        let mut listed = Vec::from_iter(listed);
+        listed.sort_by(|(path, facts), (other, its)| {
+            (facts.is_dir(), facts.len(), path).cmp(&(its.is_dir(), its.len(), other))
+        });
+
+        for (path, facts) in listed {
+            let entry = match facts.file_type() {
+                kind if kind.is_dir() => self.choose_folder(&path),
+                kind if kind.is_file() && !self.takes_file(&path, &facts) => Entry::Shared,
+                kind if kind.is_file() || kind.is_symlink() => Entry::Copy(facts.ctime(), facts.ctime_nsec()),
+                _ => continue,
+            };
+            self.files.0.insert(path, entry);
+        }
+        if self.files.0.len() > ENTRIES_MAX || self.bytes > BYTES_MAX {
+            return Err(io::Error::other(format!("it would need more than {ENTRIES_MAX} files or 1 GiB on its disk")));
+        }
+        Ok(())
+    }
+
+    fn choose_folder(&mut self, path: &Path) -> Entry {
+        let source = self.choice.workspace.folder.join(path);
+        if self.named.iter().chain(&self.data).any(|named| named.starts_with(path)) && !self.is_of_tools(path) {
+            // Its files get the first share of the spare bytes.
+            self.queue.push_front(path.to_owned());
+            return Entry::Folder;
+        }
+        if self.is_of_tools(path) || self.own.as_ref().is_some_and(|own| own.starts_with(path)) {
+            return Entry::Shared;
+        }
+        if !self.is_needed(path) {
+            let count = fs::read_dir(source).map_or(usize::MAX, |listed| listed.take(self.spare_entries + 1).count());
+            if count > self.spare_entries || (self.choice.is_secret)(path) {
+                return Entry::Shared;
+            }
+            self.spare_entries -= count;
+        }
+        self.queue.push_back(path.to_owned());
+        Entry::Folder
+    }
+
+    fn takes_file(&mut self, path: &Path, facts: &Metadata) -> bool {
+        let is_needed = self.is_needed(path);
+        if !is_needed && (facts.len() > self.spare_bytes || (self.choice.is_secret)(path)) {
+            return false;
+        }
+        let mut header = [0; 4];
+        let Ok(mut file) = File::open(self.choice.workspace.folder.join(path)) else { return false };
+        if file.read_exact(&mut header).is_ok() && PROGRAM_HEADERS.contains(&header) {
+            return false;
+        }
+        if !is_needed {
+            self.spare_bytes -= facts.len();
+        }
+        self.bytes += facts.len();
+        true
+    }
+
+    /// Whether the launcher has written it, or the description asks for it.
+    fn is_needed(&self, path: &Path) -> bool {
+        let Ok(below) = path.strip_prefix(PROJECT) else { return true };
+        self.choice.workspace.changes(PROJECT).join(below).symlink_metadata().is_ok()
+            || self.data.iter().any(|data| path.starts_with(data))
+    }
+
+    fn is_of_tools(&self, path: &Path) -> bool {
+        let source = self.choice.workspace.folder.join(path);
+        let is_wanted = self.data.iter().any(|data| data.starts_with(path));
+        !is_wanted
+            && (TOOL_FOLDERS.iter().any(|name| path.ends_with(name))
+                || TOOL_MARKERS.iter().any(|name| source.join(name).exists()))
+    }
+}
+
+impl NodeFiles {
+    pub fn shared(&self) -> Vec<PathBuf> {
+        self.0.iter().filter(|(_, entry)| **entry == Entry::Shared).map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Copies the files from the workspace beside these logs to a data directory, unless it got them with `earlier`.
+    pub fn copy(&self, logs: &Path, data: &Path, earlier: &Self) -> io::Result<()> {
+        let workspace = Workspace::folder_in(logs);
+        for (path, entry) in self.0.iter().filter(|(path, entry)| earlier.0.get(*path) != Some(entry)) {
+            match copy_entry(&workspace.join(path), &data.join(path), *entry) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(io::Error::new(error.kind(), format!("failed to copy {}: {error}", path.display())));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn copy_entry(source: &Path, target: &Path, entry: Entry) -> io::Result<()> {
+    let facts = source.symlink_metadata()?;
+    if facts.is_dir() {
+        fs::create_dir_all(target)?;
+        return fs::set_permissions(target, Permissions::from_mode(facts.mode() & 0o1777 | 0o700));
+    }
+    remove(target)?;
+    match entry {
+        _ if facts.is_symlink() => symlink(fs::read_link(source)?, target),
+        Entry::Shared => File::create_new(target).map(drop),
+        _ => fs::copy(source, target).map(drop),
+    }
+}
+
+impl Workspace {
+    /// How many bytes the files have that were written to each shared folder, by its usual path.
+    pub fn written(&self) -> BTreeMap<PathBuf, u64> {
+        let mut written = BTreeMap::new();
+        for (name, root) in [(PROJECT, Some(&self.roots.project)), (HOME, self.roots.home.as_ref())] {
+            let (changes, Some(root)) = (self.changes(name), root) else { continue };
+            for (path, facts) in entries(&changes).into_iter().flatten().filter(|(_, facts)| facts.is_file()) {
+                let folder = path.parent().and_then(|folder| folder.strip_prefix(&changes).ok());
+                *written.entry(root.join(folder.unwrap_or(Path::new("")))).or_default() += facts.len();
+            }
+        }
+        written
+    }
+}

@@ -1,0 +1,168 @@
+//! A traced process that has stopped right after an `exec`, before the first instruction of its new program.
+//!
+//! Its stack then has the number of arguments, their addresses, those of the environment, and the auxiliary vector (see the System V ABI).
+
+// nix can't pass on a real-time signal, and has no PTRACE_LISTEN.
+#![allow(unsafe_code)]
+
+use std::io;
+
+use nix::libc;
+use nix::sys::ptrace::{self, AddressType};
+use nix::unistd::Pid;
+
+const WORD: u64 = 8;
+/// Words that are written lie this far below the stack pointer at most. The kernel has mapped much more.
+const SCRATCH: u64 = 16 << 10;
+
+pub(super) struct Tracee {
+    pid: Pid,
+    stack: u64,
+    argument_count: u64,
+}
+
+impl Tracee {
+    pub fn new(pid: Pid) -> io::Result<Self> {
+        let stack = processor::stack_pointer(pid)?;
+        Ok(Self { pid, stack, argument_count: read(pid, stack)? })
+    }
+
+    /// The path that was passed to `exec`.
+    pub fn program(&self) -> io::Result<String> {
+        let mut at = self.environment();
+        while read(self.pid, at)? != 0 {
+            at += WORD;
+        }
+        at += WORD;
+        loop {
+            match read(self.pid, at)? {
+                libc::AT_EXECFN => return self.text(read(self.pid, at + WORD)?),
+                libc::AT_NULL => return Err(io::ErrorKind::NotFound.into()),
+                _ => at += 2 * WORD,
+            }
+        }
+    }
+
+    /// The arguments that were passed to `exec`, from the program's name on. The kernel has put a script's interpreter before them.
+    pub fn arguments(&self, program: &str) -> io::Result<Vec<String>> {
+        let all = (0..self.argument_count).map(|at| self.text(read(self.pid, self.argument(at))?));
+        let mut all = all.collect::<io::Result<Vec<_>>>()?;
+        all.drain(..all.iter().take(3).position(|word| word == program).unwrap_or(0));
+        Ok(all)
+    }
+
+    /// Makes the process run another command once it continues: `words`, followed by the last `kept` of its arguments.
+    pub fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
+        let arguments = self.argument(self.argument_count - kept as u64) - words.len() as u64 * WORD;
+        let first_text = self.stack - SCRATCH;
+        let mut next = first_text;
+        for (at, word) in (0..).zip(words) {
+            write(self.pid, arguments + at * WORD, next)?;
+            let mut bytes = word.as_bytes().to_vec();
+            bytes.resize((bytes.len() + 1).next_multiple_of(WORD as usize), 0);
+            for chunk in bytes.chunks_exact(WORD as usize) {
+                write(self.pid, next, u64::from_ne_bytes(chunk.try_into().expect("it is one word")))?;
+                next += WORD;
+            }
+        }
+        processor::call_execve(self.pid, [first_text, arguments, self.environment()])
+    }
+
+    fn argument(&self, position: u64) -> u64 {
+        self.stack + (1 + position) * WORD
+    }
+
+    fn environment(&self) -> u64 {
+        self.argument(self.argument_count + 1)
+    }
+
+    fn text(&self, address: u64) -> io::Result<String> {
+        let mut bytes = Vec::new();
+        // Aligned words never reach beyond the end of the stack.
+        let mut skipped = (address % WORD) as usize;
+        for at in (address - address % WORD..).step_by(WORD as usize) {
+            let word = &read(self.pid, at)?.to_ne_bytes()[std::mem::take(&mut skipped)..];
+            let end = word.iter().position(|byte| *byte == 0);
+            bytes.extend(&word[..end.unwrap_or(word.len())]);
+            if end.is_some() {
+                break;
+            }
+        }
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
+/// Lets a stopped process go on, with this signal unless that is 0. It may have been killed meanwhile.
+pub(super) fn resume(pid: Pid, signal: i32) {
+    // SAFETY: this request takes a number, and touches no memory of this process.
+    unsafe { libc::ptrace(libc::PTRACE_CONT, pid.as_raw(), 0_usize, signal as usize) };
+}
+
+/// Leaves a process stopped until it gets SIGCONT.
+pub(super) fn keep_stopped(pid: Pid) {
+    // SAFETY: this request has no arguments.
+    unsafe { libc::ptrace(libc::PTRACE_LISTEN, pid.as_raw(), 0_usize, 0_usize) };
+}
+
+fn read(pid: Pid, address: u64) -> io::Result<u64> {
+    Ok(ptrace::read(pid, address as AddressType)? as u64)
+}
+
+fn write(pid: Pid, address: u64, word: u64) -> io::Result<()> {
+    Ok(ptrace::write(pid, address as AddressType, word as libc::c_long)?)
+}
+
+#[cfg(target_arch = "x86_64")]
+mod processor {
+    use super::{Pid, io, libc, ptrace, write};
+
+    /// The code segment of a 64-bit program.
+    const LONG_MODE: u64 = 0x33;
+    /// `mov al, SYS_execve; syscall; ud2`. The first `exec` has yet to return its 0 in rax.
+    const CODE: [u8; 8] = [0xB0, libc::SYS_execve as u8, 0x0F, 0x05, 0x0F, 0x0B, 0, 0];
+
+    pub fn stack_pointer(pid: Pid) -> io::Result<u64> {
+        let registers = ptrace::getregs(pid)?;
+        if registers.cs == LONG_MODE { Ok(registers.rsp) } else { Err(io::ErrorKind::Unsupported.into()) }
+    }
+
+    pub fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
+        let mut registers = ptrace::getregs(pid)?;
+        [registers.rdi, registers.rsi, registers.rdx] = arguments;
+        write(pid, registers.rip, u64::from_ne_bytes(CODE))?;
+        Ok(ptrace::setregs(pid, registers)?)
+    }
+}
+
+#[cfg(target_arch = "aarch64")]
+mod processor {
+    use super::{Pid, io, libc, ptrace, write};
+
+    /// `mov x0, x3; svc #0`. The first `exec` has yet to return its 0 in x0.
+    const CODE: u64 = 0xD400_0001_AA03_03E0;
+
+    pub fn stack_pointer(pid: Pid) -> io::Result<u64> {
+        Ok(ptrace::getregs(pid)?.sp)
+    }
+
+    pub fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
+        let mut registers = ptrace::getregs(pid)?;
+        [registers.regs[3], registers.regs[1], registers.regs[2]] = arguments;
+        registers.regs[8] = libc::SYS_execve as u64;
+        write(pid, registers.pc, CODE)?;
+        Ok(ptrace::setregs(pid, registers)?)
+    }
+}
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+mod processor {
+    use super::{Pid, io};
+
+    pub fn stack_pointer(_: Pid) -> io::Result<u64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn call_execve(_: Pid, _: [u64; 3]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}

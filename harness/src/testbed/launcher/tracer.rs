@@ -1,0 +1,279 @@
+//! `temblor launcher`: runs a launcher under ptrace(2), and turns each process that executes a server into a stand-in.
+//!
+//! It is the adapter of the launcher's machine. It writes [`Report`]s to stdout, and stops watching what the launcher does when
+//! its stdin ends. In a *survey* the servers run in place, and it reports which of them listen.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::PathBuf;
+use std::process::{Command, ExitStatus, exit};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow};
+use nix::fcntl::OFlag;
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::ptrace::{self, Options};
+use nix::sys::stat::{Mode, fchmod};
+use nix::unistd::{Pid, pipe2};
+use serde::{Deserialize, Serialize};
+
+use super::activity::{self, Activity};
+use super::tracee::{Tracee, keep_stopped, resume};
+use super::{LAUNCHER, Listener, Match, Pattern, Report, View, Workspace, command_of, stand_in};
+use crate::host::containment::{ANY, Wait, fork, reap, status_text};
+use crate::host::terminal::{note, unfiltered};
+use crate::testbed::machines::control::line;
+use crate::testbed::machines::{MachineSpec, Program, watch_children};
+
+pub(super) const VERB: &str = "launcher";
+/// The mode of the pipe that is the launcher's stdin. Other pipes have 0o600.
+pub(super) const INPUT_MODE: u32 = 0o400;
+/// How often the launcher's activity is looked at, in ms.
+const LOOK_MS: u8 = 10;
+/// The exit code of a shell for a command that it can't start.
+const NOT_FOUND: i32 = 127;
+
+/// What the tracer has to run.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LauncherJob {
+    pub command: Vec<String>,
+    pub folder: PathBuf,
+    /// The patterns of the servers' commands. Without any, this is a survey.
+    pub patterns: Vec<String>,
+    pub view: View,
+}
+
+struct Tracer {
+    root: Pid,
+    patterns: Vec<Pattern>,
+    stand_ins: BTreeSet<Pid>,
+    stand_in_count: usize,
+    /// Whether a process has begun or ended since the last look.
+    has_changed: bool,
+    was_running: bool,
+    reported: Option<(Activity, usize)>,
+    survey: Option<Survey>,
+}
+
+/// Where the launcher's processes come from. A daemon loses its parent, and may overwrite its arguments.
+#[derive(Default)]
+struct Survey {
+    creators: BTreeMap<Pid, Pid>,
+    commands: BTreeMap<Pid, Vec<String>>,
+    seen: BTreeSet<Vec<String>>,
+    listeners: Vec<Listener>,
+}
+
+impl LauncherJob {
+    /// The machine that runs the launcher with these variables.
+    pub fn machine_spec(&self, environment: BTreeMap<String, String>) -> io::Result<MachineSpec> {
+        let logs = self.view.logs.clone();
+        Ok(MachineSpec {
+            name: LAUNCHER.to_owned(),
+            hosts: BTreeMap::new(),
+            data: Workspace::folder_in(&logs),
+            logs,
+            preparations: Vec::new(),
+            daemons: Vec::new(),
+            adapter: Program { name: LAUNCHER.to_owned(), command: command_of(VERB, self)?, environment },
+        })
+    }
+}
+
+pub(super) fn main(job: &LauncherJob) -> Result<()> {
+    job.view.enter()?;
+    let patterns = job.patterns.iter().map(|text| Pattern::parse(text).map_err(|why| anyhow!(why)));
+    let patterns = patterns.collect::<Result<Vec<_>>>()?;
+    let (root, _input) = start(job)?;
+    let survey = patterns.is_empty().then(Survey::default);
+    let stand_ins = BTreeSet::new();
+    Tracer {
+        root,
+        patterns,
+        stand_ins,
+        stand_in_count: 0,
+        has_changed: true,
+        was_running: true,
+        reported: None,
+        survey,
+    }
+    .run()
+}
+
+/// Starts the launcher. Its stdin stays open, because some launchers stop their servers at the end of their input.
+fn start(job: &LauncherJob) -> Result<(Pid, OwnedFd)> {
+    let (input, writer) = pipe2(OFlag::O_CLOEXEC)?;
+    fchmod(&input, Mode::from_bits_truncate(INPUT_MODE))?;
+    let (traced, tracing) = pipe2(OFlag::O_CLOEXEC)?;
+    let Some(root) = fork()? else {
+        drop(tracing);
+        if File::from(traced).read(&mut [0])? == 0 {
+            exit(NOT_FOUND);
+        }
+        let mut command = Command::new(&job.command[0]);
+        command.args(&job.command[1..]).current_dir(&job.folder).env("PWD", &job.folder);
+        let error = command.stdin(input).stdout(io::stderr()).exec();
+        note(&format!("error: failed to start {}: {error}", job.command[0]));
+        exit(NOT_FOUND);
+    };
+
+    let children = Options::PTRACE_O_TRACEFORK | Options::PTRACE_O_TRACEVFORK | Options::PTRACE_O_TRACECLONE;
+    ptrace::seize(root, children | Options::PTRACE_O_TRACEEXEC).context("failed to trace the launcher")?;
+    File::from(tracing).write_all(b"!")?;
+    Ok((root, writer))
+}
+
+impl Tracer {
+    fn run(mut self) -> Result<()> {
+        let children = watch_children()?;
+        let stdin = io::stdin();
+        let mut next_look = Some(Instant::now());
+        loop {
+            while children.read_signal()?.is_some() {}
+            while let Some((pid, status)) = reap(ANY, Wait::Poll) {
+                self.handle(pid, status);
+            }
+            if next_look.is_some_and(|time| time <= Instant::now()) {
+                self.look();
+                next_look = Some(Instant::now() + Duration::from_millis(LOOK_MS.into()));
+            }
+
+            let mut polled = [children.as_fd(), stdin.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
+            let _ = match next_look {
+                Some(_) => poll(&mut polled, LOOK_MS),
+                None => poll(&mut polled[..1], PollTimeout::NONE),
+            };
+            if polled[1].any() == Some(true) {
+                next_look = None;
+            }
+        }
+    }
+
+    fn handle(&mut self, pid: Pid, status: ExitStatus) {
+        let Some(signal) = status.stopped_signal() else {
+            self.has_changed = true;
+            self.stand_ins.remove(&pid);
+            if pid == self.root {
+                report(&Report::Ended(status_text(status)));
+            }
+            return;
+        };
+
+        match status.into_raw() >> 16 {
+            0 => return resume(pid, signal),
+            libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => return keep_stopped(pid),
+            libc::PTRACE_EVENT_STOP => {}
+            libc::PTRACE_EVENT_EXEC => {
+                self.has_changed = true;
+                // A program that can't be read, such as one of 32 bits, runs in place.
+                let _ = self.handle_exec(pid);
+            }
+            _ => {
+                if let (Some(survey), Ok(child)) = (&mut self.survey, ptrace::getevent(pid)) {
+                    survey.creators.insert(Pid::from_raw(child as i32), pid);
+                }
+            }
+        }
+        resume(pid, 0);
+    }
+
+    fn handle_exec(&mut self, pid: Pid) -> io::Result<()> {
+        let tracee = Tracee::new(pid)?;
+        let program = tracee.program()?;
+        if let Some(survey) = &mut self.survey {
+            let arguments = tracee.arguments(&program)?.into_iter().skip(1);
+            survey.note_command(pid, [program].into_iter().chain(arguments).collect());
+            return Ok(());
+        }
+        if self.stand_ins.contains(&pid) || !self.patterns.iter().any(|pattern| pattern.may_match(&program)) {
+            return Ok(());
+        }
+
+        let arguments = tracee.arguments(&program)?;
+        let found = self.patterns.iter().enumerate().find_map(|(position, pattern)| {
+            Some(Match { pattern: position, number: pattern.find(&program, arguments.get(1..)?)? })
+        });
+        if let Some(found) = found {
+            tracee.redirect(&[command_of(stand_in::VERB, &found)?, vec![program]].concat(), arguments.len())?;
+            self.stand_ins.insert(pid);
+            self.stand_in_count += 1;
+            self.report_activity(Activity::Running);
+        }
+        Ok(())
+    }
+
+    /// Reports what the launcher does, apart from its servers.
+    fn look(&mut self) {
+        let mut processes = activity::other_processes();
+        if let Some(processes) = &mut processes {
+            processes.retain(|pid| !self.stand_ins.contains(pid));
+            if let Some(survey) = &mut self.survey {
+                survey.take_servers(processes);
+            }
+        }
+
+        let seen = processes.map_or(Activity::Busy, |processes| Activity::of(&processes));
+        let has_changed = std::mem::take(&mut self.has_changed);
+        let is_running = seen == Activity::Running || has_changed;
+        // A launcher that only polls is runnable now and then.
+        let was_running = std::mem::replace(&mut self.was_running, is_running);
+        if has_changed || is_running && was_running {
+            self.report_activity(Activity::Running);
+        } else if !is_running {
+            self.report_activity(seen);
+        }
+    }
+
+    fn report_activity(&mut self, activity: Activity) {
+        let now = Some((activity, self.stand_in_count));
+        if std::mem::replace(&mut self.reported, now) != now {
+            report(&Report::Activity { activity, stand_ins: self.stand_in_count });
+        }
+    }
+}
+
+impl Survey {
+    fn note_command(&mut self, pid: Pid, command: Vec<String>) {
+        if self.seen.insert(command.clone()) {
+            report(&Report::NewCommand);
+        }
+        self.commands.insert(pid, command);
+    }
+
+    /// Reports the programs that listen, and removes their processes from the list.
+    fn take_servers(&mut self, processes: &mut Vec<Pid>) {
+        let mut listeners: BTreeMap<i32, Listener> = BTreeMap::new();
+        for (pid, addresses) in activity::listening(processes) {
+            let lineage = self.lineage(pid);
+            let Some((first, _)) = lineage.first() else { continue };
+            let listener = listeners.entry(*first).or_insert(Listener { lineage, addresses: Vec::new() });
+            listener.addresses.extend(addresses);
+            listener.addresses.sort_by_key(|address| (address.port(), address.ip()));
+            listener.addresses.dedup();
+        }
+        processes.retain(|pid| self.lineage(*pid).first().is_none_or(|(first, _)| !listeners.contains_key(first)));
+
+        let listeners = Vec::from_iter(listeners.into_values());
+        if listeners != self.listeners {
+            self.listeners.clone_from(&listeners);
+            report(&Report::Listeners(listeners));
+        }
+    }
+
+    /// The processes that have executed the program of this one, and the programs before that.
+    fn lineage(&self, pid: Pid) -> Vec<(i32, Vec<String>)> {
+        let creators = std::iter::successors(Some(pid), |pid| self.creators.get(pid).copied());
+        let creators = creators.take(self.creators.len() + 1);
+        creators.filter_map(|pid| Some((pid.as_raw(), self.commands.get(&pid)?.clone()))).collect()
+    }
+}
+
+fn report(report: &Report) {
+    let mut out = unfiltered().0;
+    // Without the controller, the machine is about to end.
+    let _ = out.write_all(&line(report)).and_then(|()| out.flush());
+}
