@@ -26,6 +26,7 @@ measurements=(
   "scheduler scheduler"
   "executors lockstep"
   "machines machines"
+  "localhost machines localhost"
   "long-campaigns campaigns growth"
   "search-cpu campaigns cpu"
   "search-pace campaigns pace"

@@ -7,6 +7,7 @@
 //! was killed. With `-- load`, only the run of etcd is compared.
 //!
 //! With `-- disks`, etcd and PostgreSQL commit on a served disk and on the plain one. With `-- power`, each has a hundred power failures.
+//! With `-- localhost`, a shared localhost is compared with the machines' own addresses, and a launcher's starts with direct ones.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod disks;
@@ -15,6 +16,7 @@ mod etcd;
 mod figures;
 mod killed;
 mod load;
+mod localhost;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -41,15 +43,19 @@ fn main() -> ExitCode {
     if arguments.get(1).is_some_and(|role| role == "machine") {
         return machines::run(arguments.get(2).map(Path::new)).into();
     }
-    let of_disks = match arguments.get(1).map(String::as_str) {
+    let other_part = match arguments.get(1).map(String::as_str) {
         Some(disks::CLIENT) => Some(etcd::on_this_machine(&arguments[2]).map(|rate| println!("{rate}"))),
         Some(part @ ("disks" | "power")) => {
             figures::heading(&format!("cargo bench -p temblor --bench machines -- {part}"));
             Some(if part == "disks" { disks::measure_commits() } else { disks::measure_power_failures() })
         }
-        _ => None,
+        Some("localhost") => {
+            figures::heading("cargo bench -p temblor --bench machines -- localhost");
+            Some(localhost::measure())
+        }
+        _ => localhost::play(&arguments[1..]),
     };
-    if let Some(done) = of_disks {
+    if let Some(done) = other_part {
         return done.map_or_else(|error| panic!("{error}"), |()| ExitCode::SUCCESS);
     }
     let is_load_only = arguments.iter().any(|word| word == "load");
@@ -144,11 +150,20 @@ fn local() -> io::Result<(TcpStream, TcpStream)> {
 
 /// The median time of a round trip, us.
 fn round_trip((mut here, mut there): (TcpStream, TcpStream)) -> io::Result<f64> {
-    [&here, &there].into_iter().try_for_each(|end| end.set_nodelay(true))?;
+    there.set_nodelay(true)?;
     let echo = thread::spawn(move || {
         let mut bytes = [0; 64];
         while there.read_exact(&mut bytes).and_then(|()| there.write_all(&bytes)).is_ok() {}
     });
+    let time = median_round_trip(&mut here);
+    drop(here);
+    echo.join().expect("it does not panic");
+    time
+}
+
+/// The same for a connection whose other end echoes.
+fn median_round_trip(here: &mut TcpStream) -> io::Result<f64> {
+    here.set_nodelay(true)?;
     let mut times = Vec::with_capacity(TRIPS);
     for _ in 0..TRIPS {
         let begun = Instant::now();
@@ -156,8 +171,6 @@ fn round_trip((mut here, mut there): (TcpStream, TcpStream)) -> io::Result<f64> 
         here.read_exact(&mut [0; 64])?;
         times.push(begun.elapsed().as_secs_f64() * 1e6);
     }
-    drop(here);
-    echo.join().expect("it does not panic");
     Ok(median(&mut times))
 }
 

@@ -12,6 +12,7 @@ mod endings;
 mod evidence;
 mod idle_connections;
 mod keys;
+mod launchers;
 pub mod limits;
 mod membership;
 mod mornings;
@@ -58,7 +59,7 @@ pub fn trials() -> Vec<Trial> {
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
         .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials(), crashing::trials()])
-        .chain([limits::trials()])
+        .chain([limits::trials(), launchers::trials()])
         .flatten()
         .collect()
 }

@@ -8,6 +8,8 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("localhost_behaves_as_the_link_and_the_gateway_answers_only_dns", behaves_as_the_link),
         trial("localhost_with_wrong_entries_is_refused", refusals),
+        trial("localhost_that_is_shared_has_every_fault_between_its_servers", shared),
+        trial("localhost_that_is_shared_is_the_hint_for_a_refused_peer", hint),
     ]
 }
 
@@ -27,6 +29,31 @@ fn behaves_as_the_link() {
     let ports = "7000, { port = 17000, node = 'n1', to = 7000 }, { port = 17000, to = 53, protocol = 'udp' }";
     describe(&temblor, &format!("variant.published.localhost = [{ports}]"));
     temblor.run_in_time("up store.toml --variant published --plain -- python3 network.py check", 0);
+}
+
+fn shared() {
+    let temblor = Temblor::new();
+    temblor.write("peer.py", include_str!("shared_localhost.py"));
+    temblor.write(
+        "store.toml",
+        "format = 1\nabout = ''\nlocalhost = 'shared'\nmodel.settle = '200ms'\nready = ['test', '-e', '/tmp/up']\n\
+         process = [{ name = 'd', command = ['python3', '{here}/peer.py', 'serve', '{name}'] }]\n\
+         test = [{ name = 't', command = ['true'] }]",
+    );
+    temblor.run_in_time("up store.toml --plain -- python3 peer.py check", 0);
+}
+
+fn hint() {
+    let temblor = server();
+    let hint = "set `localhost = \"shared\"`";
+    describe(&temblor, "localhost = [7000]\ntest = [{ name = 't', command = ['sh', '-c', 'echo refused; false'] }]");
+    assert_says(&temblor.run("run store.toml --nemesis none").expect(4), hint);
+
+    describe(
+        &temblor,
+        "localhost = []\nprocess = [{ name = 'd', command = ['bash', '-c', ': </dev/tcp/127.0.0.1/7001'] }]",
+    );
+    assert_says(&temblor.run("run store.toml --nemesis none").expect(4), hint);
 }
 
 fn refusals() {

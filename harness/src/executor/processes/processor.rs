@@ -97,6 +97,11 @@ impl Default for Waits {
     }
 }
 
+/// Whether the main thread of any process of these nodes is active.
+pub(super) fn has_active_process(nodes: &[Pid]) -> bool {
+    processes(nodes).any(is_active)
+}
+
 /// Whether a thread is runnable or waits for a disk.
 fn is_active(thread: i32) -> bool {
     ProcStat::read(format!("/proc/{thread}")).is_some_and(|stat| matches!(stat.state, b'R' | b'D'))

@@ -184,7 +184,9 @@ impl NodeFiles {
     /// Copies the files from the workspace beside these logs to a data directory, unless it got them with `earlier`.
     pub fn copy(&self, logs: &Path, data: &Path, earlier: &Self) -> io::Result<()> {
         let workspace = Workspace::folder_in(logs);
-        for (path, entry) in self.0.iter().filter(|(path, entry)| earlier.0.get(*path) != Some(entry)) {
+        let is_due =
+            |(path, entry): &(&PathBuf, &Entry)| **entry == Entry::Folder || earlier.0.get(*path) != Some(entry);
+        for (path, entry) in self.0.iter().filter(is_due) {
             match copy_entry(&workspace.join(path), &data.join(path), *entry) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(io::Error::new(error.kind(), format!("failed to copy {}: {error}", path.display())));

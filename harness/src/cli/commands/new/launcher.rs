@@ -193,7 +193,9 @@ fn listing(servers: &[Group], others: &[Group]) -> String {
                 _ => "-".to_owned(),
             };
             let addresses = Vec::from_iter(server.addresses.iter().map(ToString::to_string)).join(", ");
-            let command = clipped(&harmless(&server.command.join(" ")), 70);
+            let mut words = server.command.clone();
+            words[0] = servers::file_name(&words[0]).to_owned();
+            let command = clipped(&harmless(&words.join(" ")), 70);
             text += &format!("  {node:<4}  {command}\n        listens on {}\n", abridged(&addresses, 60));
         }
     }

@@ -17,6 +17,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use temblor_checkers::status::{ProcessStatus, crash_signal};
 
 use super::events::ControllerEvent;
+use super::processor::has_active_process;
 use super::{Network, ProcessExecutor, status_text};
 use crate::host::size::shown;
 use crate::host::text::{abridged, counted, quoted};
@@ -109,7 +110,7 @@ impl<'a> ProcessExecutor<'a> {
             self.start_pending(&mut launch)?;
 
             let servers = self.state_of_servers(&launch);
-            match launch.progress.stage(servers, Instant::now(), || self.are_all_listening(&launch.network)) {
+            match launch.progress.stage(servers, Instant::now(), || self.are_all_serving(&launch.network)) {
                 Stage::Open => {}
                 Stage::Done => return self.end_launch(&launch),
                 Stage::Failed(what) => bail!("the launcher {what}{}", self.explain_missing(&launch)),
@@ -237,6 +238,7 @@ impl<'a> ProcessExecutor<'a> {
                 && let Some(stand_in) = launch.slots.release_stand_in(*node)
             {
                 launch.stand_ins.reply(stand_in, &Reply::Ended("code 0".to_owned()));
+                launch.progress.note_change(Instant::now());
             }
         }
     }
@@ -291,7 +293,12 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    fn are_all_listening(&self, network: &MachineNetwork) -> bool {
+    /// Whether each server listens, and waits for requests.
+    fn are_all_serving(&self, network: &MachineNetwork) -> bool {
+        let lives = self.node_handles.iter().filter_map(|handle| handle.life.as_ref());
+        if has_active_process(&Vec::from_iter(lives.map(|life| life.pid))) {
+            return false;
+        }
         self.launched
             .early
             .iter()
@@ -334,6 +341,11 @@ impl<'a> ProcessExecutor<'a> {
         if let Some(status) = late.status.filter(|status| !ProcessStatus::parse(status).is_success()) {
             notes
                 .push(format!("the launcher exited ({status}) after the cluster was ready; see nodes/launcher.stderr"));
+        }
+        let logs = self.setup.folder.file("nodes");
+        if self.setup.plan.nodes.iter().any(|name| Workspace::background_marker(&logs, name).exists()) {
+            let advice = "if the launcher has further steps, set `launcher.wait = \"exit\"`";
+            notes.push(format!("a server went into the background after the launcher seemed done; {advice}"));
         }
         if self.setup.plan.surroundings.disk.is_some() && !self.conductor.has_failed_start() {
             notes.extend(self.note_on_shared_files());

@@ -10,12 +10,12 @@ use crate::host::text::seconds;
 use crate::systems::daemons::Wait;
 use crate::testbed::launcher::{Activity, Report};
 
-/// How long a launcher has to only wait, while all servers listen, until it counts as done.
-const QUIET: Duration = Duration::from_millis(300);
+/// In how many looks in a row a launcher has to only wait, and its servers too, until it counts as done.
+const QUIET_LOOKS: u32 = 7;
 /// How long a launcher gets to start more servers at once, to free a node, or to replace a server that has failed.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How often the servers' ports are looked at.
-const PORTS_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between those looks.
+const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Servers {
@@ -46,9 +46,8 @@ pub(super) struct Progress {
     arrived: usize,
     /// When a server last started or ended.
     changed: Instant,
-    /// Since when the launcher only waits, and all servers that run listen.
-    quiet: Option<Instant>,
-    ports_seen: Instant,
+    quiet_looks: u32,
+    last_look: Instant,
 }
 
 impl Progress {
@@ -62,8 +61,8 @@ impl Progress {
             announced: 0,
             arrived: 0,
             changed: now,
-            quiet: None,
-            ports_seen: now,
+            quiet_looks: 0,
+            last_look: now,
         }
     }
 
@@ -72,7 +71,7 @@ impl Progress {
             Report::Activity { activity, stand_ins } => {
                 self.activity = activity;
                 self.announced = stand_ins;
-                self.quiet = None;
+                self.quiet_looks = 0;
             }
             Report::Ended(status) => self.status = Some(status),
             Report::Listeners(_) | Report::NewCommand => {}
@@ -90,7 +89,7 @@ impl Progress {
 
     pub fn note_change(&mut self, now: Instant) {
         self.changed = now;
-        self.quiet = None;
+        self.quiet_looks = 0;
     }
 
     /// Whether all servers that the launcher starts together have asked for their nodes.
@@ -102,7 +101,7 @@ impl Progress {
         now < self.changed + PATIENCE
     }
 
-    pub fn stage(&mut self, servers: Servers, now: Instant, are_all_listening: impl FnOnce() -> bool) -> Stage {
+    pub fn stage(&mut self, servers: Servers, now: Instant, are_all_serving: impl FnOnce() -> bool) -> Stage {
         if let Some(status) = self.status.as_ref().filter(|status| !ProcessStatus::parse(status).is_success()) {
             return Stage::Failed(format!("exited ({status})"));
         }
@@ -112,7 +111,7 @@ impl Progress {
 
         match servers {
             Servers::AllRunning if is_gone => return Stage::Done,
-            Servers::AllRunning if self.is_done(is_waiting, now, are_all_listening) => return Stage::Done,
+            Servers::AllRunning if self.is_done(is_waiting, now, are_all_serving) => return Stage::Done,
             Servers::Missing | Servers::Failed if is_gone => return Stage::Failed("has finished".to_owned()),
             Servers::Failed if is_waiting && is_settled => return Stage::Failed("only waits".to_owned()),
             _ => {}
@@ -124,7 +123,7 @@ impl Progress {
     }
 
     /// Whether a launcher that still has processes is done, now that all servers run.
-    fn is_done(&mut self, is_waiting: bool, now: Instant, are_all_listening: impl FnOnce() -> bool) -> bool {
+    fn is_done(&mut self, is_waiting: bool, now: Instant, are_all_serving: impl FnOnce() -> bool) -> bool {
         let at_most = match self.wait {
             Wait::Exit if self.status.is_none() => return false,
             // It has left a helper behind.
@@ -132,12 +131,12 @@ impl Progress {
             Wait::AtMost(time) => time,
         };
 
-        // A server that has no port yet may be a step of the set-up, or be about to go into the background.
-        if is_waiting && self.quiet.is_none() && now >= self.ports_seen + PORTS_INTERVAL {
-            self.ports_seen = now;
-            self.quiet = are_all_listening().then_some(now);
+        // A server that has no port yet, or still computes, may be a step of the set-up or about to go into the background.
+        if is_waiting && now >= self.last_look + LOOK_INTERVAL {
+            self.last_look = now;
+            self.quiet_looks = if are_all_serving() { self.quiet_looks + 1 } else { 0 };
         }
-        self.quiet.is_some_and(|since| now >= since + QUIET) || now >= self.changed + at_most
+        self.quiet_looks >= QUIET_LOOKS || now >= self.changed + at_most
     }
 }
 
@@ -166,11 +165,11 @@ mod tests {
             (stage == Stage::Done).then_some(tenths)
         };
         assert_eq!(done_after(TEN_SECONDS, Activity::Gone, Some("code 0"), false), Some(1));
-        assert_eq!(done_after(TEN_SECONDS, Activity::Waiting, None, true), Some(4));
+        assert_eq!(done_after(TEN_SECONDS, Activity::Waiting, None, true), Some(7));
         assert_eq!(done_after(TEN_SECONDS, Activity::Waiting, None, false), Some(100));
         assert_eq!(done_after(TEN_SECONDS, Activity::Busy, None, true), Some(100));
         assert_eq!(done_after(Wait::Exit, Activity::Waiting, None, true), None);
-        assert_eq!(done_after(Wait::Exit, Activity::Waiting, Some("code 0"), true), Some(4));
+        assert_eq!(done_after(Wait::Exit, Activity::Waiting, Some("code 0"), true), Some(7));
     }
 
     #[test]
