@@ -42,7 +42,9 @@ pub fn measure() {
 fn search(program: &Path, seed: &str, folder: &Path) -> Vec<f64> {
     let processors = available_parallelism().map_or(1, usize::from) as f64;
     let mut command = Command::new(program);
-    command.args(["run", "etcd", "--for", "5m", "--seed", seed]).current_dir(folder);
+    // Other workloads and faults find real bugs of etcd, whose replays would take a random share of the time.
+    command.args(["run", "etcd", "-w", "lin-kv", "--nemesis", "partition,kill,power-failure"]);
+    command.args(["--for", "5m", "--seed", seed]).current_dir(folder);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("temblor starts");
 
     let mut loads = Vec::new();

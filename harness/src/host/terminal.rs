@@ -108,6 +108,11 @@ pub(crate) fn unfiltered() -> (Box<dyn Write + Send>, Box<dyn Write + Send>) {
     (Box::new(io::stdout()), Box::new(io::stderr()))
 }
 
+/// The stderr of a process on a machine, which is a log, as the output of its child.
+pub(crate) fn stderr_for_child() -> std::process::Stdio {
+    io::stderr().into()
+}
+
 /// Prints a result on stdout. A reader that has gone away (`| head`) is not an error.
 pub fn answer(text: &str) -> Result<()> {
     print(&escaped(text))

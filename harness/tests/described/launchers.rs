@@ -25,6 +25,9 @@ pub fn trials() -> Vec<Trial> {
             .and([Need::Fuse]),
         trial("launcher: a server that exits later is a violation", late_exit),
         trial("launcher: new system finds the servers, and its description runs", new_system),
+        trial("launcher: servers that differ only in $PORT get the nodes of their ports", by_port),
+        trial("launcher: a server can replace a large file, and faults damage what it has rewritten", own_files)
+            .and([Need::Fuse]),
         trial("launcher: nothing is left after SIGKILL", killed),
     ]
 }
@@ -132,6 +135,13 @@ fn mistakes() {
             numbered,
             &["the server of n1 had exited (code 1)", "/proc/x"],
         ),
+        ("touch /usr/new", numbered, &["can write only to the project"]),
+        ("./store.py serve --id 1 --daemonize; cat data/founded", numbered, &["the launcher doesn't see its log"]),
+        (
+            "for id in 2 1 3; do ./store.py serve --id $id --daemonize; done",
+            "started-as = 'store.py'",
+            &["reorder `ports`"],
+        ),
         (three, &format!("{numbered}, on-restart.remove = ['--new']"), &["no server that argument"]),
     ] {
         let temblor = project(script);
@@ -208,6 +218,28 @@ fn new_system() {
         assert_says(&temblor.shell(&format!("temblor new system other --launch '{command}'")).expect(2), words);
         assert!(!temblor.file("other-test").exists());
     }
+}
+
+fn by_port() {
+    let temblor = project("for port in 7003 7001 7002; do PORT=$port ./by-port.sh; done");
+    temblor.write("project/by-port.sh", "#!/bin/sh\nexec ./store.py serve --id ${PORT#700} --daemonize");
+    fs::set_permissions(temblor.file("project/by-port.sh"), fs::Permissions::from_mode(0o755)).unwrap();
+    process(&temblor, "started-as = 'by-port.sh'");
+    assert_says(&up(&temblor, "await 7001; await 7003"), "n1 --id 1 --daemonize None n3 --id 3");
+}
+
+fn own_files() {
+    let temblor = project("echo 1 > kept; echo 1 > rewritten; for id in 1 2 3; do bash server.sh $id; done");
+    let server = "set -e; test -e large; : > large.new; mv large.new large; echo 2 >> rewritten; ./store.py serve --id $1 --daemonize";
+    temblor.write("project/server.sh", server);
+    temblor.write("project/large", vec![1; 5 << 20]);
+    process(&temblor, "started-as = 'bash server.sh <number>'");
+    temblor.write("check.sh", "temblor ctl wipe n2 && temblor ctl heal");
+    temblor.run_in_time("up store.toml --beyond-model -- sh check.sh", 0);
+
+    let history = temblor.read("results/latest/history.jsonl");
+    assert!(history.contains("project/rewritten") && !history.contains("project/kept"), "{history}");
+    assert_eq!(fs::metadata(temblor.file("project/large")).unwrap().len(), 5 << 20);
 }
 
 fn killed() {

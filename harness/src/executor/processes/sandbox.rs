@@ -21,7 +21,7 @@ use crate::systems::daemons::{MemberView, Membership};
 use crate::testbed::clock::WallClock;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk as _;
-use crate::testbed::disk::served::ServedDisk;
+use crate::testbed::disk::served::{Protection, ServedDisk};
 use crate::testbed::images::WritableLayers;
 use crate::testbed::launcher::SERVER_VARIABLE;
 use crate::testbed::machines::{
@@ -98,7 +98,8 @@ impl<'a> Sandbox<'a> {
         machine_spec.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
         // A new served disk begins with the files of the data directory on the host.
         if is_new && let Some(disk) = disk {
-            disk.import(&machine_spec.data)?;
+            let is_launched = view.launched.contains_key(&node);
+            disk.import(&machine_spec.data, if is_launched { Protection::UntilWritten } else { Protection::Always })?;
         }
 
         let server = machine_spec.daemons.iter_mut().find_map(|daemon| daemon.environment.remove(SERVER_VARIABLE));

@@ -6,6 +6,7 @@ mod keys;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ pub(crate) struct ServerPattern {
     pub process: String,
     /// The nodes that can take such a server, in the order of their numbers.
     pub nodes: Vec<usize>,
+    /// Their entries in `ports`, if it has any.
+    pub ports: Vec<u16>,
 }
 
 impl Real {
@@ -89,12 +92,16 @@ impl Real {
         for (position, role) in description.roles.iter().enumerate() {
             let Some((process, started_as)) = description.launched_in(role) else { continue };
             let nodes = description.nodes_of(position, names);
-            let pattern =
-                |text: &String, nodes| ServerPattern { text: text.clone(), process: process.name.clone(), nodes };
+            let pattern = |text: &String, range: Range<usize>| ServerPattern {
+                text: text.clone(),
+                process: process.name.clone(),
+                nodes: nodes[range.clone()].to_vec(),
+                ports: process.ports.get(range).unwrap_or_default().to_vec(),
+            };
             match started_as {
-                StartedAs::All(text) => patterns.push(pattern(text, nodes)),
+                StartedAs::All(text) => patterns.push(pattern(text, 0..nodes.len())),
                 StartedAs::Each(texts) => {
-                    patterns.extend(texts.iter().zip(nodes).map(|(text, node)| pattern(text, vec![node])));
+                    patterns.extend(texts.iter().zip(0..nodes.len()).map(|(text, at)| pattern(text, at..at + 1)));
                 }
             }
         }
@@ -181,7 +188,7 @@ impl Real {
         let start = ServerStart { command, restart_arguments, background_marker };
         environment.insert(SERVER_VARIABLE.to_owned(), serde_json::to_string(&start)?);
 
-        let copy = NodeCopy { data: site.data.to_owned(), shared: server.files.shared() };
+        let copy = NodeCopy { data: site.data.to_owned(), mounts: server.files.mounts() };
         let command = ServerStart::daemon_command(&self.view(site.logs, &server.roots, Some(copy)))?;
         Ok(Program { name: process.name.clone(), command, environment })
     }

@@ -1,7 +1,7 @@
 //! Chooses and copies the files that a server gets on its node's disk, as the launcher has left them.
 //!
 //! A project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and the top of the
-//! project. Everything else is *shared*: mounted from the workspace, where no disk fault reaches it. Programs always are, because a
+//! project. Everything else is *shared*: it stays in the workspace, where no disk fault reaches it. Programs always are, because a
 //! read error in a program's own code says nothing about that program.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -10,6 +10,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use super::view::WORKSPACE_INSIDE;
 use super::workspace::{HOME, PROJECT, TEMPORARY};
 use super::{ServerCommand, Workspace};
 use crate::host::paths::normalized;
@@ -23,12 +24,12 @@ const SPARE_BYTES: u64 = 4 << 20;
 const ENTRIES_MAX: usize = 50_000;
 const BYTES_MAX: u64 = 1 << 30;
 /// The most mounts on one node.
-const SHARED_MAX: usize = 2_000;
+const MOUNTS_MAX: usize = 2_000;
 /// Folders with programs or their sources, and files that mark such folders.
 const TOOL_FOLDERS: [&str; 2] = [".git", "node_modules"];
 const TOOL_MARKERS: [&str; 2] = [".fingerprint", "pyvenv.cfg"];
-/// How programs, libraries and jars begin.
-const PROGRAM_HEADERS: [[u8; 4]; 2] = [*b"\x7fELF", *b"PK\x03\x04"];
+/// How programs and their libraries begin.
+const ELF: [u8; 4] = *b"\x7fELF";
 
 /// The files of one node, parents first. Their paths are relative to both the workspace and the data directory.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +40,10 @@ enum Entry {
     Folder,
     /// A file or a link, with the time of its last change.
     Copy(i64, i64),
-    Shared,
+    /// A shared folder or program. A program may look for other files beside its true path.
+    Mount,
+    /// Any other shared file. Unlike a mount, a link can be replaced and removed.
+    Link,
 }
 
 /// What decides on the files of one server.
@@ -54,7 +58,9 @@ pub(crate) struct Choice<'a> {
 
 struct Walk<'a> {
     choice: &'a Choice<'a>,
-    /// The server's working directory, and the paths in its arguments.
+    /// The server's working directory.
+    folder: Option<PathBuf>,
+    /// That, and the paths in its arguments.
     named: Vec<PathBuf>,
     data: Vec<PathBuf>,
     /// The workspace's own place, if that is within the project.
@@ -76,6 +82,7 @@ impl Choice<'_> {
         let tops = TEMPORARY.map(|(name, _)| name).into_iter().chain([PROJECT]).map(PathBuf::from);
         let mut walk = Walk {
             choice: self,
+            folder: in_project(Path::new(".")),
             named: words.chain(["."]).filter_map(|word| in_project(Path::new(word))).collect(),
             data: self.data.iter().filter_map(|path| in_project(path)).collect(),
             own: in_project(&self.workspace.folder.canonicalize()?),
@@ -88,9 +95,9 @@ impl Choice<'_> {
         while let Some(folder) = walk.queue.pop_front() {
             walk.visit(&folder)?;
         }
-        if walk.files.shared().len() > SHARED_MAX {
+        if walk.files.mounts().len() > MOUNTS_MAX {
             return Err(io::Error::other(format!(
-                "its directories have more than {SHARED_MAX} large files or programs"
+                "its directories have more than {MOUNTS_MAX} programs or large directories"
             )));
         }
         Ok(walk.files)
@@ -110,8 +117,8 @@ impl Walk<'_> {
         for (path, facts) in listed {
             let entry = match facts.file_type() {
                 kind if kind.is_dir() => self.choose_folder(&path),
-                kind if kind.is_file() && !self.takes_file(&path, &facts) => Entry::Shared,
-                kind if kind.is_file() || kind.is_symlink() => Entry::Copy(facts.ctime(), facts.ctime_nsec()),
+                kind if kind.is_file() => self.choose_file(&path, &facts),
+                kind if kind.is_symlink() => Entry::Copy(facts.ctime(), facts.ctime_nsec()),
                 _ => continue,
             };
             self.files.0.insert(path, entry);
@@ -130,12 +137,12 @@ impl Walk<'_> {
             return Entry::Folder;
         }
         if self.is_of_tools(path) || self.own.as_ref().is_some_and(|own| own.starts_with(path)) {
-            return Entry::Shared;
+            return Entry::Mount;
         }
         if !self.is_needed(path) {
             let count = fs::read_dir(source).map_or(usize::MAX, |listed| listed.take(self.spare_entries + 1).count());
             if count > self.spare_entries || (self.choice.is_secret)(path) {
-                return Entry::Shared;
+                return Entry::Mount;
             }
             self.spare_entries -= count;
         }
@@ -143,28 +150,32 @@ impl Walk<'_> {
         Entry::Folder
     }
 
-    fn takes_file(&mut self, path: &Path, facts: &Metadata) -> bool {
-        let is_needed = self.is_needed(path);
-        if !is_needed && (facts.len() > self.spare_bytes || (self.choice.is_secret)(path)) {
-            return false;
-        }
+    fn choose_file(&mut self, path: &Path, facts: &Metadata) -> Entry {
         let mut header = [0; 4];
-        let Ok(mut file) = File::open(self.choice.workspace.folder.join(path)) else { return false };
-        if file.read_exact(&mut header).is_ok() && PROGRAM_HEADERS.contains(&header) {
-            return false;
+        let Ok(mut file) = File::open(self.choice.workspace.folder.join(path)) else { return Entry::Link };
+        if file.read_exact(&mut header).is_ok() && header == ELF || path.extension().is_some_and(|end| end == "jar") {
+            return Entry::Mount;
         }
-        if !is_needed {
+        if !self.is_needed(path) {
+            if facts.len() > self.spare_bytes || (self.choice.is_secret)(path) {
+                return Entry::Link;
+            }
             self.spare_bytes -= facts.len();
         }
         self.bytes += facts.len();
-        true
+        Entry::Copy(facts.ctime(), facts.ctime_nsec())
     }
 
-    /// Whether the launcher has written it, or the description asks for it.
+    /// Whether the launcher has written it, or the description or the server's arguments ask for it.
     fn is_needed(&self, path: &Path) -> bool {
         let Ok(below) = path.strip_prefix(PROJECT) else { return true };
+        // A folder around the working directory may be the whole project.
+        let mut named =
+            self.named.iter().filter(|named| self.folder.as_ref().is_none_or(|own| !own.starts_with(named)));
         self.choice.workspace.changes(PROJECT).join(below).symlink_metadata().is_ok()
             || self.data.iter().any(|data| path.starts_with(data))
+            || named.any(|named| named != Path::new(PROJECT) && path.starts_with(named))
+                && !(self.choice.is_secret)(path)
     }
 
     fn is_of_tools(&self, path: &Path) -> bool {
@@ -177,8 +188,8 @@ impl Walk<'_> {
 }
 
 impl NodeFiles {
-    pub fn shared(&self) -> Vec<PathBuf> {
-        self.0.iter().filter(|(_, entry)| **entry == Entry::Shared).map(|(path, _)| path.clone()).collect()
+    pub fn mounts(&self) -> Vec<PathBuf> {
+        self.0.iter().filter(|(_, entry)| **entry == Entry::Mount).map(|(path, _)| path.clone()).collect()
     }
 
     /// Copies the files from the workspace beside these logs to a data directory, unless it got them with `earlier`.
@@ -187,7 +198,7 @@ impl NodeFiles {
         let is_due =
             |(path, entry): &(&PathBuf, &Entry)| **entry == Entry::Folder || earlier.0.get(*path) != Some(entry);
         for (path, entry) in self.0.iter().filter(is_due) {
-            match copy_entry(&workspace.join(path), &data.join(path), *entry) {
+            match copy_entry(path, &workspace.join(path), &data.join(path), *entry) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(io::Error::new(error.kind(), format!("failed to copy {}: {error}", path.display())));
                 }
@@ -198,7 +209,7 @@ impl NodeFiles {
     }
 }
 
-fn copy_entry(source: &Path, target: &Path, entry: Entry) -> io::Result<()> {
+fn copy_entry(path: &Path, source: &Path, target: &Path, entry: Entry) -> io::Result<()> {
     let facts = source.symlink_metadata()?;
     if facts.is_dir() {
         fs::create_dir_all(target)?;
@@ -207,7 +218,8 @@ fn copy_entry(source: &Path, target: &Path, entry: Entry) -> io::Result<()> {
     remove(target)?;
     match entry {
         _ if facts.is_symlink() => symlink(fs::read_link(source)?, target),
-        Entry::Shared => File::create_new(target).map(drop),
+        Entry::Mount => File::create_new(target).map(drop),
+        Entry::Link => symlink(Path::new(WORKSPACE_INSIDE).join(path), target),
         _ => fs::copy(source, target).map(drop),
     }
 }

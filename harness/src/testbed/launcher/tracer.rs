@@ -25,7 +25,7 @@ use super::activity::{self, Activity};
 use super::tracee::{Tracee, keep_stopped, resume};
 use super::{LAUNCHER, Listener, Match, Pattern, Report, View, Workspace, command_of, stand_in};
 use crate::host::containment::{ANY, Wait, fork, reap, status_text};
-use crate::host::terminal::{note, unfiltered};
+use crate::host::terminal::{note, stderr_for_child, unfiltered};
 use crate::testbed::machines::control::line;
 use crate::testbed::machines::{MachineSpec, Program, watch_children};
 
@@ -116,7 +116,8 @@ fn start(job: &LauncherJob) -> Result<(Pid, OwnedFd)> {
         }
         let mut command = Command::new(&job.command[0]);
         command.args(&job.command[1..]).current_dir(&job.folder).env("PWD", &job.folder);
-        let error = command.stdin(input).stdout(io::stderr()).exec();
+        // This process's own stdout is for its reports.
+        let error = command.stdin(input).stdout(stderr_for_child()).exec();
         note(&format!("error: failed to start {}: {error}", job.command[0]));
         exit(NOT_FOUND);
     };

@@ -1,4 +1,6 @@
 //! Mounts a launcher's [`Workspace`], or a node's copy of it, at the paths that the launcher and its servers expect.
+//!
+//! The rest of the host becomes read-only. Data there would escape all disk faults, and be left for the next run.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,7 +16,12 @@ use serde::{Deserialize, Serialize};
 
 use super::workspace::{HOME, PROJECT, TEMPORARY};
 use super::{Roots, Workspace};
-use crate::testbed::machines::{become_user, user_inside};
+use crate::testbed::machines::{become_user, seen_inside, user_inside};
+
+/// Where a view has the whole workspace, for the links in a node's copy.
+pub(super) const WORKSPACE_INSIDE: &str = "/dev/shm/.temblor-workspace";
+/// The folders that a machine has for itself, or that keep no files.
+const OF_MACHINE: [&str; 5] = ["/dev", "/proc", "/run", "/var/run", "/sys"];
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct View {
@@ -31,8 +38,8 @@ pub(crate) struct View {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NodeCopy {
     pub data: PathBuf,
-    /// The files and folders that were not copied. They are mounted from the workspace.
-    pub shared: Vec<PathBuf>,
+    /// The files and folders that are mounted from the workspace.
+    pub mounts: Vec<PathBuf>,
 }
 
 impl View {
@@ -41,7 +48,7 @@ impl View {
         become_user(user_inside(), CloneFlags::CLONE_NEWNS).map_err(|refusal| anyhow!("{refusal}"))?;
         let workspace = Workspace::folder_in(&self.logs);
         let own = self.copy.as_ref().map_or(&workspace, |copy| &copy.data);
-        for path in self.copy.iter().flat_map(|copy| &copy.shared) {
+        for path in self.copy.iter().flat_map(|copy| &copy.mounts) {
             // The launcher may have removed a file since.
             if let Ok(source) = open(&workspace.join(path)) {
                 bind(&source, &own.join(path))?;
@@ -60,6 +67,7 @@ impl View {
         mounts.extend(self.roots.home.clone().map(|home| (workspace.join(HOME), home)));
         mounts.push((own.join(PROJECT), self.roots.project.clone()));
         mounts.push((self.logs.clone(), self.logs.clone()));
+        mounts.push((workspace.clone(), WORKSPACE_INSIDE.into()));
 
         // Open all sources first, because the mounts cover them.
         let opened = mounts
@@ -67,6 +75,29 @@ impl View {
             .map(|(source, _)| open(source).with_context(|| format!("failed to open {}", source.display())));
         for (source, (_, target)) in opened.collect::<Result<Vec<_>>>()?.iter().zip(&mounts) {
             bind(source, target)?;
+        }
+        self.protect_host().context("failed to make the host's files read-only")
+    }
+
+    fn protect_host(&self) -> io::Result<()> {
+        let mut writable = Vec::from(OF_MACHINE.map(PathBuf::from));
+        writable.extend([self.roots.project.clone(), self.logs.canonicalize()?, seen_inside(&self.logs, &self.logs)]);
+        writable.extend(self.roots.home.clone());
+
+        // The fifth and sixth fields are a mount's path and its options (proc_pid_mountinfo(5)).
+        for line in String::from_utf8_lossy(&fs::read("/proc/self/mountinfo")?).lines() {
+            let [_, _, _, _, path, options, ..] = Vec::from_iter(line.split(' '))[..] else { continue };
+            let path = PathBuf::from(path.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\"));
+            let is_temporary = TEMPORARY.iter().any(|(_, temporary)| path == Path::new(temporary));
+            if is_temporary || options.starts_with("ro") || writable.iter().any(|folder| path.starts_with(folder)) {
+                continue;
+            }
+
+            // A mount has to keep the flags that it came with. One that another mount covers can't be reached, and needs no change.
+            let locked = [("nosuid", MsFlags::MS_NOSUID), ("nodev", MsFlags::MS_NODEV), ("noexec", MsFlags::MS_NOEXEC)];
+            let kept = locked.into_iter().filter(|(name, _)| options.contains(name)).map(|(_, flag)| flag);
+            let flags = MsFlags::from_iter(kept) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
+            let _ = mount(None::<&str>, &path, None::<&str>, flags, None::<&str>);
         }
         Ok(())
     }

@@ -22,14 +22,16 @@ use super::{Network, ProcessExecutor, status_text};
 use crate::host::size::shown;
 use crate::host::text::{abridged, counted, quoted};
 use crate::run::inputs::Input;
+use crate::store::logs::last_lines;
 use crate::systems::daemons::{LaunchedServer, MemberView, Real};
+use crate::testbed::disk::served::Protection;
 use crate::testbed::launcher::{Match, Reply, Request, ServerCommand, Workspace};
 use crate::testbed::machines::MachineNetwork;
 use crate::testbed::machines::control::{self, Response};
 use crate::testbed::machines::sockets::{OpenSocket, open_sockets};
-use process::LauncherProcess;
+use process::{LauncherProcess, hint};
 use progress::{Progress, Servers, Stage};
-use slots::{Refusal, Slots};
+use slots::{Refusal, Slots, key_of};
 use stand_ins::{StandInEvent, StandIns};
 pub(crate) use survey::{Survey, survey};
 
@@ -90,6 +92,10 @@ impl<'a> ProcessExecutor<'a> {
             if let Some(process) = &mut self.launched.process {
                 process.end().await;
                 self.refusals.extend(process.last_words());
+                let exited = self.troubles.iter().map(|(node, _)| &self.setup.plan.nodes[*node]);
+                let logs = exited.flat_map(|name| real.server_logs(name, &self.setup.folder.file("nodes")));
+                let lines = Vec::from_iter(logs.flat_map(|log| last_lines(&log, 8)).chain(process.last_lines()));
+                self.refusals.extend(hint(&lines, !self.launched.servers.is_empty()).map(str::to_owned));
             }
             self.apply(Input::LaunchFailed(format!("{error:#}")));
         }
@@ -98,15 +104,16 @@ impl<'a> ProcessExecutor<'a> {
 
     async fn run_launcher(&mut self, real: &'a Real) -> Result<()> {
         let mut launch = self.start_launcher(real)?;
-        let mut looks = tokio::time::interval(LOOK);
         loop {
             let process = self.launched.process.as_mut().expect("it has been started");
             tokio::select! {
                 reports = process.reports() => reports?.into_iter().for_each(|report| launch.progress.take(report)),
                 event = launch.stand_ins.next() => self.handle_stand_in(&mut launch, event),
                 Some(event) = self.events.recv() => self.handle_early_event(&mut launch, event)?,
-                _ = looks.tick() => self.release_background_servers(&mut launch),
+                // An interval could always be due on a busy host, and would then starve the tasks that read the events.
+                () = tokio::time::sleep(LOOK) => {}
             }
+            self.release_background_servers(&mut launch);
             self.start_pending(&mut launch)?;
 
             let servers = self.state_of_servers(&launch);
@@ -147,7 +154,7 @@ impl<'a> ProcessExecutor<'a> {
         match (event, node) {
             (StandInEvent::Request(Request::Start(found, command)), _) => {
                 launch.progress.note_stand_in(Instant::now());
-                launch.pending.push((stand_in, found, *command));
+                launch.pending.push((stand_in, launch.slots.numbered(found, &command), *command));
             }
             (StandInEvent::Request(Request::Signal(signal)), Some(node)) => {
                 let daemon = launch.slots.note_signal(node).to_owned();
@@ -170,9 +177,7 @@ impl<'a> ProcessExecutor<'a> {
     /// Gives the waiting servers their nodes.
     fn start_pending(&mut self, launch: &mut Launch<'_>) -> Result<()> {
         // Servers that start together arrive in any order. A replay needs each on the same node again, so they are sorted.
-        launch
-            .pending
-            .sort_by(|(.., one), (.., other)| (&one.arguments, &one.folder).cmp(&(&other.arguments, &other.folder)));
+        launch.pending.sort_by_cached_key(|(.., command)| key_of(command));
         let are_all_there = launch.progress.has_no_more_servers_now(Instant::now())
             || launch.pending.len() >= launch.slots.vacant().len();
 
@@ -225,7 +230,7 @@ impl<'a> ProcessExecutor<'a> {
         let data = logs.join(&self.setup.plan.nodes[node]);
         server.files.copy(logs, &data, &earlier.files)?;
         if let Some(disk) = self.disks.of(node) {
-            disk.import(&data)?;
+            disk.import(&data, Protection::UntilWritten)?;
         }
         Ok(())
     }
@@ -322,10 +327,36 @@ impl<'a> ProcessExecutor<'a> {
             bail!("`on-restart` removes `{removed}`, but the launcher gave no server that argument");
         }
 
+        self.check_ports(launch)?;
+
         let launched = &mut self.launched;
         launched.servers.values_mut().for_each(|server| server.has_run = true);
         launched.written = launched.workspace.as_ref().map(Workspace::written).unwrap_or_default();
         launched.process.iter_mut().for_each(|process| process.finish(launch.progress.stand_ins()));
+        Ok(())
+    }
+
+    /// Checks that no server has the port of another node. That node's adapter would talk to it across the network.
+    fn check_ports(&self, launch: &Launch<'_>) -> Result<()> {
+        let mut open = BTreeMap::new();
+        for (node, _) in launch.slots.ports() {
+            let sockets = launch.network.within(node, || Ok(open_sockets()))?.into_iter().filter(OpenSocket::serves);
+            open.insert(node, Vec::from_iter(sockets.map(|socket| socket.address.port())));
+        }
+        let names = &self.setup.plan.nodes;
+        for (node, port) in
+            launch.slots.ports().filter(|(node, port)| !open[node].is_empty() && !open[node].contains(port))
+        {
+            let is_its_own = |other: usize| launch.slots.ports().any(|entry| entry == (other, port));
+            if let Some((other, _)) = open.iter().find(|(other, ports)| ports.contains(&port) && !is_its_own(**other)) {
+                bail!(
+                    "`ports` gives {} the port {port}, but the server of {} listens there; reorder `ports`, or tell the \
+                     servers apart in `started-as`",
+                    names[node],
+                    names[*other]
+                );
+            }
+        }
         Ok(())
     }
 

@@ -106,3 +106,17 @@ impl LauncherProcess {
         notes
     }
 }
+
+/// What of temblor's set-up may have caused these errors of a launcher or its servers.
+pub(super) fn hint(lines: &[String], has_servers: bool) -> Option<&'static str> {
+    let mention = |error: &str| lines.iter().any(|line| line.to_lowercase().contains(error));
+    if mention("read-only file system") {
+        Some("a launcher and its servers can write only to the project, the home directory, /tmp and /var/tmp")
+    } else if mention("value too large for defined data type") {
+        Some("temblor can't change its private copy of a directory that belongs to another user or group; try chgrp")
+    } else if has_servers && mention("no such file") {
+        Some("each server writes to its own disk, so the launcher doesn't see its log, pid file or Unix socket")
+    } else {
+        None
+    }
+}

@@ -7,6 +7,9 @@ use crate::host::text::{counted, listed};
 use crate::systems::daemons::ServerPattern;
 use crate::testbed::launcher::{Match, ServerCommand};
 
+/// What tells servers apart: their arguments, working directory and environment. The path of their program may be random.
+type ServerKey = (Vec<String>, PathBuf, BTreeMap<String, String>);
+
 pub(super) struct Slots {
     patterns: Vec<ServerPattern>,
     /// By node.
@@ -18,8 +21,8 @@ pub(super) struct Slots {
 #[derive(Default)]
 struct Slot {
     pattern: usize,
-    /// The arguments and the working directory of its last server.
-    command: Option<(Vec<String>, PathBuf)>,
+    /// That of its last server.
+    command: Option<ServerKey>,
     is_running: bool,
     /// A server that has gone into the background has none.
     stand_in: Option<usize>,
@@ -44,6 +47,20 @@ impl Slots {
         Self { patterns, slots, exits: Vec::new() }
     }
 
+    /// Completes a match with the number of the node whose port is in `$PORT`, as in most Procfiles.
+    pub fn numbered(&self, found: Match, command: &ServerCommand) -> Match {
+        let port = command.environment.get("PORT").and_then(|port| port.parse::<u16>().ok());
+        let ports = &self.patterns[found.pattern].ports;
+        let mut owners = (1..).zip(ports).filter(|(_, own)| Some(**own) == port).map(|(number, _)| number);
+        let only_owner = owners.next().filter(|_| owners.next().is_none());
+        Match { number: found.number.or(only_owner), ..found }
+    }
+
+    /// Each node with its entry in `ports`.
+    pub fn ports(&self) -> impl Iterator<Item = (usize, u16)> {
+        self.patterns.iter().flat_map(|pattern| pattern.nodes.iter().copied().zip(pattern.ports.iter().copied()))
+    }
+
     /// Whether several nodes could take such a server.
     pub fn has_choice(&self, found: Match) -> bool {
         found.number.is_none() && self.patterns[found.pattern].nodes.len() > 1
@@ -56,9 +73,13 @@ impl Slots {
             Some(number) => nodes.get(number.wrapping_sub(1)..number).ok_or(Refusal::Number)?,
             None => nodes,
         };
-        let command = Some((command.arguments.clone(), command.folder.clone()));
+        let command = Some(key_of(command));
         let vacant = nodes.iter().filter(|node| !self.slots[node].is_running);
-        let node = *vacant.min_by_key(|node| self.slots[node].command != command).ok_or(Refusal::Taken)?;
+        let difference = |node: &&usize| match (&self.slots[*node].command, &command) {
+            (Some(last), Some(new)) if (&last.0, &last.1) == (&new.0, &new.1) => u8::from(last.2 != new.2),
+            _ => 2,
+        };
+        let node = *vacant.min_by_key(difference).ok_or(Refusal::Taken)?;
 
         let slot =
             Slot { pattern: found.pattern, command, is_running: true, stand_in: Some(stand_in), is_signalled: false };
@@ -108,7 +129,7 @@ impl Slots {
 
     /// Why a server has no node. `others` more of its kind wait for one.
     pub fn explain(&self, found: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
-        let ServerPattern { text, process, nodes } = &self.patterns[found.pattern];
+        let ServerPattern { text, process, nodes, .. } = &self.patterns[found.pattern];
         let size = counted(nodes.len(), "node", "nodes");
         match (refusal, found.number) {
             (Refusal::Number, Some(number)) if number == nodes.len() + 1 => {
@@ -143,4 +164,8 @@ impl Slots {
     fn slot(&mut self, node: usize) -> &mut Slot {
         self.slots.get_mut(&node).expect("only the launcher's nodes run before the conductor begins")
     }
+}
+
+pub(super) fn key_of(command: &ServerCommand) -> ServerKey {
+    (command.arguments[1..].to_vec(), command.folder.clone(), command.environment.clone())
 }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use temblor_checkers::status::ProcessStatus;
 use tokio::time::timeout;
 
-use super::process::LauncherProcess;
+use super::process::{LauncherProcess, hint};
 use crate::host::clock::RunClock;
 use crate::host::exit::usage;
 use crate::testbed::launcher::{Activity, LauncherJob, Listener, Report, View, Workspace};
@@ -45,11 +45,13 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
     let watched = watch(&mut process).await;
     process.end().await;
     watched.map_err(|what| {
-        let lines: String = process.last_lines().iter().map(|line| format!("\n   | {line}")).collect();
+        let lines = process.last_lines();
+        let quoted: String = lines.iter().map(|line| format!("\n   | {line}")).collect();
+        let hint = hint(&lines, false).map_or(String::new(), |hint| format!("\n{hint}"));
         usage(if lines.is_empty() {
             format!("{what}, and wrote nothing")
         } else {
-            format!("{what}; its last lines:{lines}")
+            format!("{what}; its last lines:{quoted}{hint}")
         })
     })
 }

@@ -3,13 +3,14 @@
 //! A real system has many files. Damage to all of them would always hit one that it checks first, so a fault takes just one: mostly
 //! one that was written lately or, for a flipped bit, a large one. Many are longer than their data, and damage to the zeros at their end would go unnoticed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Kind;
 
+use super::protected::Protected;
 use crate::testbed::disk::faults::{Disk, Syncs, inflict};
 use crate::testbed::disk::model::{Contents, Ino, Volume};
 
@@ -17,12 +18,7 @@ use crate::testbed::disk::model::{Contents, Ino, Volume};
 const RECENT: usize = 4;
 
 /// Damages a file that fits the pattern, and returns the evidence.
-pub(super) fn apply(
-    fault: (&Kind, Option<&str>),
-    volume: &mut Volume,
-    protected: &BTreeSet<String>,
-    seed: u64,
-) -> Vec<Value> {
+pub(super) fn apply(fault: (&Kind, Option<&str>), volume: &mut Volume, protected: &Protected, seed: u64) -> Vec<Value> {
     // One fault at a time: it takes nothing but what it damages.
     volume.sync_all();
     let mut exposed = Exposed::to(fault, volume, protected, seed);
@@ -41,7 +37,7 @@ impl<'a> Exposed<'a> {
     pub fn to(
         (kind, pattern): (&Kind, Option<&str>),
         volume: &'a mut Volume,
-        protected: &BTreeSet<String>,
+        protected: &Protected,
         seed: u64,
     ) -> Self {
         let is_wipe = matches!(kind, Kind::Wipe { .. });
@@ -49,7 +45,9 @@ impl<'a> Exposed<'a> {
         let is_exposed = |(path, ino): &(String, Ino)| {
             let has_data =
                 volume.get(*ino).is_ok_and(|inode| inode.is_file() && (is_wipe || inode.file.live.end_of_data() > 0));
-            has_data && !protected.contains(path) && pattern.is_none_or(|pattern| super::is_meant(pattern, path))
+            has_data
+                && !protected.covers(volume, path, *ino)
+                && pattern.is_none_or(|pattern| super::is_meant(pattern, path))
         };
         let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
         // `./*.log` also fits `audit.log`, but a search means the numbered ones.

@@ -10,9 +10,9 @@ use crate::testbed::disk::directory::{Directory, entries};
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
 
-/// Moves the files of a folder to a volume, where they are durable and replace their namesakes. Returns their paths.
-pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<String>> {
-    let (mut directories, mut paths) = (BTreeMap::from([(folder.to_owned(), ROOT)]), Vec::new());
+/// Moves the files of a folder to a volume, where they are durable and replace their namesakes. Returns the files.
+pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<Ino>> {
+    let (mut directories, mut files) = (BTreeMap::from([(folder.to_owned(), ROOT)]), Vec::new());
     for (path, facts) in entries(folder)? {
         let Some((directory, name)) = path.parent().and_then(|parent| directories.get(parent)).zip(path.file_name())
         else {
@@ -31,11 +31,11 @@ pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<Strin
             volume.touch(ino)?.target = fs::read_link(path)?.into_os_string();
         } else {
             volume.write_mapped(ino, 0, &fs::read(path)?)?;
-            paths.push(volume.path(ino));
+            files.push(ino);
         }
     }
     volume.sync_all();
-    Directory::new(folder).clear().map(|()| paths)
+    Directory::new(folder).clear().map(|()| files)
 }
 
 /// Copies files, directories and links to an empty folder. Their owner can read and remove all of them.

@@ -9,7 +9,7 @@
 //! `stop_holding`. `evidence` ends the fault. `Effect::Full` is not enforced here: the volume refuses what does not
 //! fit, and the server reports that through `count`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{Call, IoPoint, Kind};
 use temblor_workloads::reboot::Write;
 
+use super::protected::Protected;
 use super::retries::Retries;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::faults::NAMED_MAX;
@@ -262,13 +263,7 @@ impl Injection {
 
     /// Decides whether the fault makes a call fail, and counts the hit. `protected` has the files that temblor wrote
     /// itself, which an [`Effect::Error`] spares. `retries` recognizes the kernel's read-ahead.
-    pub fn fails(
-        &mut self,
-        io: &Io,
-        volume: &mut Volume,
-        protected: &BTreeSet<String>,
-        retries: &Retries,
-    ) -> Option<Failure> {
+    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &Protected, retries: &Retries) -> Option<Failure> {
         match self.effect {
             Effect::Refusal { is_over: false, .. } => self.fail_single_call(io, volume),
             _ => self.fail_read_or_sync(io, volume, protected, retries),
@@ -308,7 +303,7 @@ impl Injection {
         &mut self,
         io: &Io,
         volume: &mut Volume,
-        protected: &BTreeSet<String>,
+        protected: &Protected,
         retries: &Retries,
     ) -> Option<Failure> {
         let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
@@ -321,7 +316,7 @@ impl Injection {
             return None;
         }
         let path = volume.path(ino);
-        if protected.contains(&path) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
+        if protected.covers(volume, &path, ino) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
             return None;
         }
 

@@ -15,10 +15,13 @@ mod fuse;
 mod incomplete;
 mod injection;
 mod points;
+mod protected;
 mod retries;
 mod server;
 mod state;
 mod view;
+
+pub(crate) use protected::Protection;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -139,10 +142,12 @@ impl ServedDisk {
         self.server.lock().volume.get(super::model::ROOT).is_ok_and(|root| root.entries.is_empty())
     }
 
-    /// Moves the files of a folder to the disk. They are durable, and no fault damages them.
-    pub fn import(&self, folder: &Path) -> io::Result<()> {
+    /// Moves the files of a folder to the disk, where they are durable.
+    pub fn import(&self, folder: &Path, protection: Protection) -> io::Result<()> {
         let state = &mut *self.server.lock();
-        Arc::make_mut(&mut state.protected).extend(files::import(folder, &mut state.volume)?);
+        for ino in files::import(folder, &mut state.volume)? {
+            Arc::make_mut(&mut state.protected).add(&state.volume, ino, protection);
+        }
         Ok(())
     }
 

@@ -16,7 +16,7 @@
 
 mod execution;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,7 @@ use super::DiskSettings;
 use super::incomplete::IncompleteFiles;
 use super::injection::{AfterStall, Catch, Effect, Injection, Io, Origin};
 use super::points::CrashPoints;
+use super::protected::Protected;
 use super::retries::Retries;
 use super::state::DiskState;
 use crate::testbed::disk::model::{Footprint, Result, Tear, Volume};
@@ -62,7 +63,7 @@ pub(super) struct Server {
 pub(super) struct State {
     pub volume: Volume,
     /// The paths of the files that temblor itself has written. Faults that fail a series of reads or syncs spare them.
-    pub protected: Arc<BTreeSet<String>>,
+    pub protected: Arc<Protected>,
     /// The disk's crash points, if they are recorded.
     pub points: Option<CrashPoints>,
     /// The number of the current mount.

@@ -10,6 +10,7 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Kind;
 
 use super::calls::pattern_of_file;
+use super::protected::Protected;
 use super::{damage, files};
 use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Tear, Volume};
 use crate::testbed::disk::survival::Survival;
@@ -18,8 +19,7 @@ use crate::testbed::disk::survival::Survival;
 #[derive(Clone, Debug)]
 pub(crate) struct DiskState {
     pub(super) volume: Volume,
-    /// The paths of the files that temblor has written.
-    pub(super) protected: Arc<BTreeSet<String>>,
+    pub(super) protected: Arc<Protected>,
 }
 
 /// The seed of the disk of a node, in a plan with this seed. With a common one, all nodes would lose the same bytes.
@@ -58,13 +58,9 @@ impl DiskState {
     pub fn kinds_of_files(&self) -> BTreeSet<String> {
         let has_data =
             |ino| self.volume.get(ino).is_ok_and(|inode| inode.is_file() && inode.file.live.end_of_data() > 0);
-        let paths = self
-            .volume
-            .walk()
-            .into_iter()
-            .filter(|(_, ino)| has_data(*ino))
-            .map(|(path, _)| path.display().to_string());
-        paths.filter(|path| !self.protected.contains(path)).map(|path| pattern_of_file(&path)).collect()
+        let files = self.volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
+        let exposed = files.filter(|(path, ino)| has_data(*ino) && !self.protected.covers(&self.volume, path, *ino));
+        exposed.map(|(path, _)| pattern_of_file(&path)).collect()
     }
 
     /// The same for equal files, and only for them.

@@ -65,7 +65,8 @@ impl SharedLocalhost {
             ports.push(end_of_nodes..EPHEMERAL_PORTS.end);
         }
 
-        let state = State { flows: Flows::new(), kernels: vec![Weak::new(); ports.len()], owners: BTreeMap::new() };
+        let kernels = ports.iter().map(|_| Weak::new()).collect();
+        let state = State { flows: Flows::new(), kernels, owners: BTreeMap::new() };
         Self { ports, state: Mutex::new(state) }
     }
 }
