@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::json;
 
-use super::{assert_says, describe, trial};
+use super::{assert_says, describe};
 use crate::command::{Ended, Temblor, until};
 use crate::runner::{Need, Trial};
 
@@ -30,6 +30,10 @@ pub fn trials() -> Vec<Trial> {
             .and([Need::Fuse]),
         trial("launcher: nothing is left after SIGKILL", killed),
     ]
+}
+
+fn trial(name: &str, case: fn()) -> Trial {
+    super::trial(name, case).and([Need::Launchers])
 }
 
 /// A project with `store.py`, whose launcher is this script.
@@ -180,15 +184,16 @@ fn power_failure() {
     );
     for (variant, code) in [("default", 0), ("lazy", 1)] {
         let words = format!("store.toml --variant {variant}");
+        // No write follows the fault, so the final reads show each loss.
         let fault = json!({ "power-failure": { "nodes": ["n1"], "keep_ppm": 0 } });
         let faults = json!([{ "id": 1, "when": { "at_us": 1_000_000 }, "for_us": 100_000, "fault": fault }]);
         temblor.write_plan(
-            &format!("{words} --time-limit 2s --rate 50"),
-            &json!({ "faults": faults, "surroundings": { "disk": {} } }),
+            &format!("{words} --time-limit 500ms --rate 50"),
+            &json!({ "faults": faults, "length_us": 1_500_000, "surroundings": { "disk": {} } }),
         );
         temblor.run_in_time(&format!("run {words} --plan plan.json"), code);
     }
-    temblor.run_in_time("replay results/latest", 1);
+    temblor.run_in_time("replay results/latest --times 1", 1);
 
     let stranger = temblor.shell("XDG_STATE_HOME=$PWD/other HOME=$PWD/other temblor replay results/latest");
     assert_says(&stranger.expect(2), "bash start.sh");

@@ -2,13 +2,13 @@
 
 use super::{assert_says, describe, trial};
 use crate::command::Temblor;
-use crate::runner::Trial;
+use crate::runner::{Need, Trial};
 
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("localhost_behaves_as_the_link_and_the_gateway_answers_only_dns", behaves_as_the_link),
         trial("localhost_with_wrong_entries_is_refused", refusals),
-        trial("localhost_that_is_shared_has_every_fault_between_its_servers", shared),
+        trial("localhost_that_is_shared_has_every_fault_between_its_servers", shared).and([Need::Ipv6]),
         trial("localhost_that_is_shared_is_the_hint_for_a_refused_peer", hint),
     ]
 }

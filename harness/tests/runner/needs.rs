@@ -25,6 +25,8 @@ pub enum Need {
     Machines,
     Fuse,
     Clocks,
+    /// An overlay of the checkout, and ptrace.
+    Launchers,
     Landlock,
     Ipv6,
     Strace,
@@ -82,6 +84,10 @@ impl Need {
             Self::Clocks => {
                 "cd /proc/sys/kernel; [ $(uname -m) = x86_64 ] && grep user_notif seccomp/actions_avail && ! grep 3 yama/ptrace_scope"
             }
+            Self::Launchers => &format!(
+                "! grep 3 /proc/sys/kernel/yama/ptrace_scope && {UNSHARE} sh -c 'mount -t tmpfs t /dev/shm && cd /dev/shm \
+                 && mkdir u w && mount -t overlay o -o \"lowerdir=$OLDPWD/..,upperdir=u,workdir=w,userxattr\" /dev/shm'"
+            ),
             Self::Ipv6 => "[ -e /proc/sys/net/ipv6 ]",
             Self::Strace => "strace -o /dev/null true",
             Self::Programs32 => {
@@ -119,7 +125,7 @@ impl Need {
                 "`cargo run -- doctor` names the setting that forbids them".to_owned()
             }
             Self::Fuse => "sudo modprobe fuse && sudo chmod 666 /dev/fuse".to_owned(),
-            Self::Clocks | Self::Landlock | Self::Ipv6 => "use a kernel that allows it".to_owned(),
+            Self::Clocks | Self::Launchers | Self::Landlock | Self::Ipv6 => "use a kernel that allows it".to_owned(),
             Self::Strace => apt("strace"),
             Self::Programs32 => apt("gcc"),
             Self::Browser => {
@@ -141,6 +147,7 @@ impl Display for Need {
             Self::OrdinaryNamespaces => "user namespaces for ordinary users",
             Self::Machines => "user and network namespaces",
             Self::Fuse => "/dev/fuse",
+            Self::Launchers => "ptrace, and overlayfs in a user namespace",
             Self::Clocks => "seccomp notifications and ptrace on x86-64",
             Self::Landlock => "Landlock of Linux 6.12 in a user namespace",
             Self::Ipv6 => "IPv6",

@@ -3,6 +3,7 @@
 //! This happens before the conductor begins. The launcher may stop and start its servers as it likes, and no node gets `init`
 //! until it is done. To the conductor, the nodes then merely start very quickly.
 
+mod ending;
 mod process;
 mod progress;
 mod slots;
@@ -19,8 +20,7 @@ use temblor_checkers::status::{ProcessStatus, crash_signal};
 use super::events::ControllerEvent;
 use super::processor::has_active_process;
 use super::{Network, ProcessExecutor, status_text};
-use crate::host::size::shown;
-use crate::host::text::{abridged, counted, quoted};
+use crate::host::text::{abridged, quoted};
 use crate::run::inputs::Input;
 use crate::store::logs::last_lines;
 use crate::systems::daemons::{LaunchedServer, MemberView, Real};
@@ -308,98 +308,6 @@ impl<'a> ProcessExecutor<'a> {
             .early
             .iter()
             .all(|node| network.within(*node, || Ok(open_sockets().iter().any(OpenSocket::serves))).unwrap_or(false))
-    }
-
-    /// The rest of the sentence about a launcher that has failed. A server that has exited gets notes with its log.
-    fn explain_missing(&mut self, launch: &Launch<'_>) -> String {
-        let names = &self.setup.plan.nodes;
-        if let Some((node, status)) = launch.slots.first_unforced_exit() {
-            self.troubles.push((node, format!("exited by itself ({status})")));
-            return format!(", and the server of {} had exited ({status})", names[node]);
-        }
-        launch.slots.explain_vacancies(names).map_or(String::new(), |why| format!(", and {why}"))
-    }
-
-    fn end_launch(&mut self, launch: &Launch<'_>) -> Result<()> {
-        let names = &self.setup.plan.nodes;
-        let servers = Vec::from_iter(self.launched.servers.iter().map(|(node, server)| (&*names[*node], server)));
-        if let Some(removed) = launch.real.unmatched_removal(&servers) {
-            bail!("`on-restart` removes `{removed}`, but the launcher gave no server that argument");
-        }
-
-        self.check_ports(launch)?;
-
-        let launched = &mut self.launched;
-        launched.servers.values_mut().for_each(|server| server.has_run = true);
-        launched.written = launched.workspace.as_ref().map(Workspace::written).unwrap_or_default();
-        launched.process.iter_mut().for_each(|process| process.finish(launch.progress.stand_ins()));
-        Ok(())
-    }
-
-    /// Checks that no server has the port of another node. That node's adapter would talk to it across the network.
-    fn check_ports(&self, launch: &Launch<'_>) -> Result<()> {
-        let mut open = BTreeMap::new();
-        for (node, _) in launch.slots.ports() {
-            let sockets = launch.network.within(node, || Ok(open_sockets()))?.into_iter().filter(OpenSocket::serves);
-            open.insert(node, Vec::from_iter(sockets.map(|socket| socket.address.port())));
-        }
-        let names = &self.setup.plan.nodes;
-        for (node, port) in
-            launch.slots.ports().filter(|(node, port)| !open[node].is_empty() && !open[node].contains(port))
-        {
-            let is_its_own = |other: usize| launch.slots.ports().any(|entry| entry == (other, port));
-            if let Some((other, _)) = open.iter().find(|(other, ports)| ports.contains(&port) && !is_its_own(**other)) {
-                bail!(
-                    "`ports` gives {} the port {port}, but the server of {} listens there; reorder `ports`, or tell the \
-                     servers apart in `started-as`",
-                    names[node],
-                    names[*other]
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Ends the launcher and removes its files. Returns notes on what happened after it was done.
-    pub(super) async fn end_launcher(&mut self) -> Vec<String> {
-        let Some(mut process) = self.launched.process.take() else { return Vec::new() };
-        let late = process.end().await;
-        let mut notes = Vec::new();
-        if late.stand_ins > 0 {
-            let servers = counted(late.stand_ins, "more server", "more servers");
-            notes.push(format!("the launcher started {servers} after the cluster was ready; temblor did not run them"));
-        }
-        if let Some(status) = late.status.filter(|status| !ProcessStatus::parse(status).is_success()) {
-            notes
-                .push(format!("the launcher exited ({status}) after the cluster was ready; see nodes/launcher.stderr"));
-        }
-        let logs = self.setup.folder.file("nodes");
-        if self.setup.plan.nodes.iter().any(|name| Workspace::background_marker(&logs, name).exists()) {
-            let advice = "if the launcher has further steps, set `launcher.wait = \"exit\"`";
-            notes.push(format!("a server went into the background after the launcher seemed done; {advice}"));
-        }
-        if self.setup.plan.surroundings.disk.is_some() && !self.conductor.has_failed_start() {
-            notes.extend(self.note_on_shared_files());
-        }
-        self.launched.workspace = None;
-        notes
-    }
-
-    /// A warning if the servers seem to keep data in a folder that was not copied to their disks.
-    fn note_on_shared_files(&self) -> Option<String> {
-        let written = self.launched.workspace.as_ref()?.written().into_iter();
-        let grown = written.map(|(folder, bytes)| {
-            (bytes.saturating_sub(self.launched.written.get(&folder).copied().unwrap_or(0)), folder)
-        });
-        let (bytes, folder) = grown.filter(|(_, folder)| !folder.ends_with("__pycache__")).max()?;
-        (bytes > 0).then(|| {
-            format!(
-                "{} were written to {}, which disk faults don't affect; if the servers keep their data there, move it into \
-                 the project or /tmp, or add the directory to `data`",
-                shown(bytes),
-                folder.display()
-            )
-        })
     }
 }
 

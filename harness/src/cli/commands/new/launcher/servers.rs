@@ -113,19 +113,18 @@ fn order_by(patterns: &[String], servers: &[Server]) -> Option<Vec<usize>> {
 
 /// One pattern, if some argument counts the servers from 1.
 fn numbered(commands: &[Vec<&str>]) -> Option<Vec<String>> {
+    if commands.len() < 2 {
+        return None;
+    }
     for (at, word) in commands[0].iter().enumerate().skip(1).filter(|(_, word)| is_plain(word)) {
         let word = stable_part(word);
         // The number may be the end of a longer one, as in the ports 7001 to 7003.
         for (begin, _) in word.match_indices(|c: char| c.is_ascii_digit()) {
-            let end = word[begin..].find(|c: char| !c.is_ascii_digit()).map_or(word.len(), |length| begin + length);
-            let (before, after) = (&word[..begin], &word[end..]);
-            let number = |words: &Vec<&str>| {
-                let mut digits =
-                    words.iter().filter_map(|word| stable_part(word).strip_prefix(before)?.strip_suffix(after));
-                digits.find_map(|digits| digits.parse::<usize>().ok().filter(|_| !digits.starts_with('0')))
-            };
-            let numbers = commands.iter().map(number).collect::<Option<BTreeSet<_>>>();
-            if commands.len() > 1 && numbers.is_some_and(|numbers| numbers.into_iter().eq(1..=commands.len())) {
+            let before = &word[..begin];
+            let after = word[begin..].trim_start_matches(|c: char| c.is_ascii_digit());
+
+            let numbers = BTreeSet::from_iter(commands.iter().filter_map(|words| number_in(words, before, after)));
+            if numbers.into_iter().eq(1..=commands.len()) {
                 return Some(vec![pattern(commands, 0, Some((at, format!("{before}<number>{after}"))))]);
             }
         }
@@ -133,37 +132,44 @@ fn numbered(commands: &[Vec<&str>]) -> Option<Vec<String>> {
     None
 }
 
-/// One pattern for each server, if each has an argument of its own.
-fn listed(commands: &[Vec<&str>]) -> Option<Vec<String>> {
-    let of_server = |server: usize| {
-        let others = || commands.iter().enumerate().filter(|(other, _)| *other != server).flat_map(|(_, words)| words);
-        let is_own =
-            |word: &str| is_plain(word) && !word.starts_with('-') && !others().any(|other| stable_part(other) == word);
-        let is_ephemeral =
-            |word: &str| word.rsplit(':').next().and_then(|port| port.parse().ok()) >= Some(FIRST_EPHEMERAL_PORT);
-        let own =
-            commands[server].iter().map(|word| stable_part(word)).enumerate().skip(1).filter(|(_, word)| is_own(word));
-        let (at, word) = own.min_by_key(|(_, word)| is_ephemeral(word))?;
-        Some(pattern(commands, server, Some((at, word.to_owned()))))
-    };
-    (0..commands.len()).map(of_server).collect::<Option<_>>().filter(|_| commands.len() > 1)
+/// The number between these two texts, in the first argument that has one.
+fn number_in(words: &[&str], before: &str, after: &str) -> Option<usize> {
+    let middles = words.iter().filter_map(|word| stable_part(word).strip_prefix(before)?.strip_suffix(after));
+    middles.filter(|digits| !digits.starts_with('0')).find_map(|digits| digits.parse().ok())
 }
 
-/// The pattern for one server: its program, the argument that says what all of them do, and its own argument with that one's option.
+/// One pattern for each server, if each has an argument of its own.
+fn listed(commands: &[Vec<&str>]) -> Option<Vec<String>> {
+    if commands.len() < 2 {
+        return None;
+    }
+    (0..commands.len()).map(|server| Some(pattern(commands, server, Some(own_argument(commands, server)?)))).collect()
+}
+
+/// An argument that only this server has, with its position. A port that may be random is the last choice.
+fn own_argument(commands: &[Vec<&str>], server: usize) -> Option<(usize, String)> {
+    let others = commands.iter().enumerate().filter(|(other, _)| *other != server);
+    let of_others = BTreeSet::from_iter(others.flat_map(|(_, words)| words).map(|word| stable_part(word)));
+
+    let words = commands[server].iter().map(|word| stable_part(word)).enumerate().skip(1);
+    let own = words.filter(|(_, word)| is_plain(word) && !word.starts_with('-') && !of_others.contains(word));
+    let (at, word) = own.min_by_key(|(_, word)| ends_with_ephemeral_port(word))?;
+    Some((at, word.to_owned()))
+}
+
+fn ends_with_ephemeral_port(word: &str) -> bool {
+    word.rsplit(':').next().and_then(|port| port.parse().ok()) >= Some(FIRST_EPHEMERAL_PORT)
+}
+
+/// The pattern for one server: its program, what all of them do, and its own argument with that one's option.
 fn pattern(commands: &[Vec<&str>], server: usize, own: Option<(usize, String)>) -> String {
     let words = &commands[server];
-    let is_subject = |at: &usize| {
-        let (word, before) = (words[*at], words[at - 1]);
-        let is_common = commands.iter().all(|other| other.contains(&word)) && is_plain(word) && !word.starts_with('-');
-        let is_script = SCRIPT_ENDINGS.iter().any(|ending| word.ends_with(ending)) && !word.contains(':');
-        is_common
-            && (is_script
-                || word == "start"
-                || before == "-m"
-                || !before.starts_with('-') && !word.contains(['/', ':']))
-    };
     let mut kept = BTreeMap::from([(0, file_name(words[0]).to_owned())]);
-    kept.extend((1..words.len()).filter(is_subject).take(2).map(|at| (at, file_name(words[at]).to_owned())));
+
+    let common = (1..words.len()).filter(|at| commands.iter().all(|other| other.contains(&words[*at])));
+    let subjects = common.filter(|at| is_subject(words[*at], words[at - 1]));
+    kept.extend(subjects.take(2).map(|at| (at, file_name(words[at]).to_owned())));
+
     if let Some((at, word)) = own {
         if words[at - 1].starts_with('-') && is_plain(words[at - 1]) {
             kept.insert(at - 1, words[at - 1].to_owned());
@@ -171,6 +177,16 @@ fn pattern(commands: &[Vec<&str>], server: usize, own: Option<(usize, String)>) 
         kept.insert(at, word);
     }
     Vec::from_iter(kept.into_values()).join(" ")
+}
+
+/// Whether an argument that follows `before` says what a program does: a script, a module or a subcommand.
+fn is_subject(word: &str, before: &str) -> bool {
+    if !is_plain(word) || word.starts_with('-') || word.contains(':') {
+        return false;
+    }
+    let is_script = SCRIPT_ENDINGS.iter().any(|ending| word.ends_with(ending));
+    let is_subcommand = word == "start" || !before.starts_with('-') && !word.contains('/');
+    is_script || is_subcommand || before == "-m"
 }
 
 /// An argument without the part that may differ from run to run, such as a temporary directory.
