@@ -30,8 +30,8 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
-/// crashes, recovery, searches, versions and own tests have them; those of images have the first thirteen.
-const OF_COMMANDS: [&str; 40] = [
+/// crashes, recovery, searches, versions, own tests and launchers have them; those of images have the first thirteen.
+const OF_COMMANDS: [&str; 44] = [
     "localhost",
     "tmpfs",
     "init",
@@ -72,6 +72,10 @@ const OF_COMMANDS: [&str; 40] = [
     "test",
     "antithesis",
     "limit",
+    "launcher",
+    "started-as",
+    "on-restart",
+    "ports",
 ];
 
 /// Those that the tests of order and leaders have.
