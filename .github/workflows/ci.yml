@@ -23,7 +23,7 @@ jobs:
     # .ci/run installs Debian 12's packages as root. The tests create namespaces and mount FUSE file systems.
     container:
       # Pinned, so that a new lint does not fail an unchanged commit.
-      image: docker.io/library/rust:1.95-bookworm
+      image: docker.io/library/rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7

@@ -35,7 +35,7 @@ fn a_zip_is_checked_explained_and_replayed_like_its_folder() {
     }
     assert!(temblor.run("replay run.zip").expect(1).out_has("identical 5 times"));
     let archive = zip::ZipArchive::new(std::fs::File::open(temblor.file("run.zip")).unwrap()).unwrap();
-    let names: BTreeSet<&str> = archive.file_names().collect();
+    let names = BTreeSet::from_iter(archive.file_names().flatten());
     for name in ["plan.json", "run.json", "verdict.json", "report.html", "history.jsonl", "messages.jsonl"] {
         assert!(names.contains(name), "{names:?}");
     }

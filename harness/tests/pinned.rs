@@ -40,7 +40,11 @@ fn history(plan: &Path, executor: &str, environment: &[(&str, &str)]) -> Vec<u8>
 }
 
 fn digest(history: &[u8]) -> String {
-    Sha256::digest(history).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex(&Sha256::digest(history))
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The pinned digests, a line each: digest, two spaces, name.

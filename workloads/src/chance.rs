@@ -12,14 +12,14 @@ pub fn mix(seed: u64, parts: &[u64]) -> u64 {
 
 /// Hashes a string of bytes and its length.
 pub fn of_bytes(bytes: &[u8]) -> u64 {
-    let mut chunks = bytes.chunks_exact(8);
+    let (chunks, rest) = bytes.as_chunks::<8>();
     let mut state = finalise(bytes.len() as u64);
-    for chunk in &mut chunks {
-        let word = u64::from_le_bytes(chunk.try_into().expect("chunks of 8 have 8 bytes"));
+    for chunk in chunks {
+        let word = u64::from_le_bytes(*chunk);
         state = finalise(state ^ word);
     }
     let mut last = [0; 8];
-    last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+    last[..rest.len()].copy_from_slice(rest);
     finalise(state ^ u64::from_le_bytes(last))
 }
 

@@ -46,7 +46,7 @@ impl<R: Read> Utf8<R> {
 
     fn decode(&mut self, unit: fn([u8; 2]) -> u16) -> io::Result<()> {
         let is_last = self.input.by_ref().take(PIECE).read_to_end(&mut self.raw)? < PIECE as usize;
-        let mut units: Vec<u16> = self.raw.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let mut units: Vec<u16> = self.raw.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
         // The second half of a surrogate pair is in the next piece.
         units.pop_if(|last| !is_last && (0xD800..0xDC00).contains(last));
         self.raw.drain(..2 * units.len());

@@ -285,7 +285,7 @@ impl Setup {
     fn guess_initial(&mut self, what: &str, value: &Value) {
         let flag = if value.is_string() { format!("'{value}'") } else { value.to_string() };
         let why = format!("that {what} {value} is a guess, which may hide a violation (--initial {flag} confirms it)");
-        self.guess = Some(why).filter(|_| self.was_valid != Some(true));
+        self.guess = (self.was_valid != Some(true)).then_some(why);
     }
 }
 

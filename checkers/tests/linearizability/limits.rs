@@ -87,7 +87,7 @@ fn a_wrong_turn_is_taken_back() {
             Action::Write(new) => value = new,
             _ => operation.action = Action::Read(value),
         }
-        open[client] = Some((at, true)).filter(|_| !dice.chance(1));
+        open[client] = (!dice.chance(1)).then_some((at, true));
     }
     assert_eq!(search(&Object::Register, &operations, 20_000_000).0, SearchResult::Order);
 }

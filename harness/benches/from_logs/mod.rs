@@ -261,5 +261,5 @@ fn demands_s(folder: &Path) -> Result<f64> {
             times_ns.extend(op["time"].as_f64());
         }
     }
-    Ok(times_ns.chunks_exact(2).map(|pair| (pair[1] - pair[0]) / 1e9).sum())
+    Ok(times_ns.as_chunks().0.iter().map(|[first, second]| (second - first) / 1e9).sum())
 }

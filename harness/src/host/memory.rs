@@ -28,9 +28,7 @@ impl PageBuffer {
     pub(crate) fn new(bytes: &[u8; SIZE]) -> Self {
         let mut free = free();
         if free.is_empty() {
-            free.extend(
-                chunk().chunks_exact_mut(SIZE).rev().filter_map(|buffer| <&mut [u8; SIZE]>::try_from(buffer).ok()),
-            );
+            free.extend(chunk().as_chunks_mut::<SIZE>().0.iter_mut().rev());
         }
         let buffer = free.pop().expect("a chunk has many");
         drop(free);

@@ -224,6 +224,11 @@ pub(crate) fn first_listed(names: impl Iterator<Item = String>, count: usize) ->
     }
 }
 
+/// Bytes as two lowercase hexadecimal digits each.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -348,7 +348,7 @@ impl Oracle for SameFailure<'_> {
             }
             // A plan that can't run does not fail in the same way.
             Err(error) => {
-                self.ended = Some(error).filter(|_| is_real);
+                self.ended = is_real.then_some(error);
                 false
             }
         }

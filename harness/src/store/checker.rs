@@ -21,6 +21,7 @@ use tempfile::NamedTempFile;
 
 use crate::host::files::open_regular;
 use crate::host::programs;
+use crate::host::text::hex;
 use crate::host::text::{abridged, harmless, quoted, quoted_path};
 use crate::host::trusted;
 
@@ -151,7 +152,7 @@ impl<'a> Program<'a> {
     fn identity(&self) -> String {
         let OwnChecker { command, hashes, .. } = self.checker;
         let parts = json!(["checker", self.folder.to_string_lossy(), command, hashes]);
-        format!("{:x}", Sha256::digest(parts.to_string()))
+        hex(&Sha256::digest(parts.to_string()))
     }
 }
 
@@ -168,7 +169,7 @@ pub(crate) fn sha256(path: &Path) -> io::Result<String> {
     while let length @ 1.. = file.read(&mut piece)? {
         hash.update(&piece[..length]);
     }
-    Ok(format!("{:x}", hash.finalize()))
+    Ok(hex(&hash.finalize()))
 }
 
 /// The program gets a copy: unpacked, without a torn last line, and without a way to damage the run.

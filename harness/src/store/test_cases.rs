@@ -4,7 +4,7 @@
 //! in the format differently, which accounts for most of the special cases here.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, Read};
+use std::io::Read;
 use std::path::Path;
 
 use quick_xml::Reader;
@@ -126,17 +126,21 @@ impl Junit {
 
     /// Adds the cases of a file, as far as it can be parsed. Returns whether it is JUnit.
     fn parse(&mut self, xml: impl Read) -> Result<bool, String> {
-        let mut reader = Reader::from_reader(BufReader::new(xml.take(BYTES_MAX.saturating_sub(self.bytes))));
+        let mut bytes = Vec::new();
+        xml.take(BYTES_MAX.saturating_sub(self.bytes)).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        self.bytes += bytes.len() as u64;
+        // Runners copy their tests' output into a report, whether it is valid there or not.
+        let xml = String::from_utf8_lossy(&bytes);
+        let mut reader = Reader::from_str(&xml);
+        reader.config_mut().allow_dangling_amp = true;
         reader.config_mut().expand_empty_elements = true;
         let first = self.cases.len();
         let mut open = Open::default();
-        let mut buffer = Vec::new();
         // The number of open elements; `None` before the first one.
         let mut depth = None;
 
         let result = loop {
-            buffer.clear();
-            match reader.read_event_into(&mut buffer) {
+            match reader.read_event() {
                 Ok(Event::Start(tag)) => {
                     *depth.get_or_insert(0) += 1;
                     open.begin(&tag);
@@ -145,8 +149,9 @@ impl Junit {
                     *depth.get_or_insert(0) -= 1;
                     self.cases.extend(open.end(tag.local_name().as_ref()));
                 }
-                Ok(Event::Text(text)) if open.failure.is_some() => open.add(&unescaped(&text)),
-                Ok(Event::CData(text)) => open.add(&String::from_utf8_lossy(&text)),
+                Ok(Event::Text(text)) => open.add(&text),
+                Ok(Event::GeneralRef(name)) => open.add(&unescaped(&format!("&{};", &*name))),
+                Ok(Event::CData(text)) => open.add(&text),
                 Ok(Event::Eof) if depth == Some(0) => break Ok(open.is_junit),
                 Ok(Event::Eof) => {
                     break Err(if depth.is_some() { "it ends within an element" } else { "it has no XML" }.to_owned());
@@ -155,9 +160,8 @@ impl Junit {
                 Ok(_) => {}
             }
         };
-        self.bytes += reader.buffer_position();
         // If the file breaks off within a case, that only counts if it has failed.
-        let unfinished = open.end(b"failure").or(open.case);
+        let unfinished = open.end("failure").or(open.case);
         self.cases.extend(unfinished.filter(|case| matches!(case.end, CaseEnd::Failed(_))));
         let is_junit = result?;
         let has_failure =
@@ -185,16 +189,16 @@ impl Open {
     /// Handles an opening tag.
     fn begin(&mut self, tag: &BytesStart<'_>) {
         match (tag.local_name().as_ref(), &mut self.case) {
-            (name @ (b"testsuite" | b"testsuites"), _) => {
+            (name @ ("testsuite" | "testsuites"), _) => {
                 self.is_junit = true;
-                if name == b"testsuite" {
+                if name == "testsuite" {
                     self.suites.push(attribute(tag, "name"));
                 }
                 for key in ["failures", "errors"] {
                     self.counted = self.counted.max(attribute(tag, key).parse().unwrap_or(0));
                 }
             }
-            (b"testcase", _) => {
+            ("testcase", _) => {
                 let parts = [attribute(tag, "classname"), attribute(tag, "name")];
                 let name = Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(".");
                 let is_skipped = ["notrun", "disabled", "skipped"].contains(&&*attribute(tag, "status"));
@@ -205,15 +209,13 @@ impl Open {
                 });
                 self.is_junit = true;
             }
-            (b"skipped", Some(case))
+            ("skipped", Some(case))
                 if ["pytest.xfail", "xfail", "todo"].contains(&&*attribute(tag, "type").to_lowercase()) =>
             {
                 case.end = CaseEnd::Expected
             }
-            (b"skipped", Some(case)) if case.end == CaseEnd::Passed => case.end = CaseEnd::Skipped,
-            (b"failure" | b"error", _) if self.is_junit => {
-                self.failure = Some((tag.clone().into_owned(), String::new()))
-            }
+            ("skipped", Some(case)) if case.end == CaseEnd::Passed => case.end = CaseEnd::Skipped,
+            ("failure" | "error", _) if self.is_junit => self.failure = Some((tag.clone().into_owned(), String::new())),
             _ => {}
         }
     }
@@ -226,11 +228,11 @@ impl Open {
     }
 
     /// Handles a closing tag. Returns the case that it completes.
-    fn end(&mut self, name: &[u8]) -> Option<Case> {
+    fn end(&mut self, name: &str) -> Option<Case> {
         match name {
-            b"testcase" => return self.case.take(),
-            b"testsuite" => drop(self.suites.pop()),
-            b"failure" | b"error" => {
+            "testcase" => return self.case.take(),
+            "testsuite" => drop(self.suites.pop()),
+            "failure" | "error" => {
                 let end = self.failure.take().map(|(tag, body)| CaseEnd::Failed(failure(&tag, &body)))?;
                 match &mut self.case {
                     Some(case) if matches!(case.end, CaseEnd::Passed | CaseEnd::Skipped) => case.end = end,
@@ -274,7 +276,7 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
 
     let cause = first_line(main);
     // Classify the failure, for example as an assertion or a connection error.
-    let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == b"failure");
+    let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == "failure");
     texts.push(whole);
 
     // Only a crash that the runner itself reports counts. A case may assert something about a crash of its own child.
@@ -295,9 +297,8 @@ fn whole_attribute(tag: &BytesStart<'_>, name: &str) -> String {
     tag.try_get_attribute(name).ok().flatten().map(|found| unescaped(&found.value)).unwrap_or_default()
 }
 
-fn unescaped(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    quick_xml::escape::unescape(&text).map_or_else(|_| text.to_string(), Into::into)
+fn unescaped(text: &str) -> String {
+    quick_xml::escape::unescape(text).map_or_else(|_| text.to_owned(), Into::into)
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::host::exit::usage;
 use crate::host::terminal::note;
+use crate::host::text::hex;
 use crate::host::text::{harmless, quoted, quoted_path};
 use crate::host::trusted;
 use crate::store::checker::Program;
@@ -106,7 +107,7 @@ fn is_below_here(path: &Path) -> bool {
 }
 
 fn hash_of_folder(path: &Path) -> String {
-    format!("{:x}", Sha256::digest(path.as_os_str().as_bytes()))
+    hex(&Sha256::digest(path.as_os_str().as_bytes()))
 }
 
 /// A command as in a shell, in one line.
@@ -184,7 +185,7 @@ fn digest(parts: impl Iterator<Item = OsString>) -> String {
         hash.update((part.len() as u64).to_le_bytes());
         hash.update(part.as_bytes());
     }
-    format!("{:x}", hash.finalize())
+    hex(&hash.finalize())
 }
 
 #[cfg(test)]

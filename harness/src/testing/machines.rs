@@ -94,9 +94,12 @@ impl Check {
     }
 }
 
-/// The folder of the programs of the package that is being tested: cargo has put them beside the tests.
+/// The folder of the programs of the package that is being tested: that of the build's profile.
 fn built() -> Option<PathBuf> {
-    Some(env::current_exe().ok()?.parent()?.parent()?.to_owned())
+    let test = env::current_exe().ok()?;
+    // Cargo puts a test in `build/PACKAGE/HASH/out`. Other build tools have only one folder in between.
+    let of_cargo = test.ancestors().nth(4).filter(|folder| folder.ends_with("build"));
+    Some(of_cargo.or(test.parent())?.parent()?.to_owned())
 }
 
 /// A program of a service in this folder that is newer than the one that the description names: that one may be stale.

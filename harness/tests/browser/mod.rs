@@ -1,7 +1,7 @@
 //! The page of a run, in a browser: it asks the network for nothing and complains of nothing, axe finds nothing, keys do all,
 //! it fits a telephone and a sheet of paper, and nothing that a node says is more than text.
 //!
-//! What it needs: chromium, Node.js 20 or later, and `npm install --no-package-lock --prefix harness/tests/browser`.
+//! What it needs: chromium, Node.js 26 or later, and `npm install --no-package-lock --prefix harness/tests/browser`.
 
 mod hostile;
 

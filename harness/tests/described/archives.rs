@@ -25,8 +25,8 @@ fn sent(sender: Temblor) -> (Temblor, Vec<String>, String) {
     let reader = Temblor::new();
     fs::copy(sender.file("run.zip"), reader.file("run.zip")).unwrap();
     let archive = zip::ZipArchive::new(File::open(reader.file("run.zip")).unwrap()).unwrap();
-    let files =
-        archive.file_names().filter(|name| !name.ends_with('/')).filter_map(|name| name.strip_prefix("system/"));
+    let names = Vec::from_iter(archive.file_names().flatten());
+    let files = names.iter().filter(|name| !name.ends_with('/')).filter_map(|name| name.strip_prefix("system/"));
     let files = Vec::from_iter(files.map(str::to_owned));
     assert!(files.iter().all(|file| listing.contains(file)), "{listing}");
     (reader, files, listing)

@@ -161,7 +161,7 @@ fn stored(temblor: &Temblor, script: &str, limit_us: u64) {
     // A file that this process has written may still be open in a child of another thread, and then it can't start.
     temblor.shell("cp check.txt check.sh && chmod +x check.sh").expect(0);
     let checker = json!({ "property": "mine", "command": ["{here}/check.sh"], "folder": temblor.folder(), "limit_us": limit_us,
-        "hashes": { "{here}/check.sh": format!("{:x}", Sha256::digest(&script)) } });
+        "hashes": { "{here}/check.sh": crate::pinned::hex(&Sha256::digest(&script)) } });
     let header = json!({ "format": 1, "system": "s", "nodes": ["n1"], "crashes": "recover", "faulty_max": 1, "ok": "delivered",
         "promises": { "mine": "always" }, "checker": checker });
     let ops = [

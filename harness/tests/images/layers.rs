@@ -57,7 +57,7 @@ fn layer(entries: &[&str]) -> Vec<u8> {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    format!("sha256:{:x}", Sha256::digest(bytes))
+    format!("sha256:{}", crate::pinned::hex(&Sha256::digest(bytes)))
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {

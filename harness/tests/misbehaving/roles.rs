@@ -313,7 +313,7 @@ fn counts() {
     let mut node = Node::introduced();
     let name = node.name.clone();
     thread::spawn(move || {
-        for term in 1.. {
+        for term in 1..u64::MAX {
             send(&name, "observer", &json!({ "type": "term", "term": term }));
             thread::sleep(Duration::from_millis(1));
         }

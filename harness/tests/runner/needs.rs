@@ -96,7 +96,7 @@ impl Need {
             }
             Self::Browser => {
                 "{ command -v chromium-headless-shell || command -v chromium; } \
-                 && node -e 'process.exit(+(parseInt(process.versions.node) < 20))' \
+                 && node -e 'process.exit(+(parseInt(process.versions.node) < 26))' \
                  && cd tests/browser/node_modules && ls -d playwright-core axe-core mermaid"
             }
             Self::Automerge => "[ -d ~/.temblor/automerge/node_modules ] || [ -d /opt/temblor-automerge/node_modules ]",
@@ -153,7 +153,7 @@ impl Display for Need {
             Self::Ipv6 => "IPv6",
             Self::Strace => "strace",
             Self::Programs32 => "32-bit x86 programs",
-            Self::Browser => "Chromium, Node.js 20 or later, and the test packages",
+            Self::Browser => "Chromium, Node.js 26 or later, and the test packages",
             Self::MongoDb => "MongoDB",
             Self::Automerge => "Automerge",
         })

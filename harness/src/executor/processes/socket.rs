@@ -68,7 +68,7 @@ impl Drop for Socket {
 /// Numbers the connections, and serves each in a task of its own.
 async fn accept(listener: UnixListener, events: mpsc::Sender<ControllerEvent>) {
     let mut connections = JoinSet::new();
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let Ok((mut stream, _)) = listener.accept().await else {
             // Out of descriptors, for now.
             tokio::time::sleep(super::logs::POLL_INTERVAL).await;

@@ -132,7 +132,7 @@ fn padded(number: u64, size: u32) -> String {
     let size = text.len().max(size as usize);
     let begin = text.len();
     text.resize(size + 8, 0);
-    for (block, at) in text[begin..].chunks_exact_mut(8).zip((begin as u64..).step_by(8)) {
+    for (block, at) in text[begin..].as_chunks_mut::<8>().0.iter_mut().zip((begin as u64..).step_by(8)) {
         block.copy_from_slice(&letters(mix(number, &[at])).to_le_bytes());
     }
     text.truncate(size);

@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Image, is_plain};
 use crate::host::files::{RECORD_MAX, read_text};
+use crate::host::text::hex;
 
 /// This processor, as images name it.
 pub(super) const ARCHITECTURE: &str = match std::env::consts::ARCH.as_bytes() {
@@ -102,12 +103,12 @@ impl Config {
 
     /// Identifies its files.
     pub(super) fn key(&self) -> String {
-        format!("{:x}", Sha256::digest(self.layers.concat() + UNPACKING))[..32].to_owned()
+        hex(&Sha256::digest(self.layers.concat() + UNPACKING))[..32].to_owned()
     }
 
     /// Identifies its files and all these settings.
     pub fn digest(&self) -> String {
-        format!("sha256:{:x}", Sha256::digest(serde_json::to_vec(self).expect("it is plain data")))
+        format!("sha256:{}", hex(&Sha256::digest(serde_json::to_vec(self).expect("it is plain data"))))
     }
 }
 

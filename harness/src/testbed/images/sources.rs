@@ -24,6 +24,7 @@ use super::tree::resolve;
 use super::unpack::{HEADER_MAX, LimitedReader, Limits};
 use crate::host::files::open_regular;
 use crate::host::paths::normalized;
+use crate::host::text::hex;
 use crate::host::text::listed;
 use crate::store::history::{FromStart, is_packed, unpacked};
 
@@ -225,7 +226,7 @@ impl Files {
         let mut bytes = Vec::new();
         blob.bytes().read_to_end(&mut bytes)?;
 
-        let digest = format!("{:x}", Sha256::digest(&bytes));
+        let digest = hex(&Sha256::digest(&bytes));
         ensure!(blob.digest.is_none_or(|expected| expected == digest), "{name} has the wrong digest, sha256:{digest}");
         serde_json::from_slice(&bytes).with_context(|| format!("{name} is not JSON"))
     }

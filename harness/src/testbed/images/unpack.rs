@@ -25,6 +25,7 @@ use tar::{Entry, EntryType};
 use super::sources::{Blob, Source};
 use super::tree::{remove, resolve, resolve_parent};
 use crate::host::size::{parse_size, shown};
+use crate::host::text::hex;
 use crate::store::history::unpacked_from;
 
 /// The variable with another limit for the bytes of an image.
@@ -202,7 +203,7 @@ fn read_piece(reader: &mut impl Read) -> io::Result<Vec<u8>> {
 /// Compares a hash with the expected digest, if there is one.
 fn check_digest(hash: Option<Sha256>, expected: Option<&str>) -> Result<()> {
     let (Some(hash), Some(expected)) = (hash, expected) else { return Ok(()) };
-    let found = format!("{:x}", hash.finalize());
+    let found = hex(&hash.finalize());
     ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} instead of sha256:{expected:.12}");
     Ok(())
 }

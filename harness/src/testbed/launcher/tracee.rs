@@ -60,8 +60,8 @@ impl Tracee {
             write(self.pid, arguments + at * WORD, next)?;
             let mut bytes = word.as_bytes().to_vec();
             bytes.resize((bytes.len() + 1).next_multiple_of(WORD as usize), 0);
-            for chunk in bytes.chunks_exact(WORD as usize) {
-                write(self.pid, next, u64::from_ne_bytes(chunk.try_into().expect("it is one word")))?;
+            for chunk in bytes.as_chunks().0 {
+                write(self.pid, next, u64::from_ne_bytes(*chunk))?;
                 next += WORD;
             }
         }

@@ -225,7 +225,7 @@ pub(super) fn reset_between(from: SocketAddr, to: SocketAddr, sequence: u32, ack
 
 /// The checksum of the Internet's protocols (RFC 1071) over an even number of bytes.
 pub(super) fn checksum(bytes: &[u8]) -> u16 {
-    let words = bytes.chunks_exact(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])));
+    let words = bytes.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word)));
     let sum: u32 = words.sum();
     let folded = (sum & 0xFFFF) + (sum >> 16);
     !((folded & 0xFFFF) + (folded >> 16)) as u16

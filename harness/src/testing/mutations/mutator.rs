@@ -205,7 +205,9 @@ pub fn zip(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
         let mut plain = Vec::new();
         file.read_to_end(&mut plain).expect("the sample is whole");
         let plain = if at == mutated_index { text(&plain, dice) } else { plain };
-        packed.start_file(file.name(), SimpleFileOptions::default()).expect("there is memory");
+        packed
+            .start_file(file.name().expect("the sample has plain names"), SimpleFileOptions::default())
+            .expect("there is memory");
         packed.write_all(&plain).expect("there is memory");
     }
     packed.finish().expect("there is memory").into_inner()

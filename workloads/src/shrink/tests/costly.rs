@@ -31,7 +31,7 @@ impl Oracle for Blames {
 
     fn suspects(&self) -> Option<Suspects> {
         let suspects = Suspects { faults: [4, 8].into(), steps_us: vec![950_000, u64::MAX], ..Suspects::default() };
-        Some(suspects).filter(|_| !self.is_shrunk)
+        (!self.is_shrunk).then_some(suspects)
     }
 
     fn goes_on(&self) -> bool {

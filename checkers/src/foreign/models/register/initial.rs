@@ -43,7 +43,7 @@ impl Initial {
         let is_keyed = |(_, rest): &(&Value, &Value)| access != Access::Cas || change(rest).is_some();
         let (key, value) = pair(value).filter(is_keyed).unwrap_or((&request.key, value));
         let (found, written) = match access {
-            Access::Read => (Some(value).filter(|_| request.is_ok()), None),
+            Access::Read => (request.is_ok().then_some(value), None),
             Access::Cas => change(value).unzip(),
             _ => (None, Some(value)),
         };

@@ -125,7 +125,7 @@ impl Builder<'_> {
         let scenario = self.scenario;
         // If the file sets no size, a real system has its usual one, and each run of an algorithm chooses one.
         let sizes = match scenario.nodes.as_slice() {
-            [] if system.real().is_some() => vec![system.nodes()..=system.nodes()],
+            [] if system.real().is_some() => std::iter::once(system.nodes()..=system.nodes()).collect(),
             [] => vec![SIZES],
             sizes => sizes.iter().map(|nodes| *nodes.get_ref()..=*nodes.get_ref()).collect(),
         };

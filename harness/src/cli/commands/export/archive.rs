@@ -70,9 +70,7 @@ fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
         let remark = format!("not packed: {}, which no longer exists; a replay needs it", past.plan.algorithm);
         return Ok((Additions::default(), vec![remark]));
     };
-    let shown = |path: &Path| {
-        Some(relative(&here, path)).filter(|_| path != here).unwrap_or(here.clone()).display().to_string()
-    };
+    let shown = |path: &Path| (if path == here { here.clone() } else { relative(&here, path) }).display().to_string();
     let omitted = sources.omissions().into_iter().map(|(why, paths)| {
         let each = if paths.len() > 1 { "; each is" } else { "," };
         format!(

@@ -210,8 +210,7 @@ impl<'a> Runs<'a> {
         let expected = if self.args.runs > 1 { system.expected_failures() } else { Vec::new() };
         // `sort` divides the violations: `met` has 1 or 0 for each expected failure, and `others` has the rest.
         let sorted = sort(&expected, &run.record.judged, run.record.path());
-        let mut class =
-            Class::of(&run.record.judged, &sorted, Some(&run.record).filter(|_| self.args.runs > 1), system);
+        let mut class = Class::of(&run.record.judged, &sorted, (self.args.runs > 1).then_some(&run.record), system);
         if sorted.are_all_expected() && class.outcome != RunOutcome::Expected {
             run.notes.push(wrap(&format!("apart from expected failures, {}", class.why), 2));
         } else if run.exit != Exit::from(run.record.verdict()) {

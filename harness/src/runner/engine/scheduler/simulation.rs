@@ -83,8 +83,7 @@ impl Night {
         let deadline = 5 + draw(3, 20);
         let limits = Limits::new(has_limit.then(|| Resource::new(MEMORY, 50, 50 + draw(4, MEMORY))), None);
         let pace = Pace::growing(1 + draw(5, most as u64) as usize, most, most);
-        let known_deadline =
-            Some(Duration::from_secs(deadline)).filter(|_| mistake != Some(Mistake::IgnoresTheDeadline));
+        let known_deadline = (mistake != Some(Mistake::IgnoresTheDeadline)).then_some(Duration::from_secs(deadline));
         Self {
             seed,
             draws: 0,

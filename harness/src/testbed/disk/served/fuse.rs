@@ -24,9 +24,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags,
-    Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
-    ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig,
+    LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::libc::{self, FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
@@ -37,8 +37,8 @@ use super::injection::{Io, Origin, Subject};
 use super::server::{Answer, Server};
 use crate::testbed::disk::model::{CAPACITY, Extent, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
-use metadata::count_lookup;
 pub(super) use metadata::{Listing, attributes, listing};
+use metadata::{count_lookup, permissions, type_bits};
 use submit::serve;
 
 /// The handle of a directory that temblor opened with the flags [`WHOLE_DISK`], to carry out a node's `sync(2)`. An
@@ -66,6 +66,8 @@ impl Filesystem for Mount {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
         // Errors are ignored, because every kernel with user namespaces has both capabilities.
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
+        // The pieces of a direct write must come in order, and may be short if the disk is full.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         // Let the kernel drop a file's cached pages when its mtime changes. A read fault relies on that, since it can't
         // fail a read that the kernel serves from its cache.
         if self.attribute_ttl.is_zero() {
@@ -90,25 +92,8 @@ impl Filesystem for Mount {
         self.submit_attr(ino.0, None, reply, |_| Ok(()));
     }
 
-    fn setattr(
-        &self,
-        _: &Request,
-        ino: INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        modified: Option<TimeOrNow>,
-        _: Option<SystemTime>,
-        _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
-        _: bool,
-        reply: ReplyAttr,
-    ) {
+    fn setattr(&self, _: &Request, ino: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
+        let SetAttr { mode, size, mtime: modified, .. } = changes;
         let io = match (size, mode) {
             (Some(size), _) => Some(Io::on(Some(Call::Truncate), ino.0, size..size)),
             (None, Some(_)) => Some(Io::on(Some(Call::Chmod), ino.0, 0..0)),
@@ -122,7 +107,7 @@ impl Filesystem for Mount {
             // `touch` marks the inode as changed, and returns it for editing.
             let inode = volume.touch(ino.0)?;
             if let Some(mode) = mode {
-                inode.mode = inode.mode & libc::S_IFMT | mode & 0o7777;
+                inode.mode = inode.mode & libc::S_IFMT | permissions(mode);
             }
             inode.modified = match modified {
                 Some(TimeOrNow::SpecificTime(time)) => time,
@@ -143,21 +128,37 @@ impl Filesystem for Mount {
         _: &Request,
         directory: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
         _: u32,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let io = io_on_names(Call::Mknod, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_entry(io, reply, move |volume| volume.create((directory.0, &name), mode));
+        self.submit_entry(io, reply, move |volume| {
+            volume.create((directory.0, &name), type_bits(kind) | permissions(mode))
+        });
     }
 
-    fn mkdir(&self, _: &Request, directory: INodeNo, name: &OsStr, mode: u32, _: u32, _: Owner, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        directory: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let io = io_on_names(Call::Mkdir, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_entry(io, reply, move |volume| volume.create((directory.0, &name), libc::S_IFDIR | mode & 0o7777));
+        self.submit_entry(io, reply, move |volume| {
+            volume.create((directory.0, &name), libc::S_IFDIR | permissions(mode))
+        });
     }
 
     fn unlink(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -170,7 +171,16 @@ impl Filesystem for Mount {
         self.unlink(request, directory, name, reply);
     }
 
-    fn symlink(&self, _: &Request, directory: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        _: &Request,
+        directory: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let io = io_on_names(Call::Symlink, &[(directory, name)]);
         let name = name.to_owned();
         let target = target.as_os_str().to_owned();
@@ -226,24 +236,38 @@ impl Filesystem for Mount {
         _: &Request,
         directory: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        _: i32,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let io = io_on_names(Call::Create, &[(directory, name)]);
         let name = name.to_owned();
         self.submit_created(io, reply, move |volume| {
             // `count_lookup` returns the attributes, and keeps the inode alive until the kernel calls `forget`.
-            volume.create((directory.0, &name), libc::S_IFREG | mode & 0o7777).and_then(|ino| count_lookup(volume, ino))
+            volume
+                .create((directory.0, &name), libc::S_IFREG | permissions(mode))
+                .and_then(|ino| count_lookup(volume, ino))
         });
     }
 
-    fn tmpfile(&self, _: &Request, _: INodeNo, mode: u32, _: u32, _: i32, _: bool, _: Owner, reply: ReplyCreate) {
+    fn tmpfile(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        mode: Mode,
+        _: Mode,
+        _: OpenFlags,
+        _: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyCreate,
+    ) {
         self.submit_created(None, reply, move |volume| {
-            let ino = volume.make(libc::S_IFREG | mode & 0o7777);
+            let ino = volume.make(libc::S_IFREG | permissions(mode));
             // Report one link although the file has no name, because the kernel subtracts one for `O_TMPFILE`.
             count_lookup(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
         });
@@ -419,9 +443,10 @@ impl Filesystem for Mount {
         _: FileHandle,
         from: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
+        let mode = mode.bits();
         let end = from.saturating_add(length);
         let call = if mode & FALLOC_FL_PUNCH_HOLE == 0 { Call::Allocate } else { Call::Punch };
         let io = Some(Io::on(Some(call), ino.0, from..end));

@@ -4,7 +4,7 @@
 
 use std::ffi::OsString;
 
-use fuser::{FileAttr, FileType, INodeNo};
+use fuser::{FileAttr, FileType, INodeNo, Mode};
 use nix::libc;
 
 use crate::testbed::disk::model::{Ino, PAGE, Result, Volume};
@@ -65,5 +65,23 @@ fn kind(mode: u32) -> FileType {
         libc::S_IFSOCK => FileType::Socket,
         libc::S_IFIFO => FileType::NamedPipe,
         _ => FileType::RegularFile,
+    }
+}
+
+/// The permissions in the mode of an inode.
+pub(super) fn permissions(mode: Mode) -> u32 {
+    mode.bits().into()
+}
+
+/// The type in the mode of an inode.
+pub(super) fn type_bits(kind: FileType) -> u32 {
+    match kind {
+        FileType::NamedPipe => libc::S_IFIFO,
+        FileType::CharDevice => libc::S_IFCHR,
+        FileType::BlockDevice => libc::S_IFBLK,
+        FileType::Directory => libc::S_IFDIR,
+        FileType::RegularFile => libc::S_IFREG,
+        FileType::Symlink => libc::S_IFLNK,
+        FileType::Socket => libc::S_IFSOCK,
     }
 }
