@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::Judge;
 use super::hold_back::WaitingLine;
 use crate::faults::FaultKind;
+use crate::ledger::executions::lost_files;
 use crate::ledger::nodes::{ExitCause, VersionChange};
 use crate::op::{Kind, Names, Node, Other};
 use crate::property::{Misbehaviour, ReportContent};
@@ -80,6 +81,25 @@ impl Judge {
         // `steps_down` says that this daemon made the node's claims to lead, which end with it.
         let steps_down = value["steps_down"] == true;
         self.report(node, ReportContent::ProcessExited { daemon, status, error, steps_down });
+    }
+
+    /// Handles a server of a suite that has crashed or can't restart, although it did not in the control.
+    pub(super) fn server_failure(&mut self, node: Node, value: &Value) {
+        let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
+        let status = shortened(value["status"].as_str().unwrap_or("status unknown"));
+        let mut what =
+            crashed(Some(&daemon), &status).unwrap_or_else(|| format!("could not restart ({daemon}: {status})"));
+        if let Some(case) = value["case"].as_str() {
+            what += &format!(" in {}", quoted(case));
+        }
+        match lost_files(value) {
+            Some(files) => what += &format!(" after a power failure that lost changes to {files}"),
+            None if value["after"] == "fault" => what += " after a fault had killed it",
+            None => {}
+        }
+        if !self.excuses_lines(node, &daemon) {
+            self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, what));
+        }
     }
 
     /// The crash of a node that was allowed to exit, in words.

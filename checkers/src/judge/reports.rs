@@ -36,6 +36,7 @@ impl Judge {
             "process-start" => return self.process_started(node, &other.value),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
+            "server-failure" => return self.server_failure(node, &other.value),
             SESSION => return self.ledger.consumers.record_session(node, self.last),
             "forbidden-line" => self.forbidden_line(node, &other.value),
             // The node's own copy of a part of the data, for comparing replicas.

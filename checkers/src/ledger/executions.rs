@@ -31,6 +31,8 @@ const KEPT: usize = 10;
 pub const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
 const LINES: usize = 12;
+/// How many lost files a sentence names.
+const LOST_NAMED: usize = 8;
 /// Errors in a test's own code, which no fault of a server causes.
 const OWN_ERRORS: [&str; 9] = [
     "NameError: ",
@@ -85,6 +87,11 @@ pub struct Executions {
     pub contacts: Contacts,
     /// How many lines of the Antithesis SDK could not be read.
     pub unread_assertions: u64,
+    /// Whether the test is a *suite*, which starts its own servers. How many of its executions began after its control, and how many
+    /// of those ended by themselves.
+    pub has_suite: bool,
+    pub suite_begun: u64,
+    pub suite_ended: u64,
 }
 
 /// Executions of load that failed in a row: the end of the first, what it said, and their number.
@@ -129,6 +136,8 @@ pub struct Failure {
     pub streak: Option<Streak>,
     /// The beginning of the latest success of the same test.
     pub passed: Option<Moment>,
+    /// For a suite: the files that its kills had lost, in words.
+    pub lost: Option<String>,
     /// Whether a fault had begun.
     pub is_disturbed: bool,
 }
@@ -147,13 +156,23 @@ struct TestOp<'a> {
 impl TestOp<'_> {
     /// Whether the command only prepares the ground for tests.
     fn is_helper(&self) -> bool {
-        ["cleanup", "settled"].contains(&self.when)
+        ["cleanup", "settled", "control"].contains(&self.when)
     }
 
     /// Whether the execution, or one of its cases, failed in a way that no fault excuses.
     fn counts_under_faults(&self) -> bool {
         self.value["counts"] == true || cases(self.value).any(|case| case["counts"] == true)
     }
+}
+
+/// The files under `lost` in words, if there are any.
+pub fn lost_files(value: &Value) -> Option<String> {
+    let files = value["lost"].as_array().filter(|files| !files.is_empty())?;
+    let named = Vec::from_iter(files.iter().take(LOST_NAMED).filter_map(Value::as_str).map(shortened)).join(", ");
+    Some(match files.len().saturating_sub(LOST_NAMED) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    })
 }
 
 /// Whether a client's op is part of an execution.
@@ -168,7 +187,10 @@ impl Executions {
         let when = text(value, "when");
         let judges = value["judges"] == true;
         let op = TestOp { name, when, judges, node, kind, at, value };
+        let is_suite = value["suite"] == true;
         if kind == Kind::Invoke {
+            self.has_suite |= is_suite;
+            self.suite_begun += u64::from(is_suite && when == "during");
             self.has_load |= when == "during";
             self.has_script |= name == "script" && when == "script";
             self.has_judge |= judges && when != "before" && !op.is_helper();
@@ -182,12 +204,15 @@ impl Executions {
             self.doubt.get_or_insert_with(|| format!("the test {} {doubt}", shortened(name)));
         }
         self.count_outcome(&op);
+        self.suite_ended +=
+            u64::from(is_suite && when == "during" && !["timeout", ""].contains(&text(value, "status")));
 
         // A script that does not judge is what a person types at a shell, so its failure is ignored.
         let is_load = when != "script" && !op.is_helper();
         if kind == Kind::Ok {
             self.passed.insert(name.to_owned(), began);
-        } else if kind == Kind::Fail && (judges || is_load && (op.counts_under_faults() || !is_disturbed)) {
+        } else if kind == Kind::Fail && (judges || is_load && (op.counts_under_faults() || !is_disturbed && !is_suite))
+        {
             self.record_failure(&op, began, is_disturbed);
         }
 
@@ -200,7 +225,10 @@ impl Executions {
     fn count_outcome(&mut self, op: &TestOp<'_>) {
         // Load decides something too if it fails in a way that counts, or passes although it has patterns for such
         // failures (`fail_on`).
-        if !op.judges && (op.counts_under_faults() || op.kind == Kind::Ok && op.value["fail_on"] == true) {
+        // The cases of a suite are independent, so some may fail.
+        let has_run =
+            op.kind == Kind::Ok || op.value["suite"] == true && op.value["junit"]["passed"].as_u64() > Some(0);
+        if !op.judges && !op.is_helper() && (op.counts_under_faults() || has_run && op.value["fail_on"] == true) {
             self.judged.push(op.at.index);
         }
         if op.is_helper() {
@@ -240,10 +268,14 @@ impl Executions {
             crash: owned(&value["crash"]),
             streak: if op.judges { self.streak.clone() } else { None },
             passed: self.passed.get(op.name).copied(),
+            lost: lost_files(value),
             is_disturbed,
         };
 
-        if is_disturbed || failure.passed.is_some() || op.when == "script" {
+        // The control of a suite has shown that its set-up is right.
+        if value["suite"] == true {
+            self.add(&failure, value, op.judges);
+        } else if is_disturbed || failure.passed.is_some() || op.when == "script" {
             // Every failed case counts if the test judges, or if no fault has begun.
             self.add(&failure, value, op.judges || !is_disturbed);
         } else {
@@ -301,7 +333,8 @@ impl Executions {
         for case in cases(value).filter(|case| counts(case)) {
             let Some(name) = owned(&case["name"]) else { continue };
             let part = Part::Case(name, text(case, "message").to_owned());
-            self.keep(Failure { part, cause: owned(&case["cause"]), crash: owned(&case["crash"]), ..whole.clone() });
+            let (cause, crash) = (owned(&case["cause"]), owned(&case["crash"]));
+            self.keep(Failure { part, cause, crash, lost: lost_files(case), ..whole.clone() });
         }
 
         // The execution itself is a failure if no case accounts for it.

@@ -69,7 +69,7 @@ impl Property for TestsPass {
         if let Some(why) = undecided {
             return Finding { remark: Some(Remark::Undecided(why)), ..finding };
         }
-        let overlaps_only_in_time = best_overlap(executions, &faults) == Some(Met::InTime);
+        let overlaps_only_in_time = !executions.has_suite && best_overlap(executions, &faults) == Some(Met::InTime);
         let note = "temblor can't see what these tests use, so faults counted that overlapped them in time";
         finding.noting([load_note(executions), overlaps_only_in_time.then(|| note.to_owned())])
     }
@@ -117,6 +117,14 @@ fn missing_evidence(
         let why =
             format!("the test {} never passed, and has an error in its own code: {}", shortened(name), quoted(error));
         return Some(why.into());
+    }
+
+    // A suite that can only show crashes is untested, but not undecided.
+    if executions.has_suite && !executions.has_judge {
+        if executions.suite_ended == 0 && (executions.suite_begun > 0 || !faults.is_empty()) {
+            return Some("no execution of the suite ended".to_owned().into());
+        }
+        return if faults.is_empty() { None } else { faults_missed_tests(executions, faults) };
     }
 
     // Some test must have judged the run, unless temblor's own requests did and the tests were only load. `undecided`
@@ -200,7 +208,9 @@ fn is_under_fault(failure: &Failure, end: &Ending<'_>) -> bool {
 fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
     let follows_any_fault = failure.is_disturbed;
     let healed = end.ledger.service.healed;
-    if !follows_any_fault {
+    if failure.lost.is_some() && !is_under_fault(failure, end) {
+        "after its kill became a power failure"
+    } else if !follows_any_fault {
         "without any fault"
     } else if is_under_fault(failure, end) {
         let outlasted_faults = healed.is_some_and(|healed| healed.index < failure.ended.index);
@@ -262,12 +272,13 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         Part::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
         _ => None,
     };
-    let output = Vec::from_iter(message.into_iter().chain(failure.lines.iter().cloned())).join("\n");
+    let lost = failure.lost.as_ref().map(|files| format!("power failures had lost changes to {files}"));
+    let output = Vec::from_iter(message.into_iter().chain(lost).chain(failure.lines.iter().cloned())).join("\n");
     let details = Details {
         message: failure.message().map(|line| on_one_line(line)),
         status: Some(shortened(&failure.status)),
         is_test_case: matches!(part, Part::Case(..) | Part::Rest),
-        is_before_faults: !failure.is_disturbed,
+        is_before_faults: !failure.is_disturbed && failure.lost.is_none(),
         ..Details::default()
     };
     points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output).with_details(details));

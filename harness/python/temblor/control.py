@@ -95,6 +95,14 @@ class Cluster:
         keys = ("name", "role", "address", "state", "leads")
         return {node["name"]: Node(*(node[key] for key in keys)) for node in self.request("status")["nodes"]}
 
+    def server(self, *, port: int | None = None, pid: int | None = None) -> str:
+        """The name of the node whose server has this port or pid, if the tests start their own servers."""
+        key, number = ("pids", pid) if port is None else ("ports", port)
+        names: list[str] = [node["name"] for node in self.request("status")["nodes"] if number in node.get(key, [])]
+        if len(names) != 1:
+            raise ControlError(f"{len(names)} servers have the {key[:-1]} {number}")
+        return names[0]
+
     def leader(self) -> Node | None:
         """The node of the main role that has claimed last to lead."""
         return self.nodes().get(self.request("status")["leader"])
@@ -108,7 +116,10 @@ class Cluster:
         on: str | None = None,
         **fields: Any,
     ) -> int:
-        """Begins a fault or an action, with further fields as in a plan. Returns its id once it is in force."""
+        """Begins a fault or an action, with further fields as in a plan. Returns its id once it is in force.
+
+        If the tests start their own servers, a node may be given as `port:2379` or `pid:1234`.
+        """
         for_us = None if seconds is None else round(seconds * 1e6)
         reply = self.request("inject", fault=fault, nodes=nodes, to=to, for_us=for_us, on=on, **{"with": fields})
         return int(reply["id"])

@@ -5,6 +5,7 @@ use temblor_workloads::plan::Call;
 
 use super::conductor::Conductor;
 use super::order::{Event, Order, Outcome};
+use super::own_tests::suite::SuiteEvent;
 use super::schedule::ScheduleEntry;
 use crate::store::logged_errors::LoggedError;
 use crate::store::test_cases::Junit;
@@ -69,6 +70,7 @@ pub(crate) enum Input {
         junit: Option<Box<Junit>>,
         has_torn_assertion: bool,
     },
+    Suite(SuiteEvent),
     Traffic(Vec<Exchange>),
     /// Machines have opened or resumed connections, or faults have met data in flight.
     Connections(ConnectionReport),
@@ -236,11 +238,13 @@ impl Conductor<'_> {
             Input::TestFiles { execution, junit, has_torn_assertion } => {
                 self.own_tests.add_files(execution, junit, has_torn_assertion)
             }
+            Input::Suite(event) => self.handle_suite_event(now_ns, event),
             Input::Traffic(exchanges) => self.exchanged(&exchanges),
             Input::Connections(report) => self.connections.add(report),
             Input::Call(notice) => self.noticed_call(now_ns, notice),
             Input::SharedSocket => self.own_tests.note_bypass(),
             Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
+            Input::ForbiddenLine { node, hit } if self.layout.has_suite => self.server_logged(now_ns, node, hit),
             Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),
             Input::LoggedError { node, error } => self.take_logged_error(now_ns, node, error),
             Input::LastError { node, error } => self.set_error(node, error),

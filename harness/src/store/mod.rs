@@ -1,6 +1,7 @@
 //! What runs leave on disk: their folders, histories and logs, and exports of them.
 
 pub(crate) mod backtrace;
+pub(crate) mod case_lines;
 pub(crate) mod checker;
 pub(crate) mod crash_texts;
 pub(crate) mod crashes;

@@ -10,6 +10,7 @@ use std::path::Path;
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
+use super::case_lines::{CaseLine, LineEnd};
 use super::failure_kinds::FailureKind;
 use super::test_output::{TEXT_MAX, cause, crash, first_line, kind_with_causes, messages, without_frames};
 use crate::host::files::open_regular;
@@ -85,6 +86,25 @@ impl Junit {
         junit.read_path(path, 0);
         junit.name_suites();
         Some(junit)
+    }
+
+    /// The cases that a suite has printed.
+    pub fn of_lines(lines: &[CaseLine]) -> Self {
+        let case = |CaseLine { name, end }: &CaseLine| {
+            let end = match end {
+                LineEnd::Passed => CaseEnd::Passed,
+                LineEnd::Skipped => CaseEnd::Skipped,
+                LineEnd::Failed(text) => {
+                    // Where runners print the reason varies, so `fail-on` may match any of the lines.
+                    let cause = first_line(text.lines().next_back().unwrap_or_default());
+                    let texts = text.lines().map(|line| line.trim().to_owned()).collect();
+                    let kind = kind_with_causes(FailureKind::Assertion, text);
+                    CaseEnd::Failed(CaseFailure { message: cause.clone(), cause, texts, kind, crash: None })
+                }
+            };
+            Case { name: name.clone(), suite: String::new(), end }
+        };
+        Self { cases: lines.iter().map(case).collect(), ..Self::default() }
     }
 
     pub fn failed(&self) -> impl Iterator<Item = (&str, &CaseFailure)> {

@@ -28,6 +28,10 @@ impl System {
             None => kind.needs_disk(),
         };
         let usual = || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.unnamed_disk(plan));
+        // The kills of a suite are in no plan. `temblor up` decides by itself whether it has disks.
+        let converts_kills =
+            self.real().is_some_and(|real| real.description.converts_kills() && real.description.script.is_none());
+        let usual = || usual().or_else(|| converts_kills.then(|| self.described_disk(Disk::default())));
         let mut disk = plan.surroundings.disk.or_else(usual)?;
         disk.limit_bytes = disk.limit_bytes.or(self.real().and_then(|real| real.description.disk.limit));
         Some(disk)

@@ -264,6 +264,8 @@ fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
     let description = &real.description;
     // No node may crash by itself, and the system must serve again after the faults.
     let mut implied = vec!["survives", "recovers"];
+    // The servers of a suite are gone after the faults.
+    implied.retain(|name| *name != "recovers" || !description.has_suite());
     // A system that promises complete final reads or polls must not lose acknowledged data either.
     if description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete")) {
         implied.push("acknowledged-survives");

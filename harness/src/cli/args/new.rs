@@ -123,8 +123,9 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let about = "Run COMMAND once, and test the servers that it starts on localhost";
     let launch = clap::Arg::new("launch").long("launch").value_name("COMMAND").help(about);
     let launch = launch.conflicts_with_all(["library", "lang", "command", "from", "like", "s3", "protocol"]);
-    let about = "With --launch, a program that is a server [default: guessed]";
-    let server = clap::Arg::new("server").long("server").value_name("PROGRAM").requires("launch").help(about);
+    let about = "A server that --test or --launch starts [default with --launch: guessed]";
+    let server = clap::Arg::new("server").long("server").value_name("PROGRAM").help(about);
+    let server = server.conflicts_with_all(["library", "lang", "command", "from", "like", "s3", "protocol"]);
     let protocols = PROTOCOLS.map(|(name, _, help)| {
         let flag = clap::Arg::new(name).long(name).action(clap::ArgAction::SetTrue).group("protocol").help(help);
         flag.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"])

@@ -4,6 +4,7 @@ pub(crate) mod compose;
 mod launcher;
 mod protocols;
 mod s3;
+mod suite;
 mod system;
 
 use std::fs;
@@ -115,6 +116,9 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
         },
         NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
         NewWhat::System(args) if flags.system.launch.is_some() => launcher::system(args, &flags.system),
+        NewWhat::System(args) if !flags.system.servers.is_empty() => {
+            suite::system(args, flags.system.test.as_deref(), &flags.system.servers)
+        }
         NewWhat::System(args) if flags.system.is_library => system::library(args),
         NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
             (Some(bundled), ..) => system::like(args, bundled),

@@ -37,7 +37,16 @@ impl ProcessExecutor<'_> {
         if job == JobId::Test(1) {
             self.look_for_shared_socket();
         }
-        match self.request_for(job, node, admin) {
+        let is_test = matches!(admin, Admin::Test { .. });
+        let request = self.request_for(job, node, admin).and_then(|mut request| {
+            if let Request::Test { job: JobId::Test(id), program, .. } = &mut request
+                && is_test
+            {
+                program.command = self.begin_suite(*id, node, std::mem::take(&mut program.command))?;
+            }
+            Ok(request)
+        });
+        match request {
             Ok(request) => {
                 if !self.node_handles[node].request(&request) {
                     self.refuse(job, "the machine does not take requests".to_owned());
@@ -110,6 +119,7 @@ impl ProcessExecutor<'_> {
     /// If a finished job was a test, reports its assertions and JUnit results. Returns the end of the job's output.
     fn collect_test_results(&mut self, job: JobId, node: usize, output: String) -> String {
         let JobId::Test(id) = job else { return output };
+        self.end_suite(Some(id));
         let Some(test) = self.conductor.test_of(id) else { return output };
 
         let logs = self.setup.folder.file("nodes");
@@ -188,6 +198,7 @@ impl ProcessExecutor<'_> {
             }
         };
         self.apply(Input::JobEnded { job, outcome });
+        self.share_control();
     }
 
     fn refuse(&mut self, job: JobId, why: String) {

@@ -16,7 +16,8 @@ impl ProcessExecutor<'_> {
     /// because it times faults by bursts of packets.
     pub(super) fn read_traffic(&mut self) {
         let Network::Packets(network) = &self.network else { return };
-        if !self.conductor.tracks_test_traffic() && !self.conductor.follows_bursts() {
+        if !self.conductor.tracks_test_traffic() && !self.conductor.follows_bursts() && self.real_with_suite().is_none()
+        {
             return;
         }
 

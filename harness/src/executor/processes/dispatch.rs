@@ -90,6 +90,7 @@ impl ProcessExecutor<'_> {
                 self.apply(Input::Request { connection, line: request });
             }
             ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
+            ControllerEvent::Suite { execution, report } => self.handle_suite_report(execution, *report),
             ControllerEvent::Disk => self.report_disk_notices(),
             // temblor itself was suspended, and runs again. `HALTED` is the text for the history.
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
@@ -104,6 +105,8 @@ impl ProcessExecutor<'_> {
         for fault in self.traps.disarm_all(node) {
             self.notify(order::Event::Wrote(fault));
         }
+        // The only machine in a run with a suite is the suite's own.
+        self.end_suite(None);
         // An error of its disk may be why it ended.
         self.report_disk_notices();
         self.finish_logs(node);

@@ -74,6 +74,13 @@ pub enum ControllerEvent {
     },
     /// The connection with this number to the control socket has ended.
     Disconnected(u64),
+    /// The tracer of a suite has a report, and waits for the reply.
+    Suite {
+        /// The id of the suite's execution.
+        execution: u32,
+        /// The report.
+        report: Box<crate::testbed::launcher::suite::Report>,
+    },
     /// One of the in-memory disks that temblor serves has a notice.
     Disk,
     /// temblor itself was suspended, and has got SIGCONT.

@@ -45,6 +45,7 @@ mod signals;
 mod socket;
 mod solo;
 mod start_check;
+mod suite;
 mod teardown;
 mod traps;
 mod troubles;
@@ -69,7 +70,7 @@ pub(crate) use continuation::{Continuation, Past, Recorded};
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
-pub(crate) use launcher::{Survey, survey};
+pub(crate) use launcher::{SuiteServers, Survey, survey, survey_suite};
 pub use processor::Waits;
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
@@ -102,6 +103,7 @@ use network::Network;
 use node_handle::NodeHandle;
 use output::PausedNode;
 use socket::Socket;
+use suite::Suite;
 use traps::Traps;
 
 #[allow(deprecated, reason = "released names")]
@@ -182,6 +184,8 @@ struct ProcessExecutor<'a> {
     node_handles: Vec<NodeHandle>,
     /// The launcher of a real system, and the servers that it has started.
     launched: Launched,
+    /// The same for a test that starts the servers.
+    suite: Suite,
     /// The queue for events from the tasks around the run.
     sender: mpsc::Sender<ControllerEvent>,
     events: mpsc::Receiver<ControllerEvent>,
@@ -264,7 +268,9 @@ pub(crate) async fn run_in(
     // A script requests its faults during the run, so the plan does not show whether it needs clocks. It gets them if
     // the host allows that, unless the user passed `--plain`.
     let script = launch.real.as_ref().and_then(|real| real.description.script.as_ref());
-    let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
+    let has_suite = launch.real.as_ref().is_some_and(|real| real.description.has_suite());
+    let has_clocks =
+        plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && !has_suite && can_give_clocks());
     let mut socket = None;
     if let Some(setting) = setting
         && !tests.is_empty()
@@ -286,6 +292,7 @@ pub(crate) async fn run_in(
         clocks: Clocks::open(plan, has_clocks).context("failed to set up the clocks")?,
         node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
         launched: Launched::default(),
+        suite: Suite::of(launch.real.as_deref(), &plan.nodes),
         sender,
         events,
         paused_nodes: BTreeMap::new(),
@@ -365,6 +372,7 @@ impl ProcessExecutor<'_> {
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let resumes_earlier_run = self.recording.boots.is_some();
         if !resumes_earlier_run {
+            self.reuse_control();
             self.apply(Input::Begin);
         }
         if !self.launched.deferred.is_empty() {

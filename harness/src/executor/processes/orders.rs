@@ -73,6 +73,7 @@ impl<'a> ProcessExecutor<'a> {
     fn carry_out(&mut self, order: Order, aim: Option<&Aim>) {
         let ports = aim.map_or(&[][..], |aim| &aim.ports);
         match order {
+            Order::Start { node, .. } if self.suite.has(node) => self.start_server_node(node),
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.ask(node, request),
             // Process faults.
@@ -129,7 +130,7 @@ impl<'a> ProcessExecutor<'a> {
         self.read_last_lines(node);
         self.node_handles[node].boots += 1;
         self.network.unplug(node);
-        if let Some(disk) = self.disks.of(node) {
+        if let Some(disk) = self.disks.of(node).filter(|_| !self.suite.has(node) || self.has_exclusive_loan(node)) {
             disk.cut_power();
         }
     }
@@ -154,8 +155,10 @@ impl<'a> ProcessExecutor<'a> {
     /// Damages the files of a node that has just been killed. `synced` has the parts that are durable.
     fn damage(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>, mut synced: order::Synced) {
         let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
+        let file = aim.and_then(|aim| aim.file.as_deref());
         let mut files = match self.disks.of(node) {
-            Some(disk) => disk.damage(fault, kind, aim.and_then(|aim| aim.file.as_deref())),
+            _ if self.suite.has(node) => self.damage_loan(fault, node, kind, file),
+            Some(disk) => disk.damage(fault, kind, file),
             None => inflict(kind, &mut directory, &mut synced),
         };
         // A wipe also erases what the node's containers wrote outside its data directory.
@@ -345,6 +348,9 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Sends SIGKILL to a node, if it is running. Its exit arrives later as an event.
     pub(super) fn kill(&mut self, node: usize) {
+        if self.suite.has(node) {
+            return self.kill_server_node(node);
+        }
         let node_handle = &mut self.node_handles[node];
         if let Some(life) = &node_handle.life {
             node_handle.is_killed = true;
@@ -357,6 +363,9 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Sends SIGSTOP or SIGCONT, and begins to check the effect.
     fn signal(&mut self, fault: u32, node: usize, change: ExpectedState) {
+        if self.suite.has(node) {
+            return self.signal_server_node(fault, node, change);
+        }
         let Some(life) = self.node_handles[node].life.as_ref() else { return };
         let pid = life.pid;
         let output = Rc::clone(&life.output);

@@ -64,7 +64,9 @@ impl<'a> Sandbox<'a> {
         let Network::Packets(network) = network else { return Ok(None) };
         let Setup { plan, folder, .. } = *setup;
         let name = &plan.nodes[node];
-        let disk = disks.of(node);
+        // The machine of a suite has the disks of its servers.
+        let has_suite = launch.real.as_ref().is_some_and(|real| real.description.has_suite());
+        let disk = disks.of(node).filter(|_| !has_suite);
         let data = absolute(folder.data(name))?;
         let logs = data.parent().unwrap_or(Path::new("/")).to_owned();
         let Some(real) = &launch.real else {
@@ -104,7 +106,7 @@ impl<'a> Sandbox<'a> {
 
         let server = machine_spec.daemons.iter_mut().find_map(|daemon| daemon.environment.remove(SERVER_VARIABLE));
         let unset = real.unset();
-        let hosts = serde_json::to_string(&real.hosts(&plan.nodes))?;
+        let hosts = if has_suite { named_localhost(name) } else { serde_json::to_string(&real.hosts(&plan.nodes))? };
         let mut views = Vec::new();
         for other in real.description.nodes_read_by(name) {
             let Some(position) = plan.nodes.iter().position(|name| name == other) else {
@@ -134,8 +136,7 @@ impl<'a> Sandbox<'a> {
         machine_spec: &MachineSpec,
         unset: Vec<OsString>,
     ) -> io::Result<Self> {
-        // Its host name has to lead to the servers, wherever they run.
-        let hosts = serde_json::json!({ &machine_spec.name: ["localhost"] }).to_string();
+        let hosts = named_localhost(&machine_spec.name);
         Ok(Self { unset, hosts, ..Self::new(network, machine_spec)? })
     }
 
@@ -201,6 +202,11 @@ impl<'a> Sandbox<'a> {
         self.network.enclose(command.as_std_mut());
         Ok(command)
     }
+}
+
+/// The host names for the machine of a launcher or a suite. Its own one has to lead to the servers, wherever they run.
+fn named_localhost(machine: &str) -> String {
+    serde_json::json!({ machine: ["localhost"] }).to_string()
 }
 
 /// The spec of a machine without daemons, on which the node's own program takes the place of the adapter.

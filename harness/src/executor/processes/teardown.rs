@@ -26,7 +26,9 @@ impl ProcessExecutor<'_> {
         let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
         // `stop_programs` sends SIGTERM first, so that daemons flush the logs that are part of the history.
         self.stop_programs().await;
+        self.end_suite(None);
         self.end_processes().await;
+        self.remove_suite_files();
         let launcher_notes = self.end_launcher().await;
         let disk_full = self.free_space.error();
         if disk_full.is_some() {

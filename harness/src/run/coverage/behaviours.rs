@@ -290,6 +290,7 @@ impl Conductor<'_> {
         // the nodes to be ready (`from_first_start`), or never began.
         let is_prepared = self.layout.awaits_setup
             || self.layout.has_launcher
+            || self.layout.has_suite
             || self.layout.tests.iter().any(|test| test.when == When::Before);
         let has_plain_start =
             !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;

@@ -86,5 +86,5 @@ fn awaits_restart(fault: &Fault, cx: &Context<'_>) -> bool {
 
     let patience_ns = fault.for_us.map_or(START_WAIT_NS, |for_us| for_us * 500);
     let waited_ns = cx.now_ns.saturating_sub(cx.plan_origin_ns + due_us * 1_000);
-    !cx.nodes[node].is_up() && waited_ns < patience_ns
+    (!cx.nodes[node].is_up() || cx.nodes[node].is_vacant) && waited_ns < patience_ns
 }

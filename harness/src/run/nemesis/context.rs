@@ -120,6 +120,9 @@ impl<'a> Context<'a> {
     /// The node of a fault that needs it to be running.
     pub(super) fn running_target(&self, fault: &Fault) -> Result<usize, NotApplied> {
         let node = self.target(fault)?;
+        if self.nodes[node].is_vacant {
+            return Err(NotApplied(format!("{} has no server", self.name(node))));
+        }
         if self.nodes[node].is_up() {
             return Ok(node);
         }

@@ -125,6 +125,11 @@ impl Nemesis {
     fn begin(&mut self, fault: &Fault, cx: &mut Context<'_>) -> Result<RunningFault, NotApplied> {
         let others = &mut self.running;
         match &fault.fault {
+            kind if cx.layout.has_suite
+                && (fault.process().is_some() || kind.is_of_clock() || matches!(kind, Kind::Shutdown { .. })) =>
+            {
+                Err(NotApplied("the servers of a suite can't have this fault".to_owned()))
+            }
             _ if fault.process().is_some() => DaemonFault::begin(fault, others, cx).map(RunningFault::Daemon),
             kind if kind.changes_members() => Change::begin(fault, others, cx).map(RunningFault::Change),
             kind if kind.ends_lives() => Reboot::begin(fault, others, cx).map(RunningFault::Reboot),

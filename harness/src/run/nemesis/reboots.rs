@@ -114,7 +114,11 @@ impl Reboot {
             return Err(NotApplied(format!("{} is shutting down", cx.name(node))));
         }
 
-        let nodes = nodes_of(fault, cx)?;
+        let mut nodes = nodes_of(fault, cx)?;
+        nodes.retain(|node| !cx.nodes[*node].is_vacant);
+        if cx.layout.has_suite && (nodes.is_empty() || victim.is_some_and(|node| cx.nodes[node].is_vacant)) {
+            return Err(NotApplied("no server runs there".to_owned()));
+        }
         let first_up = nodes.iter().copied().find(|node| cx.nodes[*node].is_up());
         let target = victim.or(first_up).map(|node| cx.name(node));
         let is_of_power = matches!(kind, Kind::PowerFailure { .. });

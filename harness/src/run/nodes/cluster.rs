@@ -85,6 +85,10 @@ impl Conductor<'_> {
             let name = &self.layout.roles[role].name;
             claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
         }
+        // So are those of each cluster that a suite starts.
+        if let Some(name) = self.cluster_of_server(node) {
+            claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
+        }
         claim
     }
 }

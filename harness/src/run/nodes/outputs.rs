@@ -103,6 +103,7 @@ impl Conductor<'_> {
     }
 
     fn led(&mut self, node: usize, term: Option<u64>) {
+        self.note_leading_server(node);
         let role = self.layout.role_of(node);
         let latest = self.leaders.get(&role).copied();
         let rank = term.unwrap_or(latest.map_or(1, |(rank, _)| rank + 1));

@@ -73,6 +73,8 @@ pub struct ClusterNode {
     pub ended_daemon: Option<String>,
     /// Whether the history has a crash of one of its programs, in any life.
     pub has_crashed: bool,
+    /// Whether it is a node of a suite, and has no server that listens.
+    pub(in crate::run) is_vacant: bool,
     /// The latest error in its logs, if it is not ready.
     pub error: Option<String>,
     /// The forbidden lines of this life that are recorded, by whether they were excused.

@@ -48,7 +48,8 @@ impl Conductor<'_> {
     }
 
     pub(in crate::run) fn exchanged(&mut self, exchanges: &[Exchange]) {
-        for &Exchange { from, to, first_ns, last_ns } in exchanges {
+        for exchange @ &Exchange { from, to, first_ns, last_ns } in exchanges {
+            self.join_clusters(exchange);
             for (node, peer) in [(from, to), (to, from)] {
                 self.own_tests.contact.peers.entry(node).or_default().insert(peer);
                 self.own_tests.used(node, first_ns, last_ns);
@@ -64,6 +65,7 @@ impl Conductor<'_> {
         role.has_daemons
             || role.serves
             || of.test.is_unseen
+            || of.is_suite
             || self.scripts.has_faults()
             || of.contact_ns.is_none() && (self.own_tests.contact.has_bypass || !has_servers)
     }
@@ -71,8 +73,12 @@ impl Conductor<'_> {
     /// Whether a scene that has waited since this time waits on, because load has yet to use the system.
     pub(in crate::run) fn awaits_test_traffic(&self, since_ns: u64) -> bool {
         let load = || self.own_tests.executions.running.values().filter(|of| of.test.when == When::During);
-        let has_contact = self.own_tests.contact.latest_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
-            || load().any(|of| of.contact_ns.is_some() || self.is_unseen(of));
+        let has_contact = if self.layout.has_suite {
+            self.nodes.iter().any(|node| !node.is_vacant)
+        } else {
+            self.own_tests.contact.latest_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
+                || load().any(|of| of.contact_ns.is_some() || self.is_unseen(of))
+        };
         let mut hopeful = self.layout.tests.iter().filter(|test| {
             let role = &self.layout.roles[test.role];
             let is_due = test.manner == Manner::Free
@@ -111,6 +117,7 @@ impl Conductor<'_> {
         }
         match of.contact_ns {
             Some(_) => self.own_tests.contact.silent.remove(&of.test.name),
+            None if of.is_suite => false,
             None => self.own_tests.contact.silent.insert(of.test.name.clone()),
         };
         self.recorder.nemesis(Type::Info, "contact", &value);

@@ -10,7 +10,7 @@
 //! of tests polls `limit_executions`. Every execution ends in `conclude_execution`. `task.bound_ms` is the system's
 //! time to settle after the heal. A *script* is a user's program that requests faults and commands during the run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use temblor_checkers::status::ProcessStatus;
@@ -100,12 +100,15 @@ pub(in crate::run) struct Execution {
     pub has_failed_assertion: bool,
     /// Whether the file to which that SDK writes ends in half a line.
     pub has_torn_assertion: bool,
+    /// Whether the test starts its own servers, and its cases that have met only the faults that they asked for.
+    pub is_suite: bool,
+    pub asking: BTreeSet<String>,
 }
 
 impl Execution {
     /// Whether the execution is load that has met a fault, and so may fail without a violation.
     pub fn is_load(&self) -> bool {
-        self.test.when == When::During && !self.test.judges && self.is_disturbed
+        self.test.when == When::During && !self.test.judges && (self.is_disturbed || self.is_suite)
     }
 
     /// Whether this is a test during the faults that is meant to finish, and is still within its limit.
@@ -180,6 +183,14 @@ impl Conductor<'_> {
         if !test.fail_on.is_empty() {
             value["fail_on"] = true.into();
         }
+        let is_suite = self.layout.has_suite && matches!(origin, Origin::Test(_));
+        if is_suite {
+            value["suite"] = true.into();
+            if self.is_in_control() {
+                value["when"] = "control".into();
+            }
+            self.begin_suite();
+        }
         let admin = match origin {
             Origin::Test(slot) => Admin::Test { test: slot.test, server: self.server_of(slot), seed },
             Origin::Script { .. } => {
@@ -209,6 +220,8 @@ impl Conductor<'_> {
             junit: None,
             has_failed_assertion: false,
             has_torn_assertion: false,
+            is_suite,
+            asking: BTreeSet::new(),
         };
         self.own_tests.executions.running.insert(id, execution);
     }
@@ -358,7 +371,12 @@ impl Conductor<'_> {
 
         let mut value = execution.value.take();
         // `decide` chooses ok, fail or info, and adds the evidence to `value`.
-        let kind = self.own_tests.executions.results.decide(&execution, status, output, &mut value);
+        let is_control = execution.is_suite && self.is_in_control();
+        let kind = match execution.is_suite {
+            true if is_control => self.judge_control(&mut execution, status, output),
+            true => self.judge_suite(&mut execution, status, output, &mut value),
+            false => self.own_tests.executions.results.decide(&execution, status, output, &mut value),
+        };
         value["status"] = json!(status);
         value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
         // A cleanup after failed load is retried, so only the failure of its last attempt casts doubt on the run.
@@ -367,6 +385,12 @@ impl Conductor<'_> {
         }
         self.recorder.any_client(execution.client, kind, "test", &value, None);
 
+        if is_control {
+            return self.end_if_control_failed(&execution, output);
+        }
+        if execution.is_suite && self.task.plan.faults.is_empty() {
+            self.end_suite_early();
+        }
         if kind == Type::Fail {
             self.note_failed_execution(&execution, status, output);
         }
@@ -423,20 +447,25 @@ impl Conductor<'_> {
         }
     }
 
-    /// Marks the set-up as mistaken, and shows the output of the first test that failed before any fault.
-    fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
-        if self.own_tests.turns.has_mistake {
-            return;
-        }
-        self.own_tests.turns.has_mistake = true;
-
+    /// Adds the end of a test's output to the notes.
+    pub(super) fn show_output(&mut self, test: &str, node: usize, output: &str) {
         let name = self.name(node);
         let lines = Vec::from_iter(output.lines().filter(|line| !line.trim().is_empty()));
         for line in &lines[lines.len().saturating_sub(LINES_SHOWN)..] {
             self.report.notes.push(format!("{name} {test}: {line}"));
         }
         self.report.notes.push(format!("log: nodes/{name}.test-{test}.log"));
+    }
 
+    /// Marks the set-up as mistaken, and shows the output of the first test that failed before any fault.
+    fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
+        if self.own_tests.turns.has_mistake {
+            return;
+        }
+        self.own_tests.turns.has_mistake = true;
+        self.show_output(test, node, output);
+
+        let name = self.name(node);
         if self.layout.shares_localhost {
             return;
         }

@@ -5,6 +5,7 @@ mod background;
 mod contact;
 pub(super) mod executions;
 mod results;
+pub(crate) mod suite;
 mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use self::assertions::Assertions;
 use self::background::Background;
 use self::contact::Contact;
 use self::executions::Executions;
+use self::suite::Suite;
 use self::turns::Turns;
 use super::commands::Outbox;
 use super::conductor::Conductor;
@@ -31,6 +33,7 @@ pub(super) struct OwnTests {
     contact: Contact,
     assertions: Assertions,
     background: Background,
+    suite: Suite,
 }
 
 /// What the methods of [`OwnTests`] get of the rest of the run.

@@ -72,7 +72,9 @@ impl Results {
         // A crash is a signal such as SIGSEGV. The output is searched for one only if no failed case explains the
         // status. A fault of the test's own disk or clock (`is_degraded`) excuses a crash.
         let signal = signal(status, output);
-        let crash = crash(signal, if is_clean || has_failed_case { "" } else { output });
+        // A suite was not written for faults, and its output has the crashes of its servers.
+        let crash =
+            crash(signal, if is_clean || has_failed_case { "" } else { output }).filter(|_| !execution.is_suite);
         let has_crashed = crash.is_some() || junit.failed().any(|(_, failure)| failure.crash.is_some());
         let mut excuse = execution.excuse.clone();
         if excuse.is_none() && has_crashed && execution.is_degraded {
@@ -192,9 +194,11 @@ impl Results {
 
     /// Adds the failed cases to the value of the op, as far as they fit. Those that count come first.
     fn add_cases(&mut self, execution: &Execution, junit: &Junit, value: &mut Value) {
-        let (counting, mut others): (Vec<_>, Vec<_>) = junit
-            .failed()
-            .partition(|(name, failure)| failure.crash.is_some() || matches_fail_on(&execution.test, name, failure));
+        let (counting, mut others): (Vec<_>, Vec<_>) = junit.failed().partition(|(name, failure)| {
+            failure.crash.is_some()
+                || execution.asking.contains(*name)
+                || matches_fail_on(&execution.test, name, failure)
+        });
         for (name, failure) in &others {
             self.add_load(execution, name, &failure.cause, failure.kind);
         }
@@ -295,7 +299,7 @@ pub(super) fn has_reported_failure(test: &TestLayout, output: &str) -> bool {
 }
 
 /// The last line of an output that has one of these texts, and is neither quoted source code nor a runner's progress.
-fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
+pub(super) fn matching_line<'a, 't>(texts: impl Iterator<Item = &'t String>, output: &'a str) -> Option<&'a str> {
     // Patterns that match anything are ignored.
     let texts = Vec::from_iter(texts.filter(|text| !contains("", text)));
     output.lines().rfind(|line| {

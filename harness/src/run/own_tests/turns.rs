@@ -115,7 +115,7 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() {
             return self.begin_main_phase();
         }
-        self.own_tests.turns.queue = self.slots(|test| test.when == When::Before).into();
+        self.own_tests.turns.queue = self.slots(|test| test.when == When::Before || self.is_in_control()).into();
 
         // `Settled` commands run now too: one that never succeeds is a mistake, and must not be blamed on a fault.
         self.own_tests.turns.queue.extend(self.slots(|test| test.when == When::Settled));
@@ -142,6 +142,7 @@ impl Conductor<'_> {
             self.phases.enter(Phase::Over);
         } else if !self.run_next_in_turn() {
             self.begin_main_phase();
+            self.record_control();
         }
     }
 
@@ -191,6 +192,7 @@ impl Conductor<'_> {
     /// Ends the executions that have had their time, and begins those that run during the faults.
     pub(in crate::run) fn advance_tests(&mut self) {
         self.limit_executions();
+        self.look_for_planned_faults();
         if !self.is_in_main_phase() || self.own_tests.turns.is_closed || self.phases.is_in_first_start() {
             return;
         }
@@ -294,6 +296,9 @@ impl Conductor<'_> {
 
     fn execute_in(&mut self, slot: Slot) {
         let mut test = self.layout.tests[slot.test].clone();
+        if self.is_in_control() {
+            (test.when, test.judges) = (When::Before, false);
+        }
 
         // A test that doesn't judge gets a tighter limit once its duration is known, rounded up to the next whole ms.
         // If it hung on a dead connection, the next faults would meet no load.
@@ -379,10 +384,11 @@ impl Conductor<'_> {
     /// At the end of the plan, if tests have requested faults of their own: lets no more tests begin, and extends the
     /// main phase while one is still due to finish. Returns whether it was extended.
     pub(in crate::run) fn extend_for_scripted_tests(&mut self) -> bool {
-        self.own_tests.turns.is_closed |= self.scripts.has_faults();
+        let has_requests = self.scripts.has_faults() || self.suite_asks_for_faults();
+        self.own_tests.turns.is_closed |= has_requests;
         let is_running =
             self.own_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
-        let goes_on = is_running && self.scripts.has_faults() && !self.phases.is_plan_abandoned();
+        let goes_on = is_running && has_requests && !self.phases.is_plan_abandoned();
         if goes_on {
             self.phases.enter(Phase::Main(self.now_ns + POLL_NS));
         }

@@ -155,6 +155,7 @@ impl Conductor<'_> {
     pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.exempt_non_serving_nodes();
+        self.vacate_nodes();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
             self.begin_with_faults()
         } else {

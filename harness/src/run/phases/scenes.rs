@@ -154,6 +154,12 @@ impl Conductor<'_> {
         self.phases.current = Phase::Main(self.now_ns);
     }
 
+    /// Ends the main phase of a plan without faults, whose suite has run.
+    pub(in crate::run) fn end_suite_early(&mut self) {
+        self.phases.scenes.is_cut_short = true;
+        self.end_script();
+    }
+
     /// Skips the remaining scenes after a node exit that no fault explains, if that exit decides the verdict.
     pub(in crate::run) fn cut_short_for_exit(&mut self, node: usize) {
         let header = self.task.header;

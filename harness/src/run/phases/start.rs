@@ -202,7 +202,7 @@ impl Conductor<'_> {
         self.end_unstarted_run();
     }
 
-    fn end_unstarted_run(&mut self) {
+    pub(in crate::run) fn end_unstarted_run(&mut self) {
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phases.current = Phase::Over;
     }

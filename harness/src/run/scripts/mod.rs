@@ -28,6 +28,7 @@ use super::conductor::Conductor;
 use super::nemesis::{NotApplied, fault_ids};
 use super::nodes::state::Stage;
 use super::own_tests::executions::Origin;
+use super::own_tests::suite::REFUSAL;
 use super::phases::Phase;
 use super::recorder::Type;
 use super::schedule::ScheduleEntry;
@@ -214,6 +215,10 @@ impl Conductor<'_> {
 
     /// Checks a fault, and gives it an id.
     fn ask_for_fault(&mut self, injection: Injection) -> Result<u32, String> {
+        self.note_request_for_fault();
+        if self.is_in_control() {
+            return Err(REFUSAL.to_owned());
+        }
         if !self.is_in_main_phase() {
             let why = "faults are possible only between the tests before them and the heal";
             // A test that fails because of this refusal must not count against the system.
@@ -375,19 +380,25 @@ impl Conductor<'_> {
         };
         let role = self.layout.role_of(node);
 
-        json!({
+        let mut status = json!({
             "name": self.name(node),
             "role": self.layout.roles[role].name,
             "address": crate::testbed::machines::address(node).to_string(),
             "state": state,
             "leads": self.cluster().leader_of(role) == Some(node),
-        })
+        });
+        self.add_server_status(node, &mut status);
+        status
     }
 
     /// The index of the named node. `leader` means the leader of this role (group of like nodes).
     fn node_named(&self, name: &str, role: usize) -> Result<usize, String> {
         if name == "leader" {
             return self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
+        }
+
+        if let Some(node) = self.node_of_server(name) {
+            return node;
         }
 
         let nodes = &self.task.plan.nodes;
@@ -409,6 +420,9 @@ impl Conductor<'_> {
         // In `LagAfterTests`, the final tests are over, and the run waits to learn how busy the host was.
         if matches!(self.phases.current(), Phase::LagAfterTests(..) | Phase::Over) {
             return Err("the run is over".to_owned());
+        }
+        if self.layout.has_suite && self.layout.role(node).has_daemons {
+            return Err("the servers of a suite share its files and processes, so run the command yourself".to_owned());
         }
         if !self.nodes[node].is_up() {
             return Err(format!("{} is down", self.name(node)));

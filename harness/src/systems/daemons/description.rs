@@ -392,6 +392,7 @@ impl Description {
         // Fill in the fields that serde skips, since the checks rely on them.
         description.gather_roles(text)?;
         description.fix_launched_sizes();
+        description.make_suite_load(text);
         description.gather_replicas()?;
         description.gather_drawn(text)?;
         description.check(text)?;

@@ -193,13 +193,17 @@ impl Real {
         Ok(Program { name: process.name.clone(), command, environment })
     }
 
-    fn launched_on(&self, node: &str) -> &Process {
+    pub(super) fn launched_on(&self, node: &str) -> &Process {
         self.description.launched_in(self.role(node)).expect("only such a node gets a server").0
     }
 
     fn view(&self, logs: &Path, roots: &Roots, copy: Option<NodeCopy>) -> View {
-        let kept = self.folder.iter().chain(self.chosen_files()).cloned().collect();
-        View { logs: logs.to_owned(), roots: roots.clone(), kept, copy }
+        View { logs: logs.to_owned(), roots: roots.clone(), kept: self.kept_paths(), copy }
+    }
+
+    /// The paths of the host that have to stay visible, even in a temporary folder.
+    pub(super) fn kept_paths(&self) -> Vec<PathBuf> {
+        self.folder.iter().chain(self.chosen_files()).cloned().collect()
     }
 
     fn paths_of_launcher(&self) -> String {

@@ -40,6 +40,9 @@ pub(crate) struct Layout {
     pub has_event_logs: bool,
     /// Whether a launcher has started the servers before the run begins.
     pub has_launcher: bool,
+    /// Whether the test starts the servers, and whether its kills become power failures.
+    pub has_suite: bool,
+    pub converts_kills: bool,
     /// Whether all machines have one localhost.
     pub shares_localhost: bool,
     /// Whether client machines have ports of servers on their localhost.
@@ -135,6 +138,8 @@ impl Layout {
             awaits_setup: false,
             has_event_logs: false,
             has_launcher: false,
+            has_suite: false,
+            converts_kills: false,
             shares_localhost: false,
             forwards_ports: false,
             requests: BTreeMap::new(),
@@ -214,6 +219,8 @@ impl Description {
             awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
             has_event_logs: self.process.iter().any(|process| process.has_ordered_events()),
             has_launcher: self.launcher.is_some(),
+            has_suite: self.has_suite(),
+            converts_kills: self.converts_kills() && plan.surroundings.disk.is_some(),
             shares_localhost: self.shares_localhost(),
             forwards_ports: !self.forwarded_ports().is_empty(),
             requests: self.request_layouts(&plan.workload),

@@ -117,9 +117,11 @@ impl Real {
             zone: Arc::new(Zone::new(names.iter().zip((0..).map(address)), &self.hosts(names))),
             clients: (0..names.len()).filter(is_client).collect(),
             ports,
-            shared: description
-                .shares_localhost()
-                .then(|| Arc::new(SharedLocalhost::new(names.len(), self.has_launcher()))),
+            shared: description.shares_localhost().then(|| {
+                // The machine of a suite is the last node, and needs as many ports as that of a launcher.
+                let has_suite = description.has_suite();
+                Arc::new(SharedLocalhost::new(names.len() - usize::from(has_suite), has_suite || self.has_launcher()))
+            }),
         }
     }
 }

@@ -42,6 +42,7 @@ mod roles;
 mod servers;
 mod site;
 mod start_hints;
+mod suite;
 mod tail;
 pub(crate) mod test_commands;
 mod upgrades;

@@ -33,9 +33,12 @@ pub struct Process {
     /// further arguments.
     #[serde(default)]
     pub command: Vec<String>,
-    /// The patterns of the commands by which the launcher starts the daemon.
+    /// The patterns of the commands by which the launcher or the suite starts the daemon.
     #[serde(rename = "started-as")]
     pub(super) started_as: Option<StartedAs>,
+    /// Where a server of a suite keeps its files.
+    #[serde(rename = "data-folder")]
+    pub(super) data_folder: Option<String>,
     /// How the arguments of such a daemon change for a restart.
     #[serde(default, rename = "on-restart")]
     pub(super) on_restart: OnRestart,
@@ -238,6 +241,10 @@ impl Description {
 
     /// Whether a run stops the daemons at its end, to read what they log while they shut down.
     pub(super) fn reads_logs_to_the_end(&self) -> bool {
+        // The servers of a suite have ended by then.
+        if self.has_suite() {
+            return false;
+        }
         let has_only_logs = self.adapters().next().is_none() && (!self.has_tests() || self.script.is_some());
         self.process.iter().any(|daemon| {
             let logs_leader = !daemon.leader.is_empty();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -53,17 +53,21 @@ pub(crate) fn mount_and_send(data: &Path, socket: RawFd, flags: MsFlags) -> io::
     let options = format!("fd={descriptor},rootmode=40000,user_id={user},group_id={group},default_permissions");
     let flags = flags | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     nix::mount::mount(Some("temblor"), data, Some("fuse"), flags, Some(options.as_str()))?;
-    let descriptors = [descriptor];
-    let bytes = [IoSlice::new(b"!")];
-    let rights = [ControlMessage::ScmRights(&descriptors)];
-    sendmsg::<()>(socket, &bytes, &rights, MsgFlags::empty(), None)?;
+    send(socket, device.as_fd())?;
     // Only the harness may keep the device open: when it dies, every call on the disk has to end.
     drop(device);
     Ok(())
 }
 
+/// Sends a descriptor on a Unix socket.
+pub(crate) fn send(socket: RawFd, descriptor: BorrowedFd<'_>) -> io::Result<()> {
+    let descriptors = [descriptor.as_raw_fd()];
+    sendmsg::<()>(socket, &[IoSlice::new(b"!")], &[ControlMessage::ScmRights(&descriptors)], MsgFlags::empty(), None)?;
+    Ok(())
+}
+
 /// The harness's side of that; `None` if the machine has ended before.
-pub(super) fn receive(socket: &UnixStream) -> Option<OwnedFd> {
+pub(crate) fn receive(socket: &UnixStream) -> Option<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut rights = RecvAncillaryBuffer::new(&mut space);
     let call = || recvmsg(socket, &mut [IoSliceMut::new(&mut [0])], &mut rights, RecvFlags::CMSG_CLOEXEC);

@@ -11,11 +11,13 @@
 //! the program may be an interpreter, and its other uses have to run in place.
 
 mod activity;
+mod data_folder;
 pub(crate) mod files;
 mod host_check;
 mod pattern;
 mod server;
 mod stand_in;
+pub(crate) mod suite;
 mod tracee;
 mod tracer;
 mod view;
@@ -30,10 +32,11 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use activity::Activity;
+pub(crate) use data_folder::DataFolder;
 pub(crate) use host_check::examine_contained;
 pub(crate) use pattern::{Pattern, edited, is_interpreter, tokens};
 pub(crate) use server::{SERVER_VARIABLE, ServerStart};
-pub(crate) use tracer::LauncherJob;
+pub(crate) use tracer::{LauncherJob, machine_spec};
 pub(crate) use view::{NodeCopy, View};
 pub(crate) use workspace::{Roots, Workspace};
 
@@ -56,6 +59,8 @@ pub(crate) enum Report {
     Listeners(Vec<Listener>),
     /// In a survey: the launcher has run a command for the first time.
     NewCommand,
+    /// In the survey of a suite: it has started a server, so that this many with its pattern run. `data_folder` is a guess.
+    Server { pattern: usize, running: usize, arguments: Vec<String>, data_folder: Option<usize> },
 }
 
 /// A program of the launcher that has open ports.
@@ -111,6 +116,7 @@ pub(crate) fn run_if_asked(verb: &str, mut words: impl Iterator<Item = String>) 
         tracer::VERB => |json, _| tracer::main(&serde_json::from_str(json)?),
         stand_in::VERB => |json, command| stand_in::main(serde_json::from_str(json)?, command),
         server::VERB => |json, _| server::main(&serde_json::from_str(json)?),
+        _ if let Some(main) = suite::main_of(verb) => main,
         _ => return,
     };
     let Some(json) = words.next().filter(|json| json.starts_with('{')) else { return };

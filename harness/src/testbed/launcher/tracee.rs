@@ -1,16 +1,30 @@
-//! A traced process that has stopped right after an `exec`, before the first instruction of its new program.
+//! Traced processes. A [`Tracee`] has stopped right after an `exec`, before the first instruction of its new program.
 //!
 //! Its stack then has the number of arguments, their addresses, those of the environment, and the auxiliary vector (see the System V ABI).
 
 // nix can't pass on a real-time signal, and has no PTRACE_LISTEN.
 #![allow(unsafe_code)]
 
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, exit};
 
+use anyhow::{Context as _, Result};
+use nix::fcntl::OFlag;
 use nix::libc;
-use nix::sys::ptrace::{self, AddressType};
-use nix::unistd::Pid;
+use nix::sys::ptrace::{self, AddressType, Options};
+use nix::unistd::{Pid, pipe2};
 
+pub(super) use self::processor::system_call;
+use super::{Match, Pattern};
+use crate::host::containment::fork;
+use crate::host::terminal::note;
+
+/// The exit code of a shell for a command that it can't start.
+const NOT_FOUND: i32 = 127;
+/// The position of `startstack` in /proc/PID/stat, counted from the field after the program's name.
+const START_OF_STACK: usize = 25;
 const WORD: u64 = 8;
 /// Words that are written lie this far below the stack pointer at most. The kernel has mapped much more.
 const SCRATCH: u64 = 16 << 10;
@@ -51,21 +65,28 @@ impl Tracee {
         Ok(all)
     }
 
+    /// The first of these patterns that its command matches, with its program and its arguments.
+    pub fn find<'a>(
+        &self,
+        patterns: impl Iterator<Item = &'a Pattern> + Clone,
+    ) -> io::Result<Option<(Match, String, Vec<String>)>> {
+        let program = self.program()?;
+        if !patterns.clone().any(|pattern| pattern.may_match(&program)) {
+            return Ok(None);
+        }
+        let arguments = self.arguments(&program)?;
+        let found = patterns.enumerate().find_map(|(position, pattern)| {
+            Some(Match { pattern: position, number: pattern.find(&program, arguments.get(1..)?)? })
+        });
+        Ok(found.map(|found| (found, program, arguments)))
+    }
+
     /// Makes the process run another command once it continues: `words`, followed by the last `kept` of its arguments.
     pub fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
         let arguments = self.argument(self.argument_count - kept as u64) - words.len() as u64 * WORD;
-        let first_text = self.stack - SCRATCH;
-        let mut next = first_text;
-        for (at, word) in (0..).zip(words) {
-            write(self.pid, arguments + at * WORD, next)?;
-            let mut bytes = word.as_bytes().to_vec();
-            bytes.resize((bytes.len() + 1).next_multiple_of(WORD as usize), 0);
-            for chunk in bytes.as_chunks().0 {
-                write(self.pid, next, u64::from_ne_bytes(*chunk))?;
-                next += WORD;
-            }
-        }
-        processor::call_execve(self.pid, [first_text, arguments, self.environment()])
+        let texts = self.stack - SCRATCH;
+        write_words(self.pid, words, arguments, texts)?;
+        processor::call_execve(self.pid, [texts, arguments, self.environment()])
     }
 
     fn argument(&self, position: u64) -> u64 {
@@ -90,6 +111,58 @@ impl Tracee {
         }
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
+}
+
+/// Starts a command whose threads and descendants are all traced. Its process calls `prepare` first.
+pub(super) fn start_traced(
+    mut command: Command,
+    options: Options,
+    prepare: impl FnOnce() -> io::Result<()>,
+) -> Result<Pid> {
+    let (traced, tracing) = pipe2(OFlag::O_CLOEXEC)?;
+    let Some(root) = fork()? else {
+        drop(tracing);
+        if File::from(traced).read(&mut [0])? == 1 {
+            let error = prepare().err().unwrap_or_else(|| command.exec());
+            note(&format!("error: failed to start {}: {error}", command.get_program().display()));
+        }
+        exit(NOT_FOUND);
+    };
+
+    let children = Options::PTRACE_O_TRACEFORK | Options::PTRACE_O_TRACEVFORK | Options::PTRACE_O_TRACECLONE;
+    ptrace::seize(root, options | children | Options::PTRACE_O_TRACEEXEC)
+        .with_context(|| format!("failed to trace {}", command.get_program().display()))?;
+    File::from(tracing).write_all(b"!")?;
+    Ok(root)
+}
+
+/// Makes any stopped thread execute a command without an environment, once it continues. That destroys its program.
+pub(super) fn replace(thread: Pid, words: &[String]) -> io::Result<()> {
+    // The thread's own stack may be tiny, so the words go on the first one of its process.
+    let stat = fs::read(format!("/proc/{thread}/stat"))?;
+    let fields = String::from_utf8_lossy(stat.rsplit(|byte| *byte == b')').next().unwrap_or_default());
+    let stack = fields.split_whitespace().nth(START_OF_STACK).and_then(|field| field.parse::<u64>().ok());
+    let arguments = stack.and_then(|stack| stack.checked_sub(SCRATCH)).ok_or(io::ErrorKind::NotFound)?;
+
+    let end = arguments + words.len() as u64 * WORD;
+    write(thread, end, 0)?;
+    write_words(thread, words, arguments, end + WORD)?;
+    processor::call_execve(thread, [end + WORD, arguments, end])
+}
+
+/// Writes texts from the address `texts` on, and the list of their addresses to `list`.
+fn write_words(pid: Pid, words: &[String], list: u64, texts: u64) -> io::Result<()> {
+    let mut next = texts;
+    for (at, word) in (0..).zip(words) {
+        write(pid, list + at * WORD, next)?;
+        let mut bytes = word.as_bytes().to_vec();
+        bytes.resize((bytes.len() + 1).next_multiple_of(WORD as usize), 0);
+        for chunk in bytes.as_chunks().0 {
+            write(pid, next, u64::from_ne_bytes(*chunk))?;
+            next += WORD;
+        }
+    }
+    Ok(())
 }
 
 /// Lets a stopped process go on, with this signal unless that is 0. It may have been killed meanwhile.
@@ -129,8 +202,17 @@ mod processor {
     pub fn call_execve(pid: Pid, arguments: [u64; 3]) -> io::Result<()> {
         let mut registers = ptrace::getregs(pid)?;
         [registers.rdi, registers.rsi, registers.rdx] = arguments;
+        // An interrupted system call must not be restarted, and the code must not reach into the next page.
+        (registers.orig_rax, registers.rax) = (u64::MAX, 0);
+        registers.rip &= !7;
         write(pid, registers.rip, u64::from_ne_bytes(CODE))?;
         Ok(ptrace::setregs(pid, registers)?)
+    }
+
+    /// The number and the first arguments of the system call at which a thread has stopped.
+    pub fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
+        let registers = ptrace::getregs(thread)?;
+        Ok((registers.orig_rax.cast_signed(), [registers.rdi, registers.rsi, registers.rdx]))
     }
 }
 
@@ -149,8 +231,15 @@ mod processor {
         let mut registers = ptrace::getregs(pid)?;
         [registers.regs[3], registers.regs[1], registers.regs[2]] = arguments;
         registers.regs[8] = libc::SYS_execve as u64;
+        // Only at another address does the kernel leave an interrupted system call alone.
+        registers.pc = (registers.pc & !7) ^ 8;
         write(pid, registers.pc, CODE)?;
         Ok(ptrace::setregs(pid, registers)?)
+    }
+
+    pub fn system_call(thread: Pid) -> io::Result<(i64, [u64; 3])> {
+        let registers = ptrace::getregs(thread)?.regs;
+        Ok((registers[8].cast_signed(), [registers[0], registers[1], registers[2]]))
     }
 }
 
@@ -159,6 +248,10 @@ mod processor {
     use super::{Pid, io};
 
     pub fn stack_pointer(_: Pid) -> io::Result<u64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn system_call(_: Pid) -> io::Result<(i64, [u64; 3])> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -4,15 +4,14 @@
 //! its stdin ends. In a *survey* the servers run in place, and it reports which of them listen.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus, exit};
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use nix::fcntl::OFlag;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -22,10 +21,10 @@ use nix::unistd::{Pid, pipe2};
 use serde::{Deserialize, Serialize};
 
 use super::activity::{self, Activity};
-use super::tracee::{Tracee, keep_stopped, resume};
-use super::{LAUNCHER, Listener, Match, Pattern, Report, View, Workspace, command_of, stand_in};
-use crate::host::containment::{ANY, Wait, fork, reap, status_text};
-use crate::host::terminal::{note, stderr_for_child, unfiltered};
+use super::tracee::{Tracee, keep_stopped, resume, start_traced};
+use super::{LAUNCHER, Listener, Pattern, Report, View, Workspace, command_of, stand_in};
+use crate::host::containment::{ANY, Wait, reap, status_text};
+use crate::host::terminal::{stderr_for_child, unfiltered};
 use crate::testbed::machines::control::line;
 use crate::testbed::machines::{MachineSpec, Program, watch_children};
 
@@ -34,8 +33,6 @@ pub(super) const VERB: &str = "launcher";
 pub(super) const INPUT_MODE: u32 = 0o400;
 /// How often the launcher's activity is looked at, in ms.
 const LOOK_MS: u8 = 10;
-/// The exit code of a shell for a command that it can't start.
-const NOT_FOUND: i32 = 127;
 
 /// What the tracer has to run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,16 +68,20 @@ struct Survey {
 impl LauncherJob {
     /// The machine that runs the launcher with these variables.
     pub fn machine_spec(&self, environment: BTreeMap<String, String>) -> io::Result<MachineSpec> {
-        let logs = self.view.logs.clone();
-        Ok(MachineSpec {
-            name: LAUNCHER.to_owned(),
-            hosts: BTreeMap::new(),
-            data: Workspace::folder_in(&logs),
-            logs,
-            preparations: Vec::new(),
-            daemons: Vec::new(),
-            adapter: Program { name: LAUNCHER.to_owned(), command: command_of(VERB, self)?, environment },
-        })
+        Ok(machine_spec(self.view.logs.clone(), command_of(VERB, self)?, environment))
+    }
+}
+
+/// A machine that only runs a tracer.
+pub(crate) fn machine_spec(logs: PathBuf, command: Vec<String>, environment: BTreeMap<String, String>) -> MachineSpec {
+    MachineSpec {
+        name: LAUNCHER.to_owned(),
+        hosts: BTreeMap::new(),
+        data: Workspace::folder_in(&logs),
+        logs,
+        preparations: Vec::new(),
+        daemons: Vec::new(),
+        adapter: Program { name: LAUNCHER.to_owned(), command, environment },
     }
 }
 
@@ -108,24 +109,11 @@ pub(super) fn main(job: &LauncherJob) -> Result<()> {
 fn start(job: &LauncherJob) -> Result<(Pid, OwnedFd)> {
     let (input, writer) = pipe2(OFlag::O_CLOEXEC)?;
     fchmod(&input, Mode::from_bits_truncate(INPUT_MODE))?;
-    let (traced, tracing) = pipe2(OFlag::O_CLOEXEC)?;
-    let Some(root) = fork()? else {
-        drop(tracing);
-        if File::from(traced).read(&mut [0])? == 0 {
-            exit(NOT_FOUND);
-        }
-        let mut command = Command::new(&job.command[0]);
-        command.args(&job.command[1..]).current_dir(&job.folder).env("PWD", &job.folder);
-        // This process's own stdout is for its reports.
-        let error = command.stdin(input).stdout(stderr_for_child()).exec();
-        note(&format!("error: failed to start {}: {error}", job.command[0]));
-        exit(NOT_FOUND);
-    };
-
-    let children = Options::PTRACE_O_TRACEFORK | Options::PTRACE_O_TRACEVFORK | Options::PTRACE_O_TRACECLONE;
-    ptrace::seize(root, children | Options::PTRACE_O_TRACEEXEC).context("failed to trace the launcher")?;
-    File::from(tracing).write_all(b"!")?;
-    Ok((root, writer))
+    let mut command = Command::new(&job.command[0]);
+    command.args(&job.command[1..]).current_dir(&job.folder).env("PWD", &job.folder);
+    // This process's own stdout is for its reports.
+    command.stdin(input).stdout(stderr_for_child());
+    Ok((start_traced(command, Options::empty(), || Ok(()))?, writer))
 }
 
 impl Tracer {
@@ -184,21 +172,16 @@ impl Tracer {
 
     fn handle_exec(&mut self, pid: Pid) -> io::Result<()> {
         let tracee = Tracee::new(pid)?;
-        let program = tracee.program()?;
         if let Some(survey) = &mut self.survey {
+            let program = tracee.program()?;
             let arguments = tracee.arguments(&program)?.into_iter().skip(1);
             survey.note_command(pid, [program].into_iter().chain(arguments).collect());
             return Ok(());
         }
-        if self.stand_ins.contains(&pid) || !self.patterns.iter().any(|pattern| pattern.may_match(&program)) {
-            return Ok(());
-        }
 
-        let arguments = tracee.arguments(&program)?;
-        let found = self.patterns.iter().enumerate().find_map(|(position, pattern)| {
-            Some(Match { pattern: position, number: pattern.find(&program, arguments.get(1..)?)? })
-        });
-        if let Some(found) = found {
+        if !self.stand_ins.contains(&pid)
+            && let Some((found, program, arguments)) = tracee.find(self.patterns.iter())?
+        {
             tracee.redirect(&[command_of(stand_in::VERB, &found)?, vec![program]].concat(), arguments.len())?;
             self.stand_ins.insert(pid);
             self.stand_in_count += 1;
@@ -273,7 +256,7 @@ impl Survey {
     }
 }
 
-fn report(report: &Report) {
+pub(super) fn report(report: &Report) {
     let mut out = unfiltered().0;
     // Without the controller, the machine is about to end.
     let _ = out.write_all(&line(report)).and_then(|()| out.flush());

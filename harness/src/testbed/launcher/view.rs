@@ -46,6 +46,11 @@ impl View {
     /// Moves this process into a mount namespace with this view.
     pub(super) fn enter(&self) -> Result<()> {
         become_user(user_inside(), CloneFlags::CLONE_NEWNS).map_err(|refusal| anyhow!("{refusal}"))?;
+        self.mount()
+    }
+
+    /// The same for a process that has a mount namespace of its own already.
+    pub(super) fn mount(&self) -> Result<()> {
         let workspace = Workspace::folder_in(&self.logs);
         let own = self.copy.as_ref().map_or(&workspace, |copy| &copy.data);
         for path in self.copy.iter().flat_map(|copy| &copy.mounts) {

@@ -44,6 +44,11 @@ impl Workspace {
     /// Creates one for a launcher that starts in `folder`.
     pub fn create(logs: &Path, folder: &Path) -> Result<Self> {
         ensure!(has_own_mounts(), "a launcher needs temblor's own mount namespace; see `temblor doctor`");
+        Self::create_here(logs, folder)
+    }
+
+    /// The same in the mount namespace that this process has made for itself.
+    pub(super) fn create_here(logs: &Path, folder: &Path) -> Result<Self> {
         let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
         let is_project = |above: &&Path| above.join(".git").exists() && home.as_deref() != Some(above);
         let project = folder.ancestors().find(is_project).unwrap_or(folder).to_owned();
@@ -58,7 +63,7 @@ impl Workspace {
         }
         workspace.overlay(PROJECT, &project).with_context(|| {
             let needs = "that needs overlayfs, Linux 5.11, and a directory without mounts below it";
-            format!("failed to give the launcher a private copy of {} ({needs})", project.display())
+            format!("failed to make a private copy of {} ({needs})", project.display())
         })?;
 
         // Few launchers write to the home directory, so one with mounts below it stays as it is.

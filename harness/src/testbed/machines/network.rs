@@ -4,6 +4,7 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::io;
+use std::os::fd::OwnedFd;
 
 use serde_json::{Value, json};
 use temblor_workloads::plan::Kind;
@@ -56,7 +57,7 @@ impl MachineNetwork {
         let router = Router::start(Switch::new(settings), clock).map_err(refused)?;
         let places = RefCell::new((0..machines).map(|_| None).collect());
         let network = Self { router, center, services, places, clock, calls: OnceCell::new() };
-        (0..machines).try_for_each(|machine| network.plug_in(machine)).map_err(refused)?;
+        (0..machines).try_for_each(|machine| network.plug_in(machine, None)).map_err(refused)?;
         Ok(network)
     }
 
@@ -66,7 +67,7 @@ impl MachineNetwork {
     /// The system refuses it.
     pub fn begin_life(&self, machine: usize) -> io::Result<Namespace> {
         if !self.places.borrow()[machine].as_ref().is_some_and(|place| place.is_fresh) {
-            self.plug_in(machine)?;
+            self.plug_in(machine, None)?;
         }
         let mut places = self.places.borrow_mut();
         let place = places[machine].as_mut().expect("it is plugged in");
@@ -74,10 +75,15 @@ impl MachineNetwork {
         place.namespace.another()
     }
 
-    fn plug_in(&self, machine: usize) -> io::Result<()> {
-        let Veth { namespace, tap } = Veth::lay(machine, &self.center, &self.services)?;
+    /// Restarts a machine with the empty namespace that its process has created.
+    pub(crate) fn adopt(&self, machine: usize, namespace: &OwnedFd) -> io::Result<()> {
+        self.plug_in(machine, Some(namespace))
+    }
+
+    fn plug_in(&self, machine: usize, given: Option<&OwnedFd>) -> io::Result<()> {
+        let Veth { namespace, tap } = Veth::lay_in(given, machine, &self.center, &self.services)?;
         self.router.with(|board| board.plug(machine, Some(tap)));
-        self.places.borrow_mut()[machine] = Some(Place { namespace, is_fresh: true });
+        self.places.borrow_mut()[machine] = Some(Place { namespace, is_fresh: given.is_none() });
         Ok(())
     }
 

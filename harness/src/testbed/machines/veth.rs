@@ -84,6 +84,11 @@ impl Namespace {
     /// Moves this thread into a new one.
     fn enter_new() -> io::Result<Self> {
         unshare(CloneFlags::CLONE_NEWNET)?;
+        Self::take_over()
+    }
+
+    /// Sets up the empty one in which this thread is.
+    fn take_over() -> io::Result<Self> {
         // No addresses but those that are given, and no questions for routers. Where the kernel has no IPv6 this fails.
         for (setting, value) in [("addr_gen_mode", "1"), ("router_solicitations", "0"), ("accept_ra", "0")] {
             let _ = fs::write(format!("/proc/sys/net/ipv6/conf/default/{setting}"), value);
@@ -106,10 +111,23 @@ impl Veth {
     /// Creates the network for the machine at this position, with a veth pair to the router's namespace. This takes some
     /// milliseconds.
     pub(super) fn lay(position: usize, router: &Namespace, services: &NetworkServices) -> io::Result<Self> {
+        Self::lay_in(None, position, router, services)
+    }
+
+    /// The same in an empty namespace that some process has created, if there is one.
+    pub(super) fn lay_in(
+        given: Option<&OwnedFd>,
+        position: usize,
+        router: &Namespace,
+        services: &NetworkServices,
+    ) -> io::Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(ROUTER_ENDS);
         let index = COUNT.fetch_add(1, Ordering::Relaxed);
         let namespace = aside(|| {
-            let namespace = Namespace::enter_new()?;
+            let namespace = match given {
+                Some(given) => setns(given, CloneFlags::CLONE_NEWNET).map(|()| Namespace::take_over())??,
+                None => Namespace::enter_new()?,
+            };
             // Allows ports below 1024 for an ordinary user.
             let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
             let netlink = Netlink::open()?;

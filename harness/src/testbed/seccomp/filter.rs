@@ -69,6 +69,11 @@ impl Rule {
         Self { action: libc::SECCOMP_RET_ERRNO, ..Self::hold(abi, number) }
     }
 
+    /// Stops the caller for its tracer.
+    pub fn trace(abi: Abi, number: i64) -> Self {
+        Self { action: libc::SECCOMP_RET_TRACE, ..Self::hold(abi, number) }
+    }
+
     /// Only if the bits of this mask have this value in the lower half of an argument.
     pub fn with_argument(self, position: usize, mask: u32, value: u32) -> Self {
         self.with(Test { mask, ..Test::equal(argument(position), value) })

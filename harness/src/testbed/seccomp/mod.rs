@@ -73,6 +73,11 @@ pub(crate) fn ignore_changes_of_identity() -> io::Result<()> {
     apply(&Vec::from_iter(calls.into_iter().map(|number| Rule::ignore(Abi::Native, number))), 0).map(drop)
 }
 
+/// Applies rules that need no listener to this process and its future descendants.
+pub(crate) fn trace(rules: &[Rule]) -> io::Result<()> {
+    apply(rules, 0).map(drop)
+}
+
 /// Adds a filter to this process. Returns what the kernel does.
 fn apply(rules: &[Rule], flags: libc::c_ulong) -> io::Result<libc::c_long> {
     let mut code = filter::compile(rules)?;

@@ -4,7 +4,7 @@ mod servers;
 
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, absolute};
+use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -42,19 +42,14 @@ enum Client<'a> {
 
 pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> {
     let folder = target_folder(args);
-    let path = folder.join(format!("{}.toml", args.name));
-    if path.exists() {
-        return Err(usage(format!(
-            "{} already exists and will not be overwritten; choose another directory",
-            path.display()
-        )));
-    }
+    let path = vacant_path(&folder, &args.name)?;
     let command = words_of(flags.launch.as_deref().unwrap_or_default());
     note(&format!(
         "running `{}` once, in a private copy of the project",
         harmless(flags.launch.as_deref().unwrap_or_default())
     ));
-    let survey = run_once(command.clone(), &folder)?;
+    let survey =
+        run_once(&folder, |logs, path| block_on(survey(command.clone(), &std::env::current_dir()?, logs, path)))?;
     let (servers, others) = choose(groups(&survey.listeners), &flags.servers)?;
 
     let client = match flags.test.as_deref() {
@@ -85,13 +80,25 @@ pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> 
     Ok(Exit::Clean)
 }
 
-/// Runs the launcher in the current folder. Its machine keeps its files in the new one meanwhile.
-fn run_once(command: Vec<String>, folder: &Path) -> Result<Survey> {
+/// The path of the new description. It is checked before the user has to wait for a command.
+pub(super) fn vacant_path(folder: &Path, name: &str) -> Result<PathBuf> {
+    let path = folder.join(format!("{name}.toml"));
+    if path.exists() {
+        return Err(usage(format!(
+            "{} already exists and will not be overwritten; choose another directory",
+            path.display()
+        )));
+    }
+    Ok(path)
+}
+
+/// Calls `survey` with a folder for its machine's files, which lies in the new one meanwhile, and with the `PATH` of its command.
+pub(super) fn run_once<T>(folder: &Path, survey: impl FnOnce(&Path, String) -> Result<T>) -> Result<T> {
     let is_new = !folder.exists();
     fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     let logs = tempfile::Builder::new().prefix(".launch-").tempdir_in(absolute(folder)?)?;
     let path = format!("{}:{SYSTEM_PATH}", std::env::var("PATH").unwrap_or_default());
-    let survey = block_on(survey(command, &std::env::current_dir()?, logs.path(), path));
+    let survey = survey(logs.path(), path);
     drop(logs);
     if is_new {
         fs::remove_dir(folder)?;

@@ -6,7 +6,7 @@
 mod ending;
 mod process;
 mod progress;
-mod slots;
+pub(super) mod slots;
 mod stand_ins;
 mod survey;
 
@@ -33,7 +33,7 @@ use process::{LauncherProcess, hint};
 use progress::{Progress, Servers, Stage};
 use slots::{Refusal, Slots, key_of};
 use stand_ins::{StandInEvent, StandIns};
-pub(crate) use survey::{Survey, survey};
+pub(crate) use survey::{SuiteServers, Survey, survey, survey_suite};
 
 /// How often the launcher's progress is looked at.
 const LOOK: Duration = Duration::from_millis(5);

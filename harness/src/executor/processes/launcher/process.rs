@@ -82,7 +82,7 @@ impl LauncherProcess {
                 match report {
                     Report::Activity { stand_ins, .. } => late.stand_ins = stand_ins.saturating_sub(before),
                     Report::Ended(status) => late.status = Some(status),
-                    Report::Listeners(_) | Report::NewCommand => {}
+                    Report::Listeners(_) | Report::NewCommand | Report::Server { .. } => {}
                 }
             }
         }

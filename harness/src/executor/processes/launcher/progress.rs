@@ -74,7 +74,7 @@ impl Progress {
                 self.quiet_looks = 0;
             }
             Report::Ended(status) => self.status = Some(status),
-            Report::Listeners(_) | Report::NewCommand => {}
+            Report::Listeners(_) | Report::NewCommand | Report::Server { .. } => {}
         }
     }
 

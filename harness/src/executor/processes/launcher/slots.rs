@@ -1,4 +1,4 @@
-//! Decides which node gets each server of a launcher. It does no I/O.
+//! Decides which node gets each server of a launcher or a suite. It does no I/O.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use crate::testbed::launcher::{Match, ServerCommand};
 /// What tells servers apart: their arguments, working directory and environment. The path of their program may be random.
 type ServerKey = (Vec<String>, PathBuf, BTreeMap<String, String>);
 
-pub(super) struct Slots {
+pub(in crate::executor::processes) struct Slots {
     patterns: Vec<ServerPattern>,
     /// By node.
     slots: BTreeMap<usize, Slot>,
@@ -31,7 +31,7 @@ struct Slot {
 
 /// Why a server gets no node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(in crate::executor::processes) enum Refusal {
     /// Its `<number>` is that of no node.
     Number,
     /// All nodes that could take it have a server.

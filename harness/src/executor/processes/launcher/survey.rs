@@ -1,4 +1,4 @@
-//! Runs a launcher once with its servers in place, to see which programs listen where. `temblor new system --launch` needs that.
+//! Runs a launcher or a suite once with its servers in place, so that `temblor new system` can describe them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,9 @@ use tokio::time::timeout;
 use super::process::{LauncherProcess, hint};
 use crate::host::clock::RunClock;
 use crate::host::exit::usage;
-use crate::testbed::launcher::{Activity, LauncherJob, Listener, Report, View, Workspace};
+use crate::testbed::images::remove;
+use crate::testbed::launcher::suite::{PrivateCopy, SuiteJob};
+use crate::testbed::launcher::{Activity, LauncherJob, Listener, Report, View, Workspace, machine_spec};
 use crate::testbed::machines::{MachineNetwork, SwitchSettings};
 
 /// How long nothing new may happen before the survey ends: if the launcher only waits, and if it sleeps or polls.
@@ -30,11 +32,27 @@ pub(crate) struct Survey {
     pub time: Duration,
 }
 
+/// What a suite has started.
+#[derive(Debug)]
+pub(crate) struct SuiteSurvey {
+    /// For each pattern.
+    pub servers: Vec<SuiteServers>,
+    pub time: Duration,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SuiteServers {
+    pub starts: usize,
+    /// The most that ran at once, and the arguments of the last of those.
+    pub most: usize,
+    pub example: Vec<String>,
+    /// The position of a pattern in [`DataFolder::USUAL`](crate::testbed::launcher::DataFolder::USUAL).
+    pub data_folder: Option<usize>,
+}
+
 /// Runs the command in `folder`, on a machine whose files go to `logs`. Call this within a `LocalSet`.
 pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, path: String) -> Result<Survey> {
-    let trace = std::fs::File::create(logs.join("messages.jsonl"))?;
-    let settings = SwitchSettings { names: vec!["n1".to_owned()], seed: 0, clock: RunClock::start(), trace };
-    let network = MachineNetwork::open(settings).map_err(|refusal| usage(refusal.remedied().to_string()))?;
+    let network = open_network(logs)?;
     let workspace = Workspace::create(logs, folder).map_err(|error| usage(format!("{error:#}")))?;
 
     let view = View { logs: logs.to_owned(), roots: workspace.roots.clone(), kept: Vec::new(), copy: None };
@@ -44,15 +62,60 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
 
     let watched = watch(&mut process).await;
     process.end().await;
-    watched.map_err(|what| {
-        let lines = process.last_lines();
-        let quoted: String = lines.iter().map(|line| format!("\n   | {line}")).collect();
-        let hint = hint(&lines, false).map_or(String::new(), |hint| format!("\n{hint}"));
-        usage(if lines.is_empty() {
-            format!("{what}, and wrote nothing")
-        } else {
-            format!("{what}; its last lines:{quoted}{hint}")
-        })
+    watched.map_err(|what| failure(&process, &what))
+}
+
+/// Runs a suite to its end in the current folder, and counts the servers with each pattern. Call this within a `LocalSet`.
+pub(crate) async fn survey_suite(
+    command: Vec<String>,
+    patterns: &[String],
+    logs: &Path,
+    path: String,
+) -> Result<SuiteSurvey> {
+    let network = open_network(logs)?;
+    let private_copy = Some(PrivateCopy { logs: logs.to_owned(), kept: Vec::new() });
+    let job =
+        SuiteJob { patterns: patterns.iter().map(|text| (text.clone(), None)).collect(), socket: None, private_copy };
+    let machine_spec =
+        machine_spec(logs.to_owned(), job.command(command)?, BTreeMap::from([("PATH".to_owned(), path)]));
+    let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
+
+    let begun = Instant::now();
+    let mut servers = vec![SuiteServers::default(); patterns.len()];
+    while let Ok(reports) = process.reports().await {
+        for report in reports {
+            let Report::Server { pattern, running, arguments, data_folder } = report else { continue };
+            let own = &mut servers[pattern];
+            own.starts += 1;
+            if running > own.most {
+                (own.most, own.example) = (running, arguments);
+            }
+            own.data_folder = own.data_folder.into_iter().chain(data_folder).min();
+        }
+    }
+    remove(&Workspace::folder_in(logs))?;
+
+    match servers.iter().position(|own| own.starts == 0) {
+        Some(missing) => Err(failure(&process, &format!("the suite started no `{}`", patterns[missing]))),
+        None => Ok(SuiteSurvey { servers, time: begun.elapsed() }),
+    }
+}
+
+fn open_network(logs: &Path) -> Result<MachineNetwork> {
+    let trace = std::fs::File::create(logs.join("messages.jsonl"))?;
+    let settings = SwitchSettings { names: vec!["n1".to_owned()], seed: 0, clock: RunClock::start(), trace };
+    MachineNetwork::open(settings).map_err(|refusal| usage(refusal.remedied().to_string()))
+}
+
+/// An error with the last lines of the surveyed command.
+fn failure(process: &LauncherProcess, what: &str) -> anyhow::Error {
+    let lines = process.last_lines();
+    let quoted: String = lines.iter().map(|line| format!("\n   | {line}")).collect();
+    let hint = hint(&lines, false).map_or(String::new(), |hint| format!("\n{hint}"));
+    usage(if lines.is_empty() {
+        format!("{what}, and wrote nothing")
+    } else {
+        format!("{what}; its last lines:{quoted}{hint}")
     })
 }
 
@@ -70,7 +133,7 @@ async fn watch(process: &mut LauncherProcess) -> Result<Survey, String> {
                 Report::Ended(status) if ProcessStatus::parse(&status).is_success() => survey.has_exited = true,
                 Report::Ended(status) => return Err(format!("the launcher exited ({status})")),
                 Report::Listeners(listeners) => (survey.listeners, survey.time) = (listeners, begun.elapsed()),
-                Report::NewCommand => survey.time = begun.elapsed(),
+                Report::NewCommand | Report::Server { .. } => survey.time = begun.elapsed(),
             }
         }
 

@@ -164,7 +164,7 @@ impl Store<'_> {
         if system.real().is_none() {
             return Err(usage(format!("{name} is not a real system; only a description can be explored")));
         }
-        if system.real().is_some_and(|real| real.has_launcher()) {
+        if system.real().is_some_and(|real| real.has_launcher() || real.description.has_suite()) {
             return Err(usage(format!(
                 "{name} has a launcher, which `explore` can't repeat; give its server a `command`"
             )));

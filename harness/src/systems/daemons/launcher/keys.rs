@@ -142,6 +142,9 @@ impl Description {
                 if !process.ports.is_empty() && process.ports.len() < most.into() {
                     return refused("ports", &format!("`ports` needs one port for each of the {most} nodes"));
                 }
+                if process.data_folder.is_some() && (!process.is_launched() || self.launcher.is_some()) {
+                    return refused("data-folder", "`data-folder` is for a server that a [[test]] starts");
+                }
                 if !process.is_launched() && process.on_restart != OnRestart::default() {
                     return refused("on-restart", "`on-restart` is for a process with `started-as`");
                 }
@@ -150,7 +153,10 @@ impl Description {
 
         let has_launched = self.process.iter().any(Process::is_launched);
         match &self.launcher {
-            None if has_launched => refused("started-as", "`started-as` needs a `launcher` that starts the process"),
+            None if has_launched => {
+                self.roles.iter().try_for_each(|role| self.check_launched(role, text))?;
+                self.check_suite(text)
+            }
             None => Ok(()),
             Some(launcher) if !has_launched => Err(Mistake::at(
                 launcher,

@@ -133,6 +133,25 @@ impl Volume {
         self.flush_all(|_| true);
     }
 
+    /// Makes the changes after the one with this number durable, with the names that lead to them, and little else.
+    pub fn sync_since(&mut self, number: u64) {
+        if self.latest == number {
+            return;
+        }
+        let changed = Vec::from_iter(self.inodes.keys().copied().filter(|ino| self.has_changed_since(*ino, number)));
+        let mut needed = BTreeSet::new();
+        for mut ino in changed.iter().copied() {
+            while needed.insert(ino) {
+                ino = self.parent(ino);
+            }
+        }
+        self.commit_chosen(|entry| {
+            let Change::Names(names) = &entry.change else { return entry.number > number };
+            entry.number > number || names.iter().any(|(.., ino)| ino.is_some_and(|ino| needed.contains(&ino)))
+        });
+        changed.into_iter().for_each(|ino| self.flush(ino));
+    }
+
     /// A sync that fails, as on Linux: its pages count as clean, so a later sync writes nothing.
     pub fn fail_sync(&mut self, ino: Ino) {
         self.synchronous.retain(|write| write.ino != ino);

@@ -159,6 +159,15 @@ impl Volume {
         self.inodes.get(&ino).ok_or(Errno::ENOENT)
     }
 
+    /// The number of the latest change.
+    pub fn latest_change(&self) -> u64 {
+        self.latest
+    }
+
+    pub fn has_changed_since(&self, ino: Ino, number: u64) -> bool {
+        self.get(ino).is_ok_and(|inode| inode.changed > number)
+    }
+
     /// An inode that is about to change.
     pub fn touch(&mut self, ino: Ino) -> Result<&mut Inode> {
         self.latest += 1;

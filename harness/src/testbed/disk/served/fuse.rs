@@ -7,7 +7,7 @@
 //! The kernel's write-back cache stays off, so the disk sees each write when it happens. The kernel turns `O_SYNC`,
 //! `O_DSYNC` and `msync` into syncs, and keeps locks by itself. Extended attributes are not supported.
 //!
-//! `serve!(mount, io, reply, effect, answer)` submits a call. It passes the effect's result to `answer`, or replies
+//! `serve!(mount, request, io, reply, effect, answer)` submits a call. It passes the effect's result to `answer`, or replies
 //! with the error. The `submit_*` methods do the same with a fixed answer. In `Io::on(call, inode, bytes)`, a `call` of
 //! `None` means a read, and `0..0` means that the call has no range. An `Origin` says whether the program made the
 //! call, or the kernel did, for its cache or for a mapped file.
@@ -34,6 +34,7 @@ use temblor_workloads::plan::Call;
 
 use super::descriptors::Descriptors;
 use super::injection::{Io, Origin, Subject};
+use super::loan::Callers;
 use super::server::{Answer, Server};
 use crate::testbed::disk::model::{CAPACITY, Extent, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
@@ -60,6 +61,8 @@ pub(super) struct Mount {
     descriptors: Arc<Mutex<Descriptors>>,
     /// The next unused file handle.
     handles: AtomicU64,
+    /// Only the data folder of a suite's server has other callers than its node.
+    callers: Option<Callers>,
 }
 
 impl Filesystem for Mount {
@@ -76,9 +79,9 @@ impl Filesystem for Mount {
         Ok(())
     }
 
-    fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn lookup(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = name.to_owned();
-        self.submit_entry(None, reply, move |volume| volume.find((directory.0, &name)));
+        self.submit_entry(request, None, reply, move |volume| volume.find((directory.0, &name)));
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
@@ -88,11 +91,19 @@ impl Filesystem for Mount {
         }
     }
 
-    fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.submit_attr(ino.0, None, reply, |_| Ok(()));
+    fn getattr(&self, request: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        self.submit_attr(request, ino.0, None, reply, |_| Ok(()));
     }
 
-    fn setattr(&self, _: &Request, ino: INodeNo, changes: SetAttr, _: Option<FileHandle>, _: bool, reply: ReplyAttr) {
+    fn setattr(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        changes: SetAttr,
+        _: Option<FileHandle>,
+        _: bool,
+        reply: ReplyAttr,
+    ) {
         let SetAttr { mode, size, mtime: modified, .. } = changes;
         let io = match (size, mode) {
             (Some(size), _) => Some(Io::on(Some(Call::Truncate), ino.0, size..size)),
@@ -100,7 +111,7 @@ impl Filesystem for Mount {
             (None, None) => None,
         };
 
-        self.submit_attr(ino.0, io, reply, move |volume| {
+        self.submit_attr(request, ino.0, io, reply, move |volume| {
             if let Some(size) = size {
                 volume.truncate(ino.0, size)?;
             }
@@ -118,14 +129,14 @@ impl Filesystem for Mount {
         });
     }
 
-    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
+    fn readlink(&self, request: &Request, ino: INodeNo, reply: ReplyData) {
         let answer = |reply: ReplyData, target: OsString| reply.data(target.as_encoded_bytes());
-        serve!(self, None, reply, move |volume| Ok(volume.get(ino.0)?.target.clone()), answer);
+        serve!(self, request, None, reply, move |volume| Ok(volume.get(ino.0)?.target.clone()), answer);
     }
 
     fn mknod(
         &self,
-        _: &Request,
+        request: &Request,
         directory: INodeNo,
         name: &OsStr,
         kind: FileType,
@@ -138,14 +149,14 @@ impl Filesystem for Mount {
     ) {
         let io = io_on_names(Call::Mknod, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_entry(io, reply, move |volume| {
+        self.submit_entry(request, io, reply, move |volume| {
             volume.create((directory.0, &name), type_bits(kind) | permissions(mode))
         });
     }
 
     fn mkdir(
         &self,
-        _: &Request,
+        request: &Request,
         directory: INodeNo,
         name: &OsStr,
         mode: Mode,
@@ -156,15 +167,15 @@ impl Filesystem for Mount {
     ) {
         let io = io_on_names(Call::Mkdir, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_entry(io, reply, move |volume| {
+        self.submit_entry(request, io, reply, move |volume| {
             volume.create((directory.0, &name), libc::S_IFDIR | permissions(mode))
         });
     }
 
-    fn unlink(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+    fn unlink(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let io = io_on_names(Call::Unlink, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_empty(io, reply, move |volume| volume.unlink((directory.0, &name)));
+        self.submit_empty(request, io, reply, move |volume| volume.unlink((directory.0, &name)));
     }
 
     fn rmdir(&self, request: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -173,7 +184,7 @@ impl Filesystem for Mount {
 
     fn symlink(
         &self,
-        _: &Request,
+        request: &Request,
         directory: INodeNo,
         name: &OsStr,
         target: &Path,
@@ -184,7 +195,7 @@ impl Filesystem for Mount {
         let io = io_on_names(Call::Symlink, &[(directory, name)]);
         let name = name.to_owned();
         let target = target.as_os_str().to_owned();
-        self.submit_entry(io, reply, move |volume| {
+        self.submit_entry(request, io, reply, move |volume| {
             let ino = volume.create((directory.0, &name), libc::S_IFLNK | 0o777)?;
             volume.touch(ino)?.target = target;
             Ok(ino)
@@ -193,7 +204,7 @@ impl Filesystem for Mount {
 
     fn rename(
         &self,
-        _: &Request,
+        request: &Request,
         from: INodeNo,
         name: &OsStr,
         to: INodeNo,
@@ -212,28 +223,28 @@ impl Filesystem for Mount {
         let io = io_on_names(Call::Rename, &[(from, name), (to, new_name)]);
         let name = name.to_owned();
         let new_name = new_name.to_owned();
-        self.submit_empty(io, reply, move |volume| volume.rename((from.0, &name), (to.0, &new_name), replace));
+        self.submit_empty(request, io, reply, move |volume| volume.rename((from.0, &name), (to.0, &new_name), replace));
     }
 
-    fn link(&self, _: &Request, ino: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn link(&self, request: &Request, ino: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let io = io_on_names(Call::Link, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_entry(io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
+        self.submit_entry(request, io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+    fn open(&self, request: &Request, ino: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         let handle = self.new_handle();
         let descriptors = Arc::clone(&self.descriptors);
         let open = move |_: &mut Volume| {
             locked(&descriptors).open(handle.0, ino.0);
             Ok(())
         };
-        serve!(self, None, reply, open, |reply: ReplyOpen, ()| reply.opened(handle, CACHED));
+        serve!(self, request, None, reply, open, |reply: ReplyOpen, ()| reply.opened(handle, CACHED));
     }
 
     fn create(
         &self,
-        _: &Request,
+        request: &Request,
         directory: INodeNo,
         name: &OsStr,
         mode: Mode,
@@ -246,7 +257,7 @@ impl Filesystem for Mount {
     ) {
         let io = io_on_names(Call::Create, &[(directory, name)]);
         let name = name.to_owned();
-        self.submit_created(io, reply, move |volume| {
+        self.submit_created(request, io, reply, move |volume| {
             // `count_lookup` returns the attributes, and keeps the inode alive until the kernel calls `forget`.
             volume
                 .create((directory.0, &name), libc::S_IFREG | permissions(mode))
@@ -256,7 +267,7 @@ impl Filesystem for Mount {
 
     fn tmpfile(
         &self,
-        _: &Request,
+        request: &Request,
         _: INodeNo,
         mode: Mode,
         _: Mode,
@@ -266,7 +277,7 @@ impl Filesystem for Mount {
         _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        self.submit_created(None, reply, move |volume| {
+        self.submit_created(request, None, reply, move |volume| {
             let ino = volume.make(libc::S_IFREG | permissions(mode));
             // Report one link although the file has no name, because the kernel subtracts one for `O_TMPFILE`.
             count_lookup(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
@@ -275,7 +286,7 @@ impl Filesystem for Mount {
 
     fn read(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         _: FileHandle,
         from: u64,
@@ -293,7 +304,14 @@ impl Filesystem for Mount {
         let io = Some(Io { origin, ..Io::on(None, ino.0, from..from.saturating_add(length.into())) });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
         // `live` is the content that programs see, synced or not.
-        serve!(self, io, reply, move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())), answer);
+        serve!(
+            self,
+            request,
+            io,
+            reply,
+            move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())),
+            answer
+        );
     }
 
     fn write(
@@ -333,12 +351,12 @@ impl Filesystem for Mount {
             }
             Ok(count)
         };
-        serve!(self, io, reply, effect, |reply: ReplyWrite, count: usize| reply.written(count as u32));
+        serve!(self, request, io, reply, effect, |reply: ReplyWrite, count: usize| reply.written(count as u32));
     }
 
     fn release(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         handle: FileHandle,
         flags: OpenFlags,
@@ -347,7 +365,7 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let descriptors = Arc::clone(&self.descriptors);
-        self.submit_empty(None, reply, move |volume| {
+        self.submit_empty(request, None, reply, move |volume| {
             // Complete the synchronous writes whose sync never came.
             for bytes in locked(&descriptors).close(handle.0) {
                 volume.sync_range(ino.0, &bytes, sync_extent(flags));
@@ -388,7 +406,7 @@ impl Filesystem for Mount {
                 Err(error) => reply.error(fuser::Errno::from_i32(error as i32)),
             }) as Answer
         };
-        self.server.lock().call(self.life, io, Box::new(job));
+        self.call(request, io, Box::new(job));
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
@@ -397,7 +415,7 @@ impl Filesystem for Mount {
         reply.opened(handle, FopenFlags::empty());
     }
 
-    fn readdir(&self, _: &Request, ino: INodeNo, handle: FileHandle, from: u64, reply: ReplyDirectory) {
+    fn readdir(&self, request: &Request, ino: INodeNo, handle: FileHandle, from: u64, reply: ReplyDirectory) {
         let listings = Arc::clone(&self.listings);
         let is_new = from == 0 || !locked(&listings).contains_key(&handle.0);
 
@@ -416,7 +434,7 @@ impl Filesystem for Mount {
             }
             reply.ok();
         };
-        serve!(self, None, reply, move |volume| is_new.then(|| listing(volume, ino.0)).transpose(), answer);
+        serve!(self, request, None, reply, move |volume| is_new.then(|| listing(volume, ino.0)).transpose(), answer);
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
@@ -428,17 +446,17 @@ impl Filesystem for Mount {
         self.fsync(request, ino, handle, is_data_only, reply);
     }
 
-    fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
+    fn statfs(&self, request: &Request, _: INodeNo, reply: ReplyStatfs) {
         let answer = |reply: ReplyStatfs, free| {
             // The total, free and available blocks; the total and free inodes; the sizes of a block, name and fragment.
             reply.statfs(CAPACITY, free, free, 1 << 24, 1 << 23, PAGE as u32, 255, PAGE as u32)
         };
-        serve!(self, None, reply, |volume| Ok(volume.free().min(CAPACITY)), answer);
+        serve!(self, request, None, reply, |volume| Ok(volume.free().min(CAPACITY)), answer);
     }
 
     fn fallocate(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
         _: FileHandle,
         from: u64,
@@ -451,7 +469,7 @@ impl Filesystem for Mount {
         let call = if mode & FALLOC_FL_PUNCH_HOLE == 0 { Call::Allocate } else { Call::Punch };
         let io = Some(Io::on(Some(call), ino.0, from..end));
 
-        self.submit_empty(io, reply, move |volume| {
+        self.submit_empty(request, io, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
                 0 => volume.reserve(ino.0, from..end)?,
                 FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, from..end)?,

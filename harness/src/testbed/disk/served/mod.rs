@@ -14,6 +14,7 @@ mod files;
 mod fuse;
 mod incomplete;
 mod injection;
+mod loan;
 mod points;
 mod protected;
 mod retries;
@@ -21,6 +22,7 @@ mod server;
 mod state;
 mod view;
 
+pub(crate) use loan::LentFolder;
 pub(crate) use protected::Protection;
 
 use std::collections::BTreeMap;

@@ -76,6 +76,8 @@ pub(super) struct State {
     pub footprint: Option<Footprint>,
     /// Whether this life has made any call.
     pub is_used: bool,
+    /// Whether a program has asked for a sync.
+    pub has_synced: bool,
     /// The files that the coming power failures have to leave partly written, by their faults.
     pub tears: BTreeMap<u32, Tear>,
     /// Recognizes calls that repeat a failed one, and must fail too.
@@ -149,6 +151,7 @@ impl Server {
             peak_memory: 0,
             footprint: None,
             is_used: false,
+            has_synced: false,
             tears: BTreeMap::new(),
             retries: Retries::default(),
             incomplete: IncompleteFiles::default(),
@@ -194,7 +197,20 @@ impl State {
     pub fn call(&mut self, life: u64, io: Option<Io>, job: Job) {
         if life == self.life {
             self.is_used = true;
+            self.has_synced |= io.as_ref().is_some_and(|io| io.call == Some(Call::Sync));
             self.advance(Pending { io, job, stage: Stage::New, fault: None });
+        }
+    }
+
+    /// Accepts a call of a suite on the folder of its server. No fault sees it, and its effect is durable at once.
+    pub fn call_of_suite(&mut self, life: u64, job: Job) {
+        if life == self.life {
+            let before = self.volume.latest_change();
+            let room = self.volume.room.take();
+            let answer = job(Ok(&mut self.volume));
+            self.volume.room = room;
+            self.volume.sync_since(before);
+            answer();
         }
     }
 

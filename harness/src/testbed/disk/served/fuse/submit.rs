@@ -12,13 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fuser::{FileAttr, FileHandle, Generation, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry};
+use fuser::{FileAttr, FileHandle, Generation, ReplyAttr, ReplyCreate, ReplyEmpty, ReplyEntry, Request};
 
 use super::metadata::{attributes, count_lookup};
 use super::{CACHED, Mount, locked};
 use crate::testbed::disk::model::{Ino, Result, Volume};
 use crate::testbed::disk::served::injection::Io;
-use crate::testbed::disk::served::server::{Answer, Server};
+use crate::testbed::disk::served::loan::Callers;
+use crate::testbed::disk::served::server::{Answer, Job, Server};
 
 /// How long the kernel may cache names and attributes: nobody else changes the disk while it is mounted.
 const CACHE_TTL: Duration = Duration::from_secs(86_400);
@@ -27,8 +28,8 @@ const GENERATION: Generation = Generation(0);
 
 /// Submits a call: its effect on the volume, and what to do with the reply if that succeeds.
 macro_rules! serve {
-    ($mount:ident, $io:expr, $reply:ident, $effect:expr, $answer:expr) => {
-        $mount.submit($io, $effect, move |result| match result {
+    ($mount:ident, $request:ident, $io:expr, $reply:ident, $effect:expr, $answer:expr) => {
+        $mount.submit($request, $io, $effect, move |result| match result {
             Ok(value) => $answer($reply, value),
             Err(error) => $reply.error(fuser::Errno::from_i32(error as i32)),
         })
@@ -48,7 +49,13 @@ impl Mount {
             descriptors: Arc::default(),
             // Handle 0 is reserved for syncing the whole disk.
             handles: AtomicU64::new(1),
+            callers: None,
         }
+    }
+
+    /// The same mount, which a suite uses too.
+    pub fn shared_with(self, callers: Callers) -> Self {
+        Self { callers: Some(callers), ..self }
     }
 
     pub(super) fn new_handle(&self) -> FileHandle {
@@ -58,6 +65,7 @@ impl Mount {
     /// Submits a call. If a fault makes it fail, `effect` is skipped and `answer` gets the error.
     pub(super) fn submit<T: Send + 'static>(
         &self,
+        request: &Request,
         io: Option<Io>,
         effect: impl FnOnce(&mut Volume) -> Result<T> + Send + 'static,
         answer: impl FnOnce(Result<T>) + Send + 'static,
@@ -67,12 +75,21 @@ impl Mount {
             let result = volume.and_then(effect);
             Box::new(move || answer(result)) as Answer
         };
-        self.server.lock().call(self.life, io, Box::new(job));
+        self.call(request, io, Box::new(job));
+    }
+
+    pub(super) fn call(&self, request: &Request, io: Option<Io>, job: Job) {
+        if self.callers.as_ref().is_some_and(|callers| callers.is_of_suite(request.pid())) {
+            self.server.lock().call_of_suite(self.life, job);
+        } else {
+            self.server.lock().call(self.life, io, job);
+        }
     }
 
     /// Submits a call that finds or creates an inode, and replies with that inode.
     pub(super) fn submit_entry(
         &self,
+        request: &Request,
         io: Option<Io>,
         reply: ReplyEntry,
         find: impl FnOnce(&mut Volume) -> Result<Ino> + Send + 'static,
@@ -82,12 +99,13 @@ impl Mount {
             reply.entry_with_ttls(&attribute_ttl, &CACHE_TTL, &attributes, GENERATION)
         };
         // `count_lookup` returns the attributes, and keeps the inode alive until the kernel forgets it.
-        serve!(self, io, reply, move |volume| find(volume).and_then(|ino| count_lookup(volume, ino)), answer);
+        serve!(self, request, io, reply, move |volume| find(volume).and_then(|ino| count_lookup(volume, ino)), answer);
     }
 
     /// Submits a call that creates a file, and replies with an open handle of it.
     pub(super) fn submit_created(
         &self,
+        request: &Request,
         io: Option<Io>,
         reply: ReplyCreate,
         make: impl FnOnce(&mut Volume) -> Result<FileAttr> + Send + 'static,
@@ -102,22 +120,24 @@ impl Mount {
             // `CACHED` lets the kernel keep the file's cached pages.
             reply.created(&attribute_ttl, &attributes, GENERATION, handle, CACHED)
         };
-        serve!(self, io, reply, open, answer);
+        serve!(self, request, io, reply, open, answer);
     }
 
     /// Submits a call whose reply has no data.
     pub(super) fn submit_empty(
         &self,
+        request: &Request,
         io: Option<Io>,
         reply: ReplyEmpty,
         effect: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
     ) {
-        serve!(self, io, reply, effect, |reply: ReplyEmpty, ()| reply.ok());
+        serve!(self, request, io, reply, effect, |reply: ReplyEmpty, ()| reply.ok());
     }
 
     /// Submits a call that may change an inode, and replies with the resulting attributes.
     pub(super) fn submit_attr(
         &self,
+        request: &Request,
         ino: Ino,
         io: Option<Io>,
         reply: ReplyAttr,
@@ -126,6 +146,6 @@ impl Mount {
         let attribute_ttl = self.attribute_ttl;
         let answer = move |reply: ReplyAttr, attributes| reply.attr(&attribute_ttl, &attributes);
 
-        serve!(self, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
+        serve!(self, request, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
     }
 }

@@ -1,0 +1,184 @@
+//! Gives the servers that a suite starts their nodes ([`crate::testbed::launcher::suite`]).
+//!
+//! Such a node has no machine, only a place in the network, a disk and a log. It is up even without a server. `reports.rs` handles
+//! what the suite does, `nodes.rs` the conductor's orders, and `loans.rs` the disks.
+
+mod connection;
+mod loans;
+mod nodes;
+mod reports;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{PathBuf, absolute};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::launcher::slots::Slots;
+use super::{Network, ProcessExecutor};
+use crate::run::inputs::Input;
+use crate::run::own_tests::suite::{Control, SuiteEvent};
+use crate::systems::daemons::Real;
+use crate::testbed::images::remove;
+use crate::testbed::launcher::Workspace;
+use crate::testbed::launcher::suite::{Message, Order, Reply, Report, ServerId};
+use crate::testbed::machines::seen_inside;
+use connection::Connection;
+use loans::Loan;
+use nodes::Node;
+
+/// The controls of this process, by all that they depend on. So a campaign needs only one.
+static CONTROLS: Mutex<BTreeMap<String, Arc<Control>>> = Mutex::new(BTreeMap::new());
+
+/// What a run keeps of its suite. It is empty in other runs.
+#[derive(Default)]
+pub(super) struct Suite {
+    /// The nodes for servers, by their positions.
+    nodes: BTreeMap<usize, Node>,
+    execution: Option<Execution>,
+}
+
+struct Execution {
+    connection: Connection,
+    slots: Slots,
+    servers: BTreeMap<ServerId, Server>,
+    /// By node.
+    loans: BTreeMap<usize, Loan>,
+    /// The data folders in which some server has synced.
+    synced: BTreeSet<PathBuf>,
+}
+
+struct Server {
+    /// There may be too few nodes.
+    node: Option<usize>,
+    pattern: usize,
+    folder: Option<PathBuf>,
+    stage: Stage,
+    is_restart: bool,
+    has_listened: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Its stand-in has yet to park.
+    Parking,
+    Parked,
+    Running,
+}
+
+impl Suite {
+    pub fn of(real: Option<&Real>, names: &[String]) -> Self {
+        let patterns = real.filter(|real| real.description.has_suite()).map(|real| real.server_patterns(names));
+        let nodes = patterns.into_iter().flatten().flat_map(|pattern| pattern.nodes);
+        Self { nodes: nodes.map(|node| (node, Node::default())).collect(), execution: None }
+    }
+
+    /// Whether this node is for its servers.
+    pub fn has(&self, node: usize) -> bool {
+        self.nodes.contains_key(&node)
+    }
+
+    fn server_on(&mut self, node: usize) -> Option<(ServerId, &mut Server)> {
+        let mut servers = self.execution.as_mut()?.servers.iter_mut();
+        servers.find(|(_, server)| server.node == Some(node)).map(|(id, server)| (*id, server))
+    }
+
+    fn order(&self, server: ServerId, order: Order) {
+        self.execution.iter().for_each(|execution| execution.connection.send(&Message::Order(server, order)));
+    }
+}
+
+impl<'a> ProcessExecutor<'a> {
+    /// The system, if it has a suite.
+    pub(super) fn real_with_suite(&self) -> Option<&'a Real> {
+        self.setup.launch.real.as_deref().filter(|real| real.description.has_suite())
+    }
+
+    fn logs(&self) -> io::Result<PathBuf> {
+        absolute(self.setup.folder.file("nodes"))
+    }
+
+    fn control_key(&self) -> Option<String> {
+        let real = self.real_with_suite().filter(|real| real.description.script.is_none())?;
+        let plan = self.setup.plan;
+        Some(format!("{:?}", (real.identity_of_suite(), &plan.nodes, plan.surroundings.disk.is_some())))
+    }
+
+    /// Gives the conductor the control of an earlier run, if there was one.
+    pub(super) fn reuse_control(&mut self) {
+        let controls = || CONTROLS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(control) = self.control_key().and_then(|key| controls().get(&key).cloned()) {
+            self.apply(Input::Suite(SuiteEvent::Control(control)));
+        }
+    }
+
+    /// Offers this run's control to later runs.
+    pub(super) fn share_control(&self) {
+        if let Some((control, key)) = self.conductor.control().and_then(|control| Some((control, self.control_key()?)))
+        {
+            CONTROLS.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert(control);
+        }
+    }
+
+    /// Begins an execution of the suite on this node. Returns the command that runs it under the tracer.
+    pub(super) fn begin_suite(&mut self, id: u32, node: usize, command: Vec<String>) -> io::Result<Vec<String>> {
+        let (Some(real), Network::Packets(network)) = (self.real_with_suite(), self.network.clone()) else {
+            return Ok(command);
+        };
+        self.end_suite(None);
+        let names = &self.setup.plan.nodes;
+        self.suite.execution = Some(Execution {
+            connection: Connection::listen(&network, node, id, self.sender.clone())?,
+            slots: Slots::new(real.server_patterns(names)),
+            servers: BTreeMap::new(),
+            loans: BTreeMap::new(),
+            synced: BTreeSet::new(),
+        });
+        let logs = self.logs()?;
+        real.suite_command(names, &seen_inside(&logs, &logs), Connection::name(id), command)
+    }
+
+    /// Ends the execution with this id, or any. The end of its tracer has killed the servers that were left.
+    pub(super) fn end_suite(&mut self, id: Option<u32>) {
+        let Some(execution) = &self.suite.execution else { return };
+        if id.is_some_and(|id| id != execution.connection.execution) {
+            return;
+        }
+        execution.loans.keys().filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.end_life());
+        for server in Vec::from_iter(execution.servers.keys().copied()) {
+            self.end_server(server, "signal 9".to_owned(), true);
+        }
+        self.suite.execution = None;
+        self.remove_suite_files();
+    }
+
+    /// Removes the suite's copy of the project.
+    pub(super) fn remove_suite_files(&self) {
+        if self.real_with_suite().is_some() {
+            // Whatever stays is removed before the next execution, or with the run's folder.
+            let _ = self.logs().and_then(|logs| remove(&Workspace::folder_in(&logs)));
+        }
+    }
+
+    /// Handles a report of the tracer, and lets that go on.
+    pub(super) fn handle_suite_report(&mut self, id: u32, report: Report) {
+        if self.suite.execution.as_ref().is_none_or(|execution| execution.connection.execution != id) {
+            return;
+        }
+        let reply = self.reply_to(report).unwrap_or_else(|error| {
+            self.apply(Input::HostFailed(format!("failed to start a server of the suite: {error}")));
+            Reply::Refused
+        });
+        self.suite.execution.iter().for_each(|execution| execution.connection.send(&Message::Reply(reply.clone())));
+    }
+
+    fn execution(&mut self) -> &mut Execution {
+        self.suite.execution.as_mut().expect("reports and servers belong to an execution")
+    }
+
+    fn tell(&mut self, event: SuiteEvent) {
+        // The conductor of a run that is over takes no more inputs.
+        if !self.conductor.is_over() {
+            self.apply(Input::Suite(event));
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Handles what a suite does with its servers, and passes it on to the conductor.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::{Server, Stage};
+use crate::executor::processes::{Network, ProcessExecutor};
+use crate::run::own_tests::suite::SuiteEvent;
+use crate::systems::daemons::Extent;
+use crate::testbed::launcher::suite::{Reply, Report, ServerId};
+use crate::testbed::launcher::{Match, ServerCommand};
+use crate::testbed::machines::seen_inside;
+
+/// The variable in which pytest names its case, as in `test_a.py::test_b (call)`.
+const CASE_VARIABLE: &str = "PYTEST_CURRENT_TEST";
+
+impl ProcessExecutor<'_> {
+    pub(super) fn reply_to(&mut self, report: Report) -> io::Result<Reply> {
+        match report {
+            Report::New { server, found, pid, command, folder } => {
+                return self.place(server, found, pid, &command, folder);
+            }
+            Report::Lend(server) => return self.borrow_folder(server),
+            Report::Parked(server) => self.handle_parked(server),
+            Report::Starting { server, has_loan, is_abandoned } => self.connect(server, has_loan, is_abandoned)?,
+            Report::Listens { server, pid, port } => {
+                if let Some(node) = self.node_of(server) {
+                    self.execution().servers.entry(server).and_modify(|server| server.has_listened = true);
+                    self.tell(SuiteEvent::Listens { node, pid, port });
+                    self.report_ready(node);
+                }
+            }
+            Report::Crashed { server, status } => {
+                if let Some(node) = self.node_of(server).filter(|node| !self.node_handles[*node].is_dying) {
+                    self.read_last_words(node);
+                    self.tell(SuiteEvent::Crashed { node, status });
+                }
+            }
+            Report::Dying(server) => self.release_disk(server),
+            Report::Paused(server) => self.node_of(server).into_iter().for_each(|node| self.report_paused(node, true)),
+            Report::Shared(server) => self.note_shared_folder(server),
+            Report::Returned { server, is_killed } => self.return_folder(server, is_killed),
+            Report::Ended { server, status, is_signalled } => self.end_server(server, status, is_signalled),
+            Report::Synced => self.sync_loans(),
+            Report::Case(case) => {
+                // What the servers have logged belongs to this case.
+                self.read_all_logs(Extent::Lines);
+                self.tell(SuiteEvent::Case(case));
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    pub(super) fn node_of(&mut self, server: ServerId) -> Option<usize> {
+        self.execution().servers.get(&server)?.node
+    }
+
+    /// Finds a node for a new server. Without one, it runs on the suite's machine.
+    fn place(
+        &mut self,
+        id: ServerId,
+        found: Match,
+        pid: i32,
+        command: &ServerCommand,
+        folder: Option<PathBuf>,
+    ) -> io::Result<Reply> {
+        let real = self.real_with_suite().expect("only a suite has servers");
+        let names = &self.setup.plan.nodes;
+        let execution = self.execution();
+        let found = execution.slots.numbered(found, command);
+        let assigned = execution.slots.assign(id as usize, found, command);
+
+        let without_node =
+            execution.servers.values().filter(|other| other.node.is_none() && other.pattern == found.pattern).count();
+        let shown = folder.as_ref().map(|folder| folder.display().to_string());
+        let (node, pattern) = (assigned.ok(), found.pattern);
+        execution.servers.insert(
+            id,
+            Server { node, pattern, folder, stage: Stage::Parking, is_restart: false, has_listened: false },
+        );
+        let node = match assigned {
+            Ok(node) => node,
+            Err(refusal) => {
+                let why = execution.slots.explain(found, refusal, without_node, names);
+                self.tell(SuiteEvent::NoNode { why, missing: found.number.unwrap_or(without_node) });
+                return Ok(Reply::Refused);
+            }
+        };
+
+        let process = execution.slots.process_of(node).to_owned();
+        let case =
+            command.environment.get(CASE_VARIABLE).map(|case| case.rsplit_once(" (").map_or(&**case, |(case, _)| case));
+        // Packets so far are those of the node's last server.
+        self.read_traffic();
+        self.tell(SuiteEvent::Started { node, process, pid, folder: shown, case: case.map(str::to_owned) });
+        let logs = self.logs()?;
+        Ok(Reply::Placed(real.place(&names[node], &seen_inside(&logs, &logs), command, self.disks.of(node).is_some())))
+    }
+
+    /// Gives a server that is about to run the network and the disk of its node.
+    fn connect(&mut self, id: ServerId, has_loan: bool, is_abandoned: bool) -> io::Result<()> {
+        let node = self.node_of(id).expect("only a server with a node starts");
+        let namespace = self.execution().connection.descriptor()?;
+        if has_loan {
+            self.serve_loan(node, &namespace)?;
+        }
+        // A power failure may have come since the order to start.
+        if let Network::Packets(network) = &self.network
+            && !self.suite.nodes[&node].is_killed
+        {
+            network.adopt(node, &namespace)?;
+        }
+        if self.execution().servers[&id].is_restart {
+            self.tell(SuiteEvent::Restarted { node, is_abandoned });
+        }
+        Ok(())
+    }
+
+    /// Reports what may explain the end of a server's process.
+    fn read_last_words(&mut self, node: usize) {
+        self.report_disk_notices();
+        self.read_traffic();
+        self.read_logs(node, Extent::Lines);
+    }
+
+    pub(super) fn end_server(&mut self, id: ServerId, status: String, is_signalled: bool) {
+        let execution = self.execution();
+        let Some(node) = execution.servers.remove(&id).and_then(|server| server.node) else { return };
+        execution.slots.vacate(node, status.clone());
+        // A fault must not write to the folder any more.
+        execution.loans.retain(|_, loan| loan.owner != id || loan.is_mounted);
+        if self.conductor.is_over() {
+            return;
+        }
+
+        self.read_last_words(node);
+        self.read_logs(node, Extent::All);
+        let is_signalled = is_signalled || self.suite.nodes[&node].is_killed;
+        self.tell(SuiteEvent::Ended { node, status, is_signalled });
+        self.report_paused(node, false);
+        self.report_killed(node);
+        self.report_ready(node);
+    }
+}

@@ -1,0 +1,224 @@
+//! Follows one execution of a suite, and compares its cases with those of the control.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use temblor_checkers::status::ProcessStatus;
+
+use super::incidents::{Incident, Trace};
+use crate::host::text::{clipped, counted, first_listed};
+use crate::run::conductor::Conductor;
+use crate::run::own_tests::executions::Execution;
+use crate::run::own_tests::results::matching_line;
+use crate::run::recorder::Type;
+use crate::store::case_lines::CaseLine;
+use crate::store::test_cases::{CaseEnd, Junit};
+use crate::store::test_output::TEXT_MAX;
+use crate::systems::daemons::test_commands::When;
+
+/// The most cases of one execution that are followed, and the most failed ones that get a note with their lost files.
+const CASES_MAX: usize = 200_000;
+const NOTES_MAX: usize = 10;
+
+/// What has happened in the present execution.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub lines: Vec<CaseLine>,
+    /// The number of servers, and of those with a data folder.
+    pub starts: u64,
+    pub starts_with_folder: u64,
+    /// The worst lack of nodes.
+    pub shortage: Option<(usize, String)>,
+    /// The incidents that wait for the name of their case, and those of the control.
+    pub incidents: Vec<Incident>,
+    pub expected: Vec<Trace>,
+    pub has_asked: bool,
+    is_asking: bool,
+    /// The cases that have asked for faults.
+    pub asking: BTreeSet<String>,
+    has_met_planned_fault: bool,
+    /// By data folder: the files that the last kill has lost; `None` if its server had never synced.
+    pub killed: BTreeMap<String, Option<Vec<String>>>,
+    /// The kills that a restart has followed. Those of a teardown are no evidence.
+    power_failures: u64,
+    spared_kills: u64,
+    /// The files that servers have had to do without, each list with the position of its case in `lines`.
+    losses: Vec<(usize, Vec<String>)>,
+    /// Why the control has ended the run, and whether that is a mistake in the set-up.
+    pub verdict: Option<(String, bool)>,
+}
+
+impl Progress {
+    pub fn note_request(&mut self) {
+        self.has_asked = true;
+        self.is_asking = true;
+    }
+
+    /// Counts a new server. Returns the files that its folder has lost, if any.
+    pub fn note_start(&mut self, folder: Option<&str>) -> Option<Vec<String>> {
+        self.starts += 1;
+        self.starts_with_folder += u64::from(folder.is_some());
+        let Some(files) = self.killed.remove(folder?)? else {
+            self.spared_kills += 1;
+            return None;
+        };
+        self.power_failures += 1;
+        (!files.is_empty()).then(|| self.losses.push((self.lines.len(), files.clone()))).map(|()| files)
+    }
+
+    pub fn junit(&self) -> Option<Junit> {
+        (!self.lines.is_empty()).then(|| Junit::of_lines(&self.lines))
+    }
+
+    /// The files that were lost during a case. If the output doesn't name it, those of the whole execution.
+    fn lost_in(&self, case: &str) -> Vec<String> {
+        let is_named = self.lines.iter().any(|line| line.name == case);
+        let losses =
+            self.losses.iter().filter(|(at, _)| !is_named || self.lines.get(*at).is_some_and(|it| it.name == case));
+        let mut seen = BTreeSet::new();
+        losses.rev().flat_map(|(_, files)| files).filter(|file| seen.insert(*file)).cloned().collect()
+    }
+}
+
+impl Conductor<'_> {
+    /// Begins an execution of the suite.
+    pub(in crate::run::own_tests) fn begin_suite(&mut self) {
+        let is_control = self.is_in_control();
+        let suite = &mut self.own_tests.suite;
+        suite.executions += u64::from(!is_control);
+        let expected = suite.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
+        suite.progress = Progress { expected, ..Progress::default() };
+    }
+
+    /// Notes whether a fault is in force that the suite has not asked for.
+    pub(in crate::run::own_tests) fn look_for_planned_faults(&mut self) {
+        let is_planned =
+            self.layout.has_suite && self.nemesis.running_ids().any(|id| !self.scripts.faults.contains_key(&id));
+        self.own_tests.suite.progress.has_met_planned_fault |= is_planned;
+    }
+
+    pub(super) fn case_ended(&mut self, case: CaseLine) {
+        self.settle_incidents(Some(&case.name));
+        let progress = &mut self.own_tests.suite.progress;
+        if std::mem::take(&mut progress.is_asking) {
+            progress.asking.insert(case.name.clone());
+        }
+        if progress.lines.len() < CASES_MAX {
+            progress.lines.push(case);
+        }
+    }
+
+    /// Decides the outcome of an execution after the control, and adds the evidence to the value of its op.
+    pub(in crate::run::own_tests) fn judge_suite(
+        &mut self,
+        execution: &mut Execution,
+        status: &str,
+        output: &str,
+        value: &mut Value,
+    ) -> Type {
+        self.settle_incidents(None);
+        let progress = std::mem::take(&mut self.own_tests.suite.progress);
+        let is_from_lines = execution.junit.is_none();
+        if execution.test.when != When::Script {
+            execution.junit = execution.junit.take().or_else(|| progress.junit());
+        }
+        let status = if self.set_cases_aside(execution, status) { "code 0" } else { status };
+
+        // A case has to pass under its own faults, as with `temblor up`.
+        let control = self.control();
+        let has_only_own_faults = progress.has_asked && !progress.has_met_planned_fault;
+        if has_only_own_faults {
+            value["fail_on"] = true.into();
+            execution.asking.extend(progress.asking.iter().chain(control.iter().flat_map(|it| &it.asking)).cloned());
+        }
+        let kind = self.own_tests.executions.results.decide(execution, status, output, value);
+
+        if kind == Type::Fail {
+            // Some runners print the reasons after all cases.
+            let is_new = control.is_some_and(|control| !control.matches_fail_on);
+            if let Some(line) = matching_line(execution.test.fail_on.iter(), output).filter(|_| is_from_lines && is_new)
+            {
+                (value["counts"], value["cause"]) = (true.into(), clipped(line, TEXT_MAX).into());
+            }
+            if has_only_own_faults && execution.junit.is_none() {
+                value["counts"] = true.into();
+            }
+            self.add_losses(&progress, value);
+        }
+        self.add_doubts(&progress, execution, value);
+        kind
+    }
+
+    /// Sets the cases aside that have failed in the control. Returns whether only they explain the status.
+    fn set_cases_aside(&self, execution: &mut Execution, status: &str) -> bool {
+        let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
+        for case in &mut junit.cases {
+            match &mut case.end {
+                CaseEnd::Failed(_) if control.failed.contains(&case.name) => case.end = CaseEnd::Expected,
+                // The suite's own process may die of a fault.
+                CaseEnd::Failed(failure) => failure.crash = None,
+                _ => {}
+            }
+        }
+        let is_complete = junit.names(CaseEnd::Passed).count() >= control.passed.max(1);
+        status == control.status
+            && !ProcessStatus::parse(status).is_success()
+            && is_complete
+            && junit.failed().next().is_none()
+    }
+
+    /// Names the files that were lost before each failure.
+    fn add_losses(&mut self, progress: &Progress, value: &mut Value) {
+        let has_cases = value["cases"].as_array().is_some_and(|cases| !cases.is_empty());
+        let all = progress.lost_in("");
+        if !all.is_empty() {
+            if !has_cases {
+                self.note_loss("the suite failed", &all);
+            }
+            value["lost"] = all.into();
+        }
+
+        let cases = value.get_mut("cases").and_then(Value::as_array_mut).into_iter().flatten();
+        for (position, case) in cases.enumerate() {
+            let name = case["name"].as_str().unwrap_or_default().to_owned();
+            let lost = progress.lost_in(&name);
+            if !lost.is_empty() && position < NOTES_MAX {
+                self.note_loss(&format!("{name} failed"), &lost);
+            }
+            if !progress.losses.is_empty() {
+                case["lost"] = lost.into();
+            }
+        }
+    }
+
+    pub(super) fn note_loss(&mut self, what: &str, files: &[String]) {
+        let files = first_listed(files.iter().cloned(), files.len());
+        self.note_once(format!(
+            "{what} after one of the suite's kills became a power failure, which lost changes to {files}"
+        ));
+    }
+
+    /// Says what the execution has not tested.
+    fn add_doubts(&mut self, progress: &Progress, execution: &Execution, value: &mut Value) {
+        if progress.power_failures > 0 {
+            value["power_failures"] = progress.power_failures.into();
+            let kills = counted(progress.power_failures, "kill of the suite", "kills of the suite");
+            self.note_once(format!("a server restarted after {kills} that became a power failure"));
+        } else if progress.spared_kills > 0 {
+            value["doubt"] = "killed only servers that never sync, so no power failure was tested".into();
+        } else if self.layout.converts_kills && self.task.plan.faults.is_empty() && !progress.has_asked {
+            self.note_once(
+                "the suite restarted no server after SIGKILL or SIGQUIT, so no power failure was tested".to_owned(),
+            );
+        }
+
+        match &progress.shortage {
+            Some((_, why)) if execution.test.when == When::Script => {
+                value["doubt"] = format!("started more servers than there are nodes: {why}").into();
+            }
+            // Failed cases often leave servers behind.
+            Some(_) => self.note_once("some servers ran without a node, because all nodes were taken".to_owned()),
+            None => {}
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! The control of a suite: one execution before any fault, whose kills are plain kills.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::json;
+use temblor_checkers::status::ProcessStatus;
+
+use super::incidents::Trace;
+use crate::host::text::{counted, first_listed, seconds};
+use crate::run::conductor::Conductor;
+use crate::run::own_tests::executions::Execution;
+use crate::run::own_tests::results::matching_line;
+use crate::run::recorder::Type;
+use crate::store::test_cases::CaseEnd;
+use crate::systems::daemons::test_commands::When;
+
+/// The answer to a request for a fault.
+pub(in crate::run) const REFUSAL: &str = "the control runs without faults";
+/// The most failed cases and incidents that a history lists.
+const LISTED_MAX: usize = 200;
+
+#[derive(Debug)]
+pub(crate) struct Control {
+    took_ns: u64,
+    pub(super) status: String,
+    pub(super) passed: usize,
+    /// The cases that have failed although they asked for no fault. They are set aside.
+    pub(super) failed: BTreeSet<String>,
+    /// Whether the suite has asked for faults, and the cases that are known to have.
+    pub(super) has_asked: bool,
+    pub(super) asking: BTreeSet<String>,
+    /// Whether its output shows when each case ends.
+    pub(super) has_lines: bool,
+    pub(super) matches_fail_on: bool,
+    pub(super) incidents: Vec<Trace>,
+}
+
+impl Conductor<'_> {
+    pub(crate) fn control(&self) -> Option<Arc<Control>> {
+        self.own_tests.suite.control.clone()
+    }
+
+    /// Whether the suite has yet to finish its control. The script of `temblor up` has none.
+    pub(in crate::run) fn is_in_control(&self) -> bool {
+        self.layout.has_suite && self.own_tests.suite.control.is_none() && !self.is_scripted()
+    }
+
+    /// Notes that the suite has asked for a fault.
+    pub(in crate::run) fn note_request_for_fault(&mut self) {
+        self.own_tests.suite.progress.note_request();
+    }
+
+    pub(in crate::run) fn suite_asks_for_faults(&self) -> bool {
+        self.own_tests.suite.control.as_ref().is_some_and(|control| control.has_asked)
+    }
+
+    /// Handles the end of the control. Returns the type of its op.
+    pub(in crate::run::own_tests) fn judge_control(
+        &mut self,
+        execution: &mut Execution,
+        status: &str,
+        output: &str,
+    ) -> Type {
+        self.settle_incidents(None);
+        let progress = std::mem::take(&mut self.own_tests.suite.progress);
+        let junit = execution.junit.take().or_else(|| progress.junit()).unwrap_or_default();
+        let is_refused = |texts: &[String]| texts.iter().any(|text| text.contains(REFUSAL));
+        let refused = junit.failed().filter(|(_, failure)| is_refused(&failure.texts)).map(|(name, _)| name.to_owned());
+        let asking = BTreeSet::from_iter(refused.chain(progress.asking));
+        let control = Control {
+            took_ns: self.now_ns - execution.begun_ns,
+            status: status.to_owned(),
+            passed: junit.names(CaseEnd::Passed).count(),
+            failed: junit.failed().map(|(name, _)| name.to_owned()).filter(|name| !asking.contains(name)).collect(),
+            has_asked: progress.has_asked,
+            asking,
+            has_lines: !progress.lines.is_empty(),
+            matches_fail_on: matching_line(execution.test.fail_on.iter(), output).is_some(),
+            incidents: progress.expected,
+        };
+
+        let name = &execution.test.name;
+        let has_failed = control.passed == 0 && !control.has_asked && !ProcessStatus::parse(status).is_success();
+        let mistake = if let Some((_, why)) = progress.shortage {
+            format!("the suite {name} started more servers than there are nodes: {why}")
+        } else if execution.is_cancelled || execution.excuse.is_some() {
+            let limit = format!("it reached its limit of {} s; raise `limit`", seconds(execution.test.limit_us));
+            let why = execution.excuse.as_ref().unwrap_or(&limit);
+            self.own_tests.suite.progress.verdict =
+                Some((format!("the control of the suite {name} did not end: {why}"), false));
+            return Type::Info;
+        } else if has_failed {
+            format!("the suite {name} fails without any fault ({status})")
+        } else if progress.starts == 0 {
+            format!("the suite {name} started no server that matches `started-as`")
+        } else if progress.starts_with_folder == 0 && self.layout.converts_kills {
+            "`data-folder` matches no server's arguments, variables or configuration files".to_owned()
+        } else {
+            self.own_tests.suite.control = Some(Arc::new(control));
+            return Type::Ok;
+        };
+        self.own_tests.suite.progress.verdict = Some((mistake, true));
+        Type::Info
+    }
+
+    /// Ends the run if its control has failed. The control's op is in the history by now.
+    pub(in crate::run::own_tests) fn end_if_control_failed(&mut self, execution: &Execution, output: &str) {
+        let Some((reason, is_mistake)) = self.own_tests.suite.progress.verdict.take() else { return };
+        self.show_output(&execution.test.name, execution.node, output);
+        if is_mistake {
+            return self.launch_failed(self.now_ns, &reason);
+        }
+        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
+        self.end_unstarted_run();
+    }
+
+    /// Records the control, so that the history can be judged by itself. Call this as the faults begin.
+    pub(in crate::run) fn record_control(&mut self) {
+        let Some(control) = self.control() else { return };
+        let is_reused = self.own_tests.suite.is_control_reused;
+        let value = json!({
+            "reused": is_reused,
+            "took_us": control.took_ns / 1_000,
+            "status": control.status,
+            "passed": control.passed,
+            "set_aside": Vec::from_iter(control.failed.iter().take(LISTED_MAX)),
+            "asking": Vec::from_iter(control.asking.iter().take(LISTED_MAX)),
+            "expected": Vec::from_iter(control.incidents.iter().take(LISTED_MAX)),
+        });
+        self.recorder.nemesis(Type::Info, "control", &value);
+
+        let suite = self.layout.tests.iter().find(|test| test.when == When::During).expect("it has had a control");
+        self.own_tests.turns.passed.insert(suite.name.clone(), control.took_ns);
+        let mut note = format!("the control took {} s", seconds(control.took_ns / 100_000_000 * 100_000));
+        if control.passed > 0 {
+            note += &format!(", and {} passed", counted(control.passed, "case", "cases"));
+        }
+        if !control.failed.is_empty() {
+            note += &format!(
+                "; set aside, because they failed: {}",
+                first_listed(control.failed.iter().cloned(), control.failed.len())
+            );
+        }
+        if let count @ 1.. = control.incidents.iter().filter(|incident| incident.is_crash).count() {
+            note += &format!("; {} expected from now on", counted(count, "sign of a crash is", "signs of crashes are"));
+        }
+        self.report.notes.push(note);
+
+        // Without any fault, another execution could only show that the suite is flaky.
+        if self.task.plan.faults.is_empty() && !self.layout.converts_kills && !control.has_asked && !is_reused {
+            self.end_suite_early();
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! A *suite* is a test that starts and kills its own servers (`harness/docs/suites.md`). It was not written for faults, so each
+//! of its executions is compared with a *control* that had none.
+//!
+//! This file follows the servers. `control.rs` has the control, `incidents.rs` decides which crashes are violations, and
+//! `cases.rs` which failed cases are.
+
+mod cases;
+mod control;
+mod incidents;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use crate::run::conductor::Conductor;
+use crate::store::case_lines::CaseLine;
+use crate::testbed::machines::traffic::Exchange;
+use cases::Progress;
+pub(crate) use control::Control;
+pub(in crate::run) use control::REFUSAL;
+use incidents::Kind;
+
+/// The share of unsynced data that survives in every other execution, in ppm. The others lose all of it.
+const KEEP_PPM: u32 = 500_000;
+
+/// What the executor has seen of a suite.
+#[derive(Clone, Debug)]
+pub(crate) enum SuiteEvent {
+    /// The control of an earlier run.
+    Control(Arc<Control>),
+    /// The suite has started a server, perhaps in a case that it names.
+    Started {
+        node: usize,
+        process: String,
+        pid: i32,
+        folder: Option<String>,
+        case: Option<String>,
+    },
+    /// A server runs without a node. The more are `missing`, the better the reason.
+    NoNode {
+        why: String,
+        missing: usize,
+    },
+    /// A server that a fault has killed runs again. `is_abandoned`: the suite has removed its files meanwhile.
+    Restarted {
+        node: usize,
+        is_abandoned: bool,
+    },
+    Listens {
+        node: usize,
+        pid: i32,
+        port: Option<u16>,
+    },
+    Crashed {
+        node: usize,
+        status: String,
+    },
+    /// `is_signalled`: the suite has asked for the end.
+    Ended {
+        node: usize,
+        status: String,
+        is_signalled: bool,
+    },
+    /// A kill by the suite has become a power failure, which has changed these files.
+    PowerFailed {
+        node: usize,
+        folder: String,
+        files: Vec<Value>,
+    },
+    /// A power failure has spared a folder, because its server has never synced.
+    NeverSynced {
+        node: usize,
+        folder: String,
+    },
+    /// Several servers use one data folder at once.
+    SharedFolder,
+    Case(CaseLine),
+}
+
+#[derive(Debug, Default)]
+pub(in crate::run) struct Suite {
+    control: Option<Arc<Control>>,
+    is_control_reused: bool,
+    /// The number of executions after the control.
+    executions: u64,
+    /// By node.
+    servers: BTreeMap<usize, Server>,
+    /// The number of servers so far. Each begins as a cluster of its own.
+    server_count: u64,
+    /// The clusters in which a server has claimed to lead. Their numbers are in the history.
+    led: BTreeSet<u64>,
+    progress: Progress,
+}
+
+#[derive(Debug)]
+struct Server {
+    process: String,
+    /// Its first process, and those that listen.
+    pids: BTreeSet<i32>,
+    ports: BTreeSet<u16>,
+    has_listened: bool,
+    case: Option<String>,
+    cluster: u64,
+    /// The nodes to whose present servers it has sent packets.
+    peers: BTreeSet<usize>,
+    started_ns: u64,
+    /// What it has to recover from, and since when, in ns.
+    recovery: Option<(Recovery, u64)>,
+}
+
+#[derive(Clone, Debug)]
+enum Recovery {
+    /// A fault has killed it.
+    Fault,
+    /// The suite has killed the last server with its folder, and these files have changed.
+    PowerFailure(Vec<String>),
+}
+
+impl Conductor<'_> {
+    /// No fault can hit a node until it has a server. The suite's own machine never has one.
+    pub(in crate::run) fn vacate_nodes(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.is_vacant = self.layout.has_suite);
+    }
+
+    /// How much unsynced data survives if the suite kills a server now, in ppm; `None` if that is a plain kill.
+    pub(crate) fn keep_ppm_after_kill(&self) -> Option<u32> {
+        let keep_ppm = if self.own_tests.suite.executions % 2 == 1 { 0 } else { KEEP_PPM };
+        (self.layout.converts_kills && !self.is_in_control()).then_some(keep_ppm)
+    }
+
+    pub(in crate::run) fn handle_suite_event(&mut self, now_ns: u64, event: SuiteEvent) {
+        self.set_time(now_ns);
+        let suite = &mut self.own_tests.suite;
+        match event {
+            SuiteEvent::Control(control) => (suite.control, suite.is_control_reused) = (Some(control), true),
+            SuiteEvent::Started { node, process, pid, folder, case } => {
+                self.server_started(node, process, pid, folder, case)
+            }
+            SuiteEvent::NoNode { why, missing } => {
+                suite.progress.shortage = suite.progress.shortage.take().max(Some((missing, why)));
+            }
+            SuiteEvent::Restarted { node, is_abandoned } => {
+                // Many servers don't survive a kill during their first start.
+                if let Some(server) = suite.servers.get_mut(&node).filter(|server| server.has_listened) {
+                    server.recovery = (!is_abandoned).then_some((Recovery::Fault, now_ns));
+                }
+            }
+            SuiteEvent::Listens { node, pid, port } => {
+                if let Some(server) = suite.servers.get_mut(&node) {
+                    server.pids.insert(pid);
+                    server.ports.extend(port);
+                    server.has_listened = true;
+                    self.nodes[node].is_vacant = false;
+                }
+            }
+            SuiteEvent::Crashed { node, status } => self.add_incident(node, Kind::Crash(status)),
+            SuiteEvent::Ended { node, status, is_signalled } => self.server_ended(node, status, is_signalled),
+            SuiteEvent::PowerFailed { node, folder, files } => {
+                let names = files.iter().filter_map(|file| Some(file["file"].as_str()?.to_owned()));
+                suite.progress.killed.insert(folder.clone(), Some(names.collect()));
+                self.recorder.node(
+                    self.name(node),
+                    "server-power-failure",
+                    &json!({ "folder": folder, "files": files }),
+                );
+            }
+            SuiteEvent::NeverSynced { node, folder } => {
+                suite.progress.killed.insert(folder, None);
+                let process = self.layout.role(node).name.clone();
+                let process = suite.servers.get(&node).map_or(process, |server| server.process.clone());
+                self.note_once(format!(
+                    "{process} had never synced its data folder when it was killed, so temblor kept its unsynced data; if \
+                     the suite switches syncing off, switch it on"
+                ));
+            }
+            SuiteEvent::SharedFolder => {
+                self.note_once("several servers used one data folder at once, so no power failure hit that".to_owned());
+            }
+            SuiteEvent::Case(case) => self.case_ended(case),
+        }
+    }
+
+    fn server_started(&mut self, node: usize, process: String, pid: i32, folder: Option<String>, case: Option<String>) {
+        let mut value = json!({ "process": process, "pid": pid });
+        if let Some(folder) = &folder {
+            value["folder"] = folder.as_str().into();
+        }
+        self.recorder.node(self.name(node), "server-start", &value);
+
+        let suite = &mut self.own_tests.suite;
+        let lost = suite.progress.note_start(folder.as_deref());
+        suite.server_count += 1;
+        suite.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
+        let server = Server {
+            process,
+            pids: BTreeSet::from([pid]),
+            ports: BTreeSet::new(),
+            has_listened: false,
+            case,
+            cluster: suite.server_count,
+            peers: BTreeSet::new(),
+            started_ns: self.now_ns,
+            recovery: lost.map(|files| (Recovery::PowerFailure(files), self.now_ns)),
+        };
+        suite.servers.insert(node, server);
+    }
+
+    fn server_ended(&mut self, node: usize, status: String, is_signalled: bool) {
+        let Some(server) = self.own_tests.suite.servers.get(&node) else { return };
+        let value = json!({ "process": server.process, "status": status, "by_suite": is_signalled });
+        self.recorder.node(self.name(node), "server-exit", &value);
+        if !is_signalled {
+            self.note_exit_of_server(node, status);
+        }
+
+        self.own_tests.suite.servers.remove(&node);
+        self.nodes[node].is_vacant = true;
+        // The next cluster counts its terms anew.
+        self.leaders.retain(|_, (_, leader)| *leader != node);
+    }
+
+    /// Joins the clusters of two servers that have sent each other packets.
+    pub(in crate::run) fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
+        let Suite { servers, led, .. } = &mut self.own_tests.suite;
+        let Some((sender, receiver)) = servers.get(&from).zip(servers.get(&to)) else { return };
+        if last_ns < sender.started_ns.max(receiver.started_ns) {
+            return;
+        }
+
+        let mut clusters = [sender.cluster, receiver.cluster];
+        clusters.sort_by_key(|cluster| (!led.contains(cluster), *cluster));
+        if receiver.peers.contains(&from) {
+            servers.values_mut().filter(|server| server.cluster == clusters[1]).for_each(|it| it.cluster = clusters[0]);
+        }
+        servers.entry(from).and_modify(|sender| _ = sender.peers.insert(to));
+    }
+
+    /// The name of the cluster of a suite's server.
+    pub(in crate::run) fn cluster_of_server(&self, node: usize) -> Option<String> {
+        self.own_tests.suite.servers.get(&node).map(|server| format!("cluster {}", server.cluster))
+    }
+
+    pub(in crate::run) fn note_leading_server(&mut self, node: usize) {
+        let suite = &mut self.own_tests.suite;
+        suite.led.extend(suite.servers.get(&node).map(|server| server.cluster));
+    }
+
+    /// The node that a script means by `port:N` or `pid:N`; `None` for any other name.
+    pub(in crate::run) fn node_of_server(&self, name: &str) -> Option<Result<usize, String>> {
+        let (kind, number) = name.split_once(':').filter(|(kind, _)| ["port", "pid"].contains(kind))?;
+        if !self.layout.has_suite {
+            return Some(Err(format!("{name} names a server that a test has started, but temblor starts these")));
+        }
+        let has_it = |server: &Server| match kind {
+            "port" => number.parse().is_ok_and(|port| server.ports.contains(&port)),
+            _ => number.parse().is_ok_and(|pid| server.pids.contains(&pid)),
+        };
+
+        let servers = &self.own_tests.suite.servers;
+        Some(match Vec::from_iter(servers.iter().filter(|(_, server)| has_it(server)))[..] {
+            [(node, _)] => Ok(*node),
+            [] => {
+                let shown = |(node, server): (&usize, &Server)| {
+                    format!("{} has pids {:?} and ports {:?}", self.name(*node), server.pids, server.ports)
+                };
+                let known = Vec::from_iter(servers.iter().map(shown)).join("; ");
+                Err(format!("no server has {kind} {number} ({})", if known.is_empty() { "none runs" } else { &known }))
+            }
+            _ => Err(format!("several servers have {kind} {number}; name one by its pid")),
+        })
+    }
+
+    /// Adds the server of a node to its status.
+    pub(in crate::run) fn add_server_status(&self, node: usize, status: &mut Value) {
+        if let Some(server) = self.own_tests.suite.servers.get(&node) {
+            (status["pids"], status["ports"]) = (json!(server.pids), json!(server.ports));
+        }
+    }
+
+    fn note_once(&mut self, note: String) {
+        if !self.report.notes.contains(&note) {
+            self.report.notes.push(note);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! A description whose servers are started by its test (`harness/docs/suites.md`): it has `started-as`, but no `launcher`.
+
+use std::io;
+use std::path::Path;
+
+use regex_lite::escape;
+
+use super::mistakes::near;
+use super::placeholders::Words;
+use super::process::Process;
+use super::programs::file_name;
+use super::test_commands::{Test, When};
+use super::{Description, Real};
+use crate::config::diagnostic::Mistake;
+use crate::store::event_logs::texts::Key;
+use crate::testbed::launcher::suite::{Place, PrivateCopy, SuiteJob};
+use crate::testbed::launcher::{DataFolder, ServerCommand, edited};
+
+const POWER_FAILURE: &str = "power-failure";
+
+impl Description {
+    pub(crate) fn has_suite(&self) -> bool {
+        self.launcher.is_none() && self.process.iter().any(Process::is_launched)
+    }
+
+    /// Whether the kills of its suite become power failures.
+    pub(crate) fn converts_kills(&self) -> bool {
+        self.has_suite() && self.guarantees().survives.iter().any(|name| name == POWER_FAILURE)
+    }
+
+    /// A suite is load, so that is the default of its `when`.
+    pub(super) fn make_suite_load(&mut self, text: &str) {
+        let has_when = regex_lite::Regex::new(r"(?m)^[^#\n]*\bwhen\s*=").expect("it is a constant").is_match(text);
+        if self.has_suite() && !has_when {
+            self.test.iter_mut().for_each(|test| test.when = When::During);
+        }
+    }
+
+    /// Refuses the keys that have no meaning with a suite. `text` is the source of the description.
+    pub(super) fn check_suite(&self, text: &str) -> Result<(), Mistake> {
+        let refused = |key: &str, why: &str| Err(near(text, &format!(r"{key}\s*[=.\]]"), why.to_owned()));
+        let has_steps = !self.file.is_empty() || !self.prepare.is_empty() || !self.setup.is_empty();
+        let has_commands = !self.action.is_empty()
+            || !self.replica_tables.is_empty()
+            || self.antithesis.is_some()
+            || self.roles.iter().flat_map(|role| role.all_ready()).any(|ready| ready.is_given());
+        if self.adapters().next().is_some() || has_steps || has_commands {
+            let why = "`started-as` needs a `launcher` that starts the process; if a test starts it, the description can't \
+                       have an adapter, `ready`, [[file]], [[prepare]], [[setup]], [[action]], [replicas] or `antithesis`";
+            return refused("started-as", why);
+        }
+        if !self.shares_localhost() {
+            return refused("started-as", "a suite that starts its servers needs `localhost = \"shared\"`");
+        }
+        if self.roles.iter().any(|role| !role.is_added && self.launched_in(role).is_none())
+            || !self.process.iter().all(Process::is_launched)
+        {
+            return refused(
+                "started-as",
+                "a suite starts all servers, so each role needs one process with `started-as`",
+            );
+        }
+        if let Some(claim) = self.survives.iter().find(|claim| claim.get_ref().starts_with("clock")) {
+            return Err(Mistake::at(claim, "the servers of a suite have no clocks of their own"));
+        }
+        if let Some(claim) = self.survives.first().filter(|_| self.process.iter().all(|it| it.data_folder.is_none())) {
+            let why = "disk faults need to know the server's files; add `data-folder`, such as \"--data-dir <path>\"";
+            return Err(Mistake::at(claim, why));
+        }
+        if let Some(second) = self.test.get(1) {
+            return Err(Mistake::at(
+                &second.name,
+                "a suite is the only test; use [variant.NAME] for other parts of it",
+            ));
+        }
+        self.test.iter().try_for_each(check_test)?;
+        self.process.iter().try_for_each(|process| check_server(process, text))
+    }
+}
+
+fn check_test(test: &Test) -> Result<(), Mistake> {
+    let why = if test.when != When::During {
+        "starts its own servers, so it can only have when = \"during\"; its control runs before the faults anyway"
+    } else if test.on.is_some() || !test.placement().is_on_host() {
+        "starts its own servers, so it can't have `on`, `in` or `image`"
+    } else if test.copies.is_some_and(|copies| copies > 1) || test.until_end || test.is_background() {
+        "starts its own servers, so it can't have `copies`, `until-end` or `kinds`"
+    } else {
+        return Ok(());
+    };
+    Err(Mistake::at(&test.name, format!("the test {} {why}", test.name.get_ref())))
+}
+
+fn check_server(process: &Process, text: &str) -> Result<(), Mistake> {
+    let refused = |key: &str, why: &str| Err(near(text, &format!(r"{}\s*=", escape(key)), why.to_owned()));
+    if let Some(Err(why)) = process.data_folder.as_deref().map(DataFolder::parse) {
+        return refused("data-folder", &why);
+    }
+    if let Some((key, _)) = process.texts().into_iter().find(|(key, _)| *key != Key::Leader) {
+        return refused(
+            key.name(),
+            "the servers of a suite can have the patterns `leader`, `events` and `forbidden` only",
+        );
+    }
+    if process.has_log_file() {
+        return refused("log-file", "temblor reads only the stdout and stderr of a suite's servers");
+    }
+    if process.restart.is_some() {
+        return refused("restart", "the suite decides whether its servers restart after an exit");
+    }
+    Ok(())
+}
+
+impl Real {
+    /// The command that runs the suite. The script of `temblor up` works on the user's own files.
+    pub(crate) fn suite_command(
+        &self,
+        names: &[String],
+        logs: &Path,
+        socket: String,
+        suite: Vec<String>,
+    ) -> io::Result<Vec<String>> {
+        let data_folder = |node: usize| self.launched_on(&names[node]).data_folder.clone();
+        let patterns = self.server_patterns(names).into_iter().map(|it| (it.text, data_folder(it.nodes[0]))).collect();
+        let copy = PrivateCopy { logs: logs.to_owned(), kept: self.kept_paths() };
+        SuiteJob { patterns, socket: Some(socket), private_copy: self.description.script.is_none().then_some(copy) }
+            .command(suite)
+    }
+
+    /// How a server of the suite runs on this node. The description may add arguments and variables.
+    pub(crate) fn place(&self, node: &str, logs: &Path, command: &ServerCommand, has_disk: bool) -> Place {
+        let process = self.launched_on(node);
+        let words: Words = self.own_words().with("name", node);
+        let chosen = self.chosen.iter().find(|(program, _)| file_name(program) == file_name(&command.program));
+        let arguments = [command.arguments.clone(), words.fill_all(&process.command)].concat();
+        let (name, rest) = arguments.split_at(arguments.len().min(1));
+        let (restart, _) = edited(rest, &process.on_restart.remove, &words.fill_all(&process.on_restart.add));
+        let environment = self.environment_for_version(process);
+        Place {
+            log: logs.join(format!("{node}.{}.log", process.name)),
+            program: chosen.map_or(command.program.clone(), |(_, file)| file.display().to_string()),
+            restart_arguments: [name, &restart].concat(),
+            arguments,
+            environment: environment.iter().map(|(name, value)| (name.clone(), words.fill(value))).collect(),
+            has_disk,
+        }
+    }
+
+    /// All that the result of a control depends on, besides the plan's nodes and disk.
+    pub(crate) fn identity_of_suite(&self) -> String {
+        format!("{:?}", (&self.folder, &self.chosen, &self.description.process, &self.description.test))
+    }
+}

@@ -1,0 +1,116 @@
+//! The system calls of a suite that its tracer looks at. They then run as usual.
+
+use std::io::{self, IoSliceMut, Write as _};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+
+use anyhow::Result;
+use nix::libc;
+use nix::sys::uio::{RemoteIoVec, process_vm_readv};
+use nix::unistd::Pid;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, getsockname, socket_with, sockopt};
+use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
+
+use super::Report;
+use super::tracer::{Thread, Tracer};
+use crate::host::containment::open_pid;
+use crate::testbed::launcher::tracee::system_call;
+use crate::testbed::seccomp::{Abi, Rule};
+
+/// The most that is kept of one write, and of a node's log, in bytes.
+const WRITE_MAX: u64 = 1 << 20;
+const LOG_MAX: u64 = 256 << 20;
+/// The size of `struct iovec`, in bytes.
+const VECTOR: u64 = 16;
+
+/// The calls of all processes: the kernel passes neither on to a FUSE server.
+pub(super) fn of_suite() -> Vec<Rule> {
+    [libc::SYS_sync, libc::SYS_syncfs].map(|number| Rule::trace(Abi::Native, number)).into()
+}
+
+/// The further calls of servers. Their output stays where the suite has sent it, so their writes are copied.
+pub(super) fn of_servers() -> Vec<Rule> {
+    let mut rules = Vec::from([libc::SYS_bind, libc::SYS_listen].map(|number| Rule::trace(Abi::Native, number)));
+    for number in [libc::SYS_write, libc::SYS_writev] {
+        rules.extend([1, 2].map(|stream| Rule::trace(Abi::Native, number).with_argument(0, u32::MAX, stream)));
+    }
+    rules
+}
+
+impl Tracer {
+    pub(super) fn handle_call(&mut self, thread: Pid) -> Result<()> {
+        // Whatever can't be read belongs to a thread that has been killed, or to a call that will fail.
+        let Ok((number, [descriptor, address, length])) = system_call(thread) else { return Ok(()) };
+        if matches!(number, libc::SYS_sync | libc::SYS_syncfs) {
+            return self.report(&Report::Synced);
+        }
+        let Thread { process, server: Some(id) } = self.threads[&thread] else { return Ok(()) };
+        let Some(server) = self.servers.get_mut(&id) else { return Ok(()) };
+
+        let port = match number {
+            libc::SYS_listen => {
+                let Ok(address) = socket_of(process, descriptor).and_then(|socket| Ok(getsockname(socket)?)) else {
+                    return Ok(());
+                };
+                let address = SocketAddr::try_from(address).ok();
+                server.reserved.extend(address.and_then(|address| Some((address, reserve(address).ok()?))));
+                address.map(|address| address.port())
+            }
+            libc::SYS_bind => match datagram_port(process, descriptor, &read(thread, address, 4)) {
+                Some(port) => Some(port),
+                None => return Ok(()),
+            },
+            _ => {
+                let bytes = if number == libc::SYS_write {
+                    read(thread, address, length)
+                } else {
+                    gather(thread, address, length)
+                };
+                if let Some(log) =
+                    server.log.as_mut().filter(|log| log.metadata().is_ok_and(|facts| facts.len() < LOG_MAX))
+                {
+                    // A full disk costs only the log.
+                    let _ = log.write_all(&bytes);
+                }
+                return Ok(());
+            }
+        };
+        self.report(&Report::Listens { server: id, pid: process.as_raw(), port })
+    }
+}
+
+fn read(thread: Pid, address: u64, length: u64) -> Vec<u8> {
+    let mut bytes = vec![0; length.min(WRITE_MAX) as usize];
+    let remote = [RemoteIoVec { base: address as usize, len: bytes.len() }];
+    let count = process_vm_readv(thread, &mut [IoSliceMut::new(&mut bytes)], &remote).unwrap_or(0);
+    bytes.truncate(count);
+    bytes
+}
+
+/// The bytes of `writev`.
+fn gather(thread: Pid, vectors: u64, count: u64) -> Vec<u8> {
+    let vectors = read(thread, vectors, count.saturating_mul(VECTOR));
+    let words = Vec::from_iter(vectors.as_chunks().0.iter().map(|word| u64::from_ne_bytes(*word)));
+    let pieces = words.as_chunks().0.iter().flat_map(|[address, length]| read(thread, *address, *length));
+    pieces.take(WRITE_MAX as usize).collect()
+}
+
+fn socket_of(process: Pid, descriptor: u64) -> io::Result<OwnedFd> {
+    Ok(pidfd_getfd(open_pid(process)?, descriptor as i32, PidfdGetfdFlags::empty())?)
+}
+
+/// The port that a UDP socket is about to get, if it has asked for one. `address` is the start of a `struct sockaddr`.
+fn datagram_port(process: Pid, descriptor: u64, address: &[u8]) -> Option<u16> {
+    let [family, port] = *address.as_chunks().0 else { return None };
+    let is_of_ip = [libc::AF_INET, libc::AF_INET6].contains(&u16::from_ne_bytes(family).into());
+    let kind = sockopt::socket_type(socket_of(process, descriptor).ok()?).ok()?;
+    Some(u16::from_be_bytes(port)).filter(|port| *port != 0 && is_of_ip && kind == SocketType::DGRAM)
+}
+
+/// Takes an address on this machine. The socket doesn't listen, so connections still go to the server.
+fn reserve(address: SocketAddr) -> io::Result<OwnedFd> {
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    bind(&socket, &address)?;
+    Ok(socket)
+}

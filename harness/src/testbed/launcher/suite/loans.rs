@@ -1,0 +1,165 @@
+//! *Lends* a server's data folder to its node's disk: the controller copies the files there, and the disk is mounted on the
+//! folder for the suite too. When the server has ended, the files go back, and the suite stands still meanwhile.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use nix::errno::Errno;
+use nix::libc::O_PATH;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
+use super::channel::Channel;
+use super::faults::interrupt;
+use super::status::descriptors_of;
+use super::tracer::Tracer;
+use super::{Reply, Report, ServerId};
+use crate::testbed::disk::mount::mount_and_send;
+
+/// How long the suite may keep a file of the disk open after the server has ended. After that, its calls on that file fail.
+const RETURN_WAIT: Duration = Duration::from_secs(1);
+/// The time in which a thread that is entering a system call gets as far as its path.
+const SETTLE: Duration = Duration::from_micros(500);
+
+pub(super) struct Loan {
+    /// The server whose node has the disk.
+    pub owner: ServerId,
+    folder: PathBuf,
+    /// The running servers that use the folder.
+    users: BTreeSet<ServerId>,
+    /// When the last of them ended.
+    due_since: Option<Instant>,
+    /// Whether the suite has killed the owner, and nobody else has used the folder.
+    is_killed: bool,
+    is_shared: bool,
+    /// Whether the folder was created for the loan.
+    is_new: bool,
+    /// The files that were open before the loan, such as the server's stdout. They stay the host's.
+    open_files: Vec<(PathBuf, File)>,
+}
+
+/// Whether one of two folders is within the other.
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}
+
+impl Loan {
+    pub fn is_due(&self) -> bool {
+        self.due_since.is_some()
+    }
+
+    /// Mounts the disk, and sends the controller what it needs to serve it.
+    pub fn mount(&self, channel: &Channel) -> Result<()> {
+        mount_and_send(&self.folder, channel.descriptor_socket(), MsFlags::empty())
+            .with_context(|| format!("failed to mount a disk on {}; see `temblor doctor`", self.folder.display()))?;
+        Ok(channel.send(File::open("/proc")?)?)
+    }
+
+    /// Shows the open files in the mounted disk, which has to be served by now.
+    pub fn keep_open_files(&mut self) {
+        self.open_files.retain(|(path, file)| {
+            let source = format!("/proc/self/fd/{}", file.as_raw_fd());
+            mount(Some(&*source), path, None::<&str>, MsFlags::MS_BIND, None::<&str>).is_ok()
+        });
+    }
+
+    /// Returns `false` if the suite still uses the disk, and may go on with that.
+    fn unmount(&mut self) -> bool {
+        for (path, _) in &self.open_files {
+            let _ = umount2(path, MntFlags::MNT_DETACH);
+        }
+        match umount2(&self.folder, MntFlags::empty()) {
+            Err(Errno::EBUSY) if self.due_since.is_some_and(|since| since.elapsed() < RETURN_WAIT) => {
+                self.keep_open_files();
+                return false;
+            }
+            // If the suite has moved a folder above it, the mount ends with the execution.
+            Err(_) => _ = umount2(&self.folder, MntFlags::MNT_DETACH),
+            Ok(()) => {}
+        }
+        true
+    }
+}
+
+impl Tracer {
+    /// The position of the loan that has this folder, or a part of it.
+    pub(super) fn loan_around(&self, folder: &Path) -> Option<usize> {
+        self.loans.iter().position(|loan| overlap(&loan.folder, folder))
+    }
+
+    /// Has the data folder of a server copied to its disk. Returns the loan, which has yet to be mounted.
+    pub(super) fn lend(&mut self, id: ServerId) -> Result<Option<Loan>> {
+        let Some(folder) = self.servers[&id].folder.clone() else { return Ok(None) };
+        if let Some(at) = self.loan_around(&folder) {
+            let loan = &mut self.loans[at];
+            loan.users.insert(id);
+            (loan.due_since, loan.is_killed, loan.is_shared) = (None, false, true);
+            return self.report(&Report::Shared(self.loans[at].owner)).map(|()| None);
+        }
+
+        let is_new = !folder.exists() && DirBuilder::new().recursive(true).mode(0o700).create(&folder).is_ok();
+        // The server will say what is wrong with its folder.
+        let Some(opened) = File::open(&folder).ok().filter(|_| folder.is_dir()) else { return Ok(None) };
+        self.channel.as_ref().expect("only the controller has disks").send(opened)?;
+        if let Reply::Refused = self.ask(&Report::Lend(id))? {
+            return Ok(None);
+        }
+
+        let open_files = self.open_files_in(&folder);
+        let users = BTreeSet::from([id]);
+        Ok(Some(Loan {
+            owner: id,
+            folder,
+            users,
+            due_since: None,
+            is_killed: false,
+            is_shared: false,
+            is_new,
+            open_files,
+        }))
+    }
+
+    fn open_files_in(&self, folder: &Path) -> Vec<(PathBuf, File)> {
+        let processes = BTreeSet::from_iter(self.threads.values().map(|thread| thread.process));
+        let links = processes
+            .into_iter()
+            .flat_map(|pid| descriptors_of(pid).into_iter().map(move |it| format!("/proc/{pid}/fd/{it}")));
+        let paths =
+            links.filter_map(|link| fs::read_link(link).ok()).filter(|path| path.starts_with(folder) && path.is_file());
+        let open =
+            |path: PathBuf| File::options().read(true).custom_flags(O_PATH).open(&path).ok().map(|file| (path, file));
+        BTreeSet::from_iter(paths).into_iter().filter_map(open).collect()
+    }
+
+    /// Notes that a server no longer uses its folder.
+    pub(super) fn leave_loan(&mut self, id: ServerId, is_killed: bool) {
+        for loan in &mut self.loans {
+            if loan.users.remove(&id) && loan.users.is_empty() {
+                loan.due_since = Some(Instant::now());
+                loan.is_killed = is_killed && !loan.is_shared;
+            }
+        }
+    }
+
+    /// Returns the folders that no server uses any more.
+    pub(super) fn return_loans(&mut self) -> Result<()> {
+        if !self.loans.iter().any(Loan::is_due) {
+            return Ok(());
+        }
+        // The threads stay stopped until the tracer handles their stops.
+        interrupt(&self.threads_of(None));
+        std::thread::sleep(SETTLE);
+        for loan in Vec::from_iter(self.loans.extract_if(.., |loan| loan.is_due() && loan.unmount())) {
+            self.report(&Report::Returned { server: loan.owner, is_killed: loan.is_killed })?;
+            if loan.is_new && !self.servers.contains_key(&loan.owner) {
+                // This only succeeds if the server has never used it.
+                let _ = fs::remove_dir(&loan.folder);
+            }
+        }
+        Ok(())
+    }
+}

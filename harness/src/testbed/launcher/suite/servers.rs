@@ -1,0 +1,260 @@
+//! The servers of a suite, from the exec that starts one to the end of its last process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use nix::libc;
+use nix::unistd::Pid;
+use temblor_checkers::status::crash_signal;
+
+use super::faults::Stage;
+use super::loans::overlap;
+use super::stand_in::Life;
+use super::status::{Status, descriptors_of, inode_of};
+use super::tracer::{Next, Thread, Tracer};
+use super::{Place, Reply, Report, ServerId, raw};
+use crate::host::containment::status_text;
+use crate::testbed::launcher::tracee::{Tracee, replace, resume};
+use crate::testbed::launcher::tracer::report;
+use crate::testbed::launcher::{self, DataFolder, Match, ServerCommand};
+
+/// How long a new server waits for the end of one that the suite has stopped.
+const HANDOVER: Duration = Duration::from_secs(2);
+
+pub(super) struct Server {
+    /// The position of the pattern that it matches.
+    pattern: usize,
+    pub stage: Stage,
+    /// The process whose end is that of the server: the first one, or else the daemon that it has left.
+    pub main: Pid,
+    /// The thread of that process which runs the stand-in.
+    pub carrier: Pid,
+    pub processes: BTreeSet<Pid>,
+    /// The status of the main process, once that has ended.
+    pub status: Option<ExitStatus>,
+    pub life: Life,
+    pub restart_arguments: Vec<String>,
+    /// A server without a node has none.
+    pub log: Option<File>,
+    /// Its data folder, if its node has a disk for that.
+    pub folder: Option<PathBuf>,
+    /// The inode of its network namespace.
+    pub network: Option<u64>,
+    /// Its ports on the suite's own machine, where they must not look free.
+    pub reserved: BTreeMap<SocketAddr, OwnedFd>,
+    /// The signals that the suite has sent to each of its processes.
+    pub signals: BTreeMap<Pid, u64>,
+}
+
+/// A process that has stopped right after its exec of a server.
+pub(super) struct Newcomer {
+    pid: Pid,
+    found: Match,
+    life: Life,
+    folder: Option<PathBuf>,
+    since: Instant,
+}
+
+/// The signals with which a suite ends a server, apart from SIGKILL.
+pub(super) const ENDING: u64 = raw::bit(libc::SIGTERM) | raw::bit(libc::SIGINT) | raw::bit(libc::SIGQUIT);
+/// Those with which it makes one crash.
+const FATAL: u64 = raw::bit(libc::SIGQUIT)
+    | raw::bit(libc::SIGILL)
+    | raw::bit(libc::SIGTRAP)
+    | raw::bit(libc::SIGABRT)
+    | raw::bit(libc::SIGBUS)
+    | raw::bit(libc::SIGFPE)
+    | raw::bit(libc::SIGSEGV)
+    | raw::bit(libc::SIGSYS);
+
+impl Server {
+    fn has_got(&self, process: Pid, signals: u64) -> bool {
+        self.signals.get(&process).is_some_and(|sent| sent & signals != 0)
+    }
+
+    /// Whether the suite has ended it without letting it clean up.
+    fn is_killed(&self) -> bool {
+        self.status.is_some_and(|status| status.signal() == Some(libc::SIGKILL))
+            || self.has_got(self.main, raw::bit(libc::SIGQUIT))
+    }
+
+    /// Whether a new server with this data folder should wait for its end.
+    fn is_leaving_for(&self, folder: Option<&PathBuf>) -> bool {
+        let has_folder = self.folder.as_ref().zip(folder).is_some_and(|(own, other)| overlap(own, other));
+        Status::of(self.main).pending_signals() & raw::bit(libc::SIGKILL) != 0
+            || has_folder && (self.status.is_some() || self.has_got(self.main, ENDING))
+    }
+}
+
+impl Tracer {
+    /// Looks at the exec of a process of the suite. Returns whether that is a server, which then has to stay stopped.
+    pub(super) fn recognize(&mut self, pid: Pid) -> bool {
+        // A program that can't be read, such as one of 32 bits, runs in place.
+        let newcomer = self.newcomer(pid).ok().flatten();
+        newcomer.map(|newcomer| self.newcomers.push(newcomer)).is_some()
+    }
+
+    fn newcomer(&self, pid: Pid) -> io::Result<Option<Newcomer>> {
+        let tracee = Tracee::new(pid)?;
+        let Some((found, program, arguments)) = tracee.find(self.patterns.iter().map(|(pattern, _)| pattern))? else {
+            return Ok(None);
+        };
+
+        let status = Status::of(pid);
+        let environment = fs::read(format!("/proc/{pid}/environ"))?;
+        let life = Life {
+            program,
+            arguments,
+            environment: environment
+                .split(|byte| *byte == 0)
+                .filter(|entry| !entry.is_empty())
+                .map(Vec::from)
+                .collect(),
+            folder: fs::read_link(format!("/proc/{pid}/cwd"))?,
+            umask: status.umask(),
+            ignored_signals: status.signals("SigIgn"),
+            blocked_signals: status.signals("SigBlk"),
+            descriptors: descriptors_of(pid).into_iter().map(|number| (number, inode_of(pid, number))).collect(),
+            is_restart: false,
+        };
+        let folder = self.patterns[found.pattern].1.as_ref().and_then(|data| data.find(&command_of(&life)));
+        Ok(Some(Newcomer { pid, found, life, folder, since: Instant::now() }))
+    }
+
+    /// Gives the new servers their nodes. One that takes over from another waits for that one's node and data folder.
+    pub(super) fn admit_newcomers(&mut self) -> Result<()> {
+        for newcomer in std::mem::take(&mut self.newcomers) {
+            let folder = newcomer.folder.as_ref();
+            let is_early = self.servers.values().any(|server| server.is_leaving_for(folder))
+                || folder.and_then(|folder| self.loan_around(folder)).is_some_and(|at| self.loans[at].is_due());
+            if is_early && newcomer.since.elapsed() < HANDOVER {
+                self.newcomers.push(newcomer);
+            } else {
+                self.admit(newcomer)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn admit(&mut self, Newcomer { pid, found, life, folder, .. }: Newcomer) -> Result<()> {
+        self.read_output()?;
+        self.last_server += 1;
+        let id = self.last_server;
+        let command = Box::new(command_of(&life));
+        if self.channel.is_none() {
+            let running = self.servers.values().filter(|server| server.pattern == found.pattern).count() + 1;
+            let (arguments, data_folder) = (command.arguments.clone(), DataFolder::guess(&command));
+            report(&launcher::Report::Server { pattern: found.pattern, running, arguments, data_folder });
+        }
+        let reply = self.ask(&Report::New { server: id, found, pid: pid.as_raw(), command, folder: folder.clone() })?;
+
+        let mut server = Server {
+            pattern: found.pattern,
+            stage: Stage::Running,
+            main: pid,
+            carrier: pid,
+            processes: BTreeSet::from([pid]),
+            status: None,
+            life,
+            restart_arguments: Vec::new(),
+            log: None,
+            folder: None,
+            network: None,
+            reserved: BTreeMap::new(),
+            signals: BTreeMap::new(),
+        };
+        if let Reply::Placed(Place { log, program, arguments, restart_arguments, environment, has_disk }) = reply {
+            let file = File::options().append(true).create(true).open(&log);
+            server.log = Some(file.with_context(|| format!("failed to write {}", log.display()))?);
+            server.folder = folder.filter(|_| has_disk);
+            server.restart_arguments = restart_arguments;
+            server.stage = Stage::StandIn;
+            (server.life.program, server.life.arguments) = (program, arguments);
+            for (name, value) in environment {
+                server.life.environment.retain(|entry| !entry.starts_with(format!("{name}=").as_bytes()));
+                server.life.environment.push(format!("{name}={value}").into_bytes());
+            }
+            // The suite may have killed it meanwhile.
+            let _ = replace(pid, &server.life.command(id)?);
+        }
+        self.threads.insert(pid, Thread { process: pid, server: Some(id) });
+        self.servers.insert(id, server);
+        resume(pid, 0);
+        Ok(())
+    }
+
+    /// Notes a signal that a thread of a server is about to get. Returns whether the suite has sent it.
+    pub(super) fn note_signal(&mut self, id: ServerId, thread: Pid, next: Next) -> bool {
+        let Next::Run(signal @ 1..) = next else { return false };
+        let server = self.servers.get_mut(&id).expect("it has a thread");
+        // A sender that has ended may have been the suite's `kill`.
+        let is_of_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
+        if is_of_suite {
+            *server.signals.entry(self.threads[&thread].process).or_default() |= raw::bit(signal);
+        }
+        is_of_suite
+    }
+
+    /// Handles the end of any thread.
+    pub(super) fn handle_end(&mut self, thread: Pid, status: ExitStatus) -> Result<()> {
+        self.newcomers.retain(|newcomer| newcomer.pid != thread);
+        let Some(id) = self.threads.remove(&thread).and_then(|thread| thread.server) else { return Ok(()) };
+        let Some(server) = self.servers.get_mut(&id) else { return Ok(()) };
+        if !server.processes.remove(&thread) {
+            return Ok(());
+        }
+
+        // A child's exit code may stand for anything. That of a wrapper script stands for its server's signal.
+        let is_fatal =
+            crash_signal(&status_text(status)).is_some() && (status.signal().is_some() || thread == server.main);
+        let is_provoked = server.signals.keys().any(|process| {
+            (*process == thread || *process == server.main || status.signal().is_none())
+                && server.has_got(*process, FATAL)
+        });
+        let has_crashed = is_fatal && !is_provoked && server.stage.runs_server();
+        if thread == server.main && server.status.is_none() {
+            match server.processes.first() {
+                Some(daemon) if status.success() && !server.has_got(thread, ENDING) => server.main = *daemon,
+                _ => server.status = Some(status),
+            }
+        }
+
+        let is_over = server.processes.is_empty();
+        if has_crashed {
+            self.read_output()?;
+            self.report(&Report::Crashed { server: id, status: status_text(status) })?;
+        }
+        if is_over { self.end_server(id, status) } else { Ok(()) }
+    }
+
+    fn end_server(&mut self, id: ServerId, last: ExitStatus) -> Result<()> {
+        let server = self.servers.remove(&id).expect("it has just ended");
+        self.read_output()?;
+        self.leave_loan(id, server.is_killed() && server.stage.runs_server());
+        self.return_loans()?;
+
+        let is_signalled =
+            server.is_killed() || server.has_got(server.main, ENDING | FATAL) || !server.stage.runs_server();
+        self.report(&Report::Ended { server: id, status: status_text(server.status.unwrap_or(last)), is_signalled })
+    }
+}
+
+fn command_of(life: &Life) -> ServerCommand {
+    let entries = life.environment.iter().map(|entry| String::from_utf8_lossy(entry));
+    let variable = |entry: &str| entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    ServerCommand {
+        program: life.program.clone(),
+        arguments: life.arguments.clone(),
+        environment: entries.filter_map(|entry| variable(&entry)).collect(),
+        folder: life.folder.clone(),
+        ..ServerCommand::default()
+    }
+}
