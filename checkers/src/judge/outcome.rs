@@ -234,8 +234,10 @@ pub(super) fn conclude(
     }
 
     // For properties of messages, any delivery shows that something was tested.
+    // A suite has at least shown that its servers don't crash.
     if conducted
         && counts.deliveries == 0
+        && !ledger.executions.has_suite
         && let Some(names) = untested(in_force(judged))
     {
         return Conclusion::Nothing(Reason::NothingHappened {
@@ -275,7 +277,8 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
     // If they are undecided although the system started, the run is inconclusive rather than empty.
     let has_tests = in_force(judged).any(|verdict| {
         [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
-            && (verdict.exercised > 0 || has_started && verdict.judgement == Judgement::Unknown)
+            && (verdict.exercised > 0
+                || has_started && (verdict.judgement == Judgement::Unknown || ledger.executions.has_suite))
     });
 
     // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive.

@@ -95,9 +95,11 @@ impl Junit {
                 LineEnd::Passed => CaseEnd::Passed,
                 LineEnd::Skipped => CaseEnd::Skipped,
                 LineEnd::Failed(text) => {
+                    let mut of_go =
+                        text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
+                    let cause = first_line(of_go.next_back().unwrap_or("failed"));
                     // Where runners print the reason varies, so `fail-on` may match any of the lines.
-                    let cause = first_line(text.lines().next_back().unwrap_or_default());
-                    let texts = text.lines().map(|line| line.trim().to_owned()).collect();
+                    let texts = text.lines().chain([&*cause]).map(|line| line.trim().to_owned()).collect();
                     let kind = kind_with_causes(FailureKind::Assertion, text);
                     CaseEnd::Failed(CaseFailure { message: cause.clone(), cause, texts, kind, crash: None })
                 }

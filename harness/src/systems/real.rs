@@ -289,6 +289,10 @@ fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
 /// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own. `foreign`
 /// is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
 pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
+    if real.description.has_suite() && !real.description.has_tests() {
+        let why = "`started-as` needs a `launcher` or a [[test]] that starts the process, or a script of `temblor up`";
+        return Err(usage(format!("{name}: {why}")));
+    }
     let real = match foreign {
         Some(NodeCommand { args, env, .. }) if !args.is_empty() || !env.is_empty() => {
             let why = "its description sets the arguments and the environment";

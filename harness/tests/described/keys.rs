@@ -31,7 +31,7 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
 /// crashes, recovery, searches, versions, own tests and launchers have them; those of images have the first thirteen.
-const OF_COMMANDS: [&str; 44] = [
+const OF_COMMANDS: [&str; 45] = [
     "localhost",
     "tmpfs",
     "init",
@@ -74,6 +74,7 @@ const OF_COMMANDS: [&str; 44] = [
     "limit",
     "launcher",
     "started-as",
+    "data-folder",
     "on-restart",
     "ports",
 ];

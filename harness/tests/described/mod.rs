@@ -34,6 +34,7 @@ pub mod shards;
 mod silent_drop;
 mod starts;
 mod stupid;
+mod suites;
 mod test_verdicts;
 mod untested;
 pub mod upgrades;
@@ -59,7 +60,7 @@ pub fn trials() -> Vec<Trial> {
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
         .chain([worklists::trials(), evidence::trials(), screening::trials(), calls::trials(), replicas::trials()])
         .chain([mornings::trials(), starts::trials(), chains::trials(), shards::trials(), crashing::trials()])
-        .chain([limits::trials(), launchers::trials()])
+        .chain([limits::trials(), launchers::trials(), suites::trials()])
         .flatten()
         .collect()
 }

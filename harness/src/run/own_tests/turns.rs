@@ -401,7 +401,9 @@ impl Conductor<'_> {
 
         // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
         let ends_all = (self.has_test_with(Manner::Eventually) && !self.has_test_with(Manner::Finally))
-            || self.phases.is_plan_abandoned();
+            || self.phases.is_plan_abandoned()
+            // The rest of a suite would start fresh servers, so only its first execution is worth the wait.
+            || self.layout.has_suite && !self.own_tests.turns.ended_once.is_empty();
         let running = self.own_tests.executions.running.iter();
         let ended =
             running.filter(|(_, execution)| ends_all || matches!(execution.test.when, When::Script | When::Cleanup));

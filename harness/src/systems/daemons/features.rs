@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer};
 use temblor_checkers::applied::INSTALLED;
-use temblor_workloads::faults::FAULTS;
+use temblor_workloads::faults::{FAULTS, find};
 use temblor_workloads::plan::{EVENTS, Profile};
 use temblor_workloads::setting::{Action, Features, Role};
 use temblor_workloads::workloads;
@@ -106,6 +106,8 @@ impl Description {
         features.events = events.into_iter().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
+        // temblor can't shut down the server of a suite without the suite's knowledge.
+        features.unavailable.extend(find("shutdown").filter(|_| self.has_suite()).map(|fault| fault.class.to_owned()));
         features.fixed_primary = self.fixed_primary;
         features.lease_ms = self.lock.map(|lock| lock.lease);
         features

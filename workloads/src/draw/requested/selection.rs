@@ -180,9 +180,8 @@ fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
     match (name, setting.is_real()) {
         // Faults that were added after a release are left out, so that old seeds keep their plans.
         _ if fault.is_added() => false,
-        ("all", true) if fault.is_of_machines() => {
-            setting.claims(fault.name) && !setting.features.unavailable.iter().any(|class| class == fault.class)
-        }
+        ("all", true) if setting.features.unavailable.iter().any(|class| class == fault.class) => false,
+        ("all", true) if fault.is_of_machines() => setting.claims(fault.name),
         ("all", _) => is_basic,
         // The opt-in disk faults need a real system's machines, or only repeat the basic `lose-unsynced`.
         ("disk", false) => fault.class == name && is_basic,
