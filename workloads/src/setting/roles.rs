@@ -30,6 +30,8 @@ pub struct RoleSetting {
     pub min_members: Option<usize>,
     /// Whether its nodes only call others. A role without daemons is a client in any case.
     pub is_client: bool,
+    /// Whether a suite starts its servers. A fault of such a server is always one of its whole node.
+    pub is_of_suite: bool,
     /// Whether a promise is about what its nodes report.
     pub is_checked: bool,
     /// The names of the roles that its nodes probably call, including its own if they are peers.

@@ -131,7 +131,15 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
         flag.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"])
     });
     let optional = |arg: clap::Arg| {
-        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "launch", "replicated-log"])
+        arg.required(false).required_unless_present_any([
+            "library",
+            "from",
+            "like",
+            "s3",
+            "launch",
+            "server",
+            "replicated-log",
+        ])
     };
     let shell = |name: &'static str, needs: &'static str, help: &'static str| {
         let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);

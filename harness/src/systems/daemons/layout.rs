@@ -198,6 +198,7 @@ impl Description {
         setting.events = self.events_of(role).into_iter().collect();
         setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
         setting.is_client = !servers[position];
+        setting.is_of_suite = self.has_suite();
         setting.is_checked = self.reports_events(role);
         setting.calls = self.roles_called_by(position, servers);
         setting

@@ -219,7 +219,8 @@ impl<'a> Draft<'a> {
 
         // If crashed nodes restart (`recovers`), some scenes hit only one process of their nodes.
         let role = &self.roles[main.role].features.roles[0];
-        let hits_process = self.setting.has_roles() && !role.processes.is_empty() && self.recovers() && self.one_in(3);
+        let has_own_processes = !role.processes.is_empty() && !role.is_of_suite;
+        let hits_process = self.setting.has_roles() && has_own_processes && self.recovers() && self.one_in(3);
         let process = hits_process.then(|| Aim { process: Some(self.any_of(&role.processes)), ..Aim::at(&role.name) });
 
         let mut aims = BTreeMap::new();
