@@ -182,6 +182,7 @@ fn load_note(executions: &Executions) -> Option<String> {
     let assertion = executions
         .load_assertion
         .as_ref()
+        .filter(|_| !executions.has_suite)
         .map_or(String::new(), |line| format!("; an assertion failed: {}", quoted(line)));
     (executions.has_load && passed + failed + unknown > 0)
         .then(|| format!("as load, {passed} passed, {failed} failed, {unknown} had no known outcome{assertion}"))

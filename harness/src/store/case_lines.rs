@@ -43,6 +43,8 @@ static REGEXES: LazyLock<(Vec<Regex>, Regex, Regex)> = LazyLock::new(|| {
 pub(crate) struct CaseLine {
     pub name: String,
     pub end: LineEnd,
+    /// For a failed case: the last error that a server has logged meanwhile. The controller adds it.
+    pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +90,7 @@ impl CaseLines {
             "not ok" | "err" | "FAIL" | "FAILED" | "ERROR" => LineEnd::Failed(lines.join("\n")),
             _ => LineEnd::Skipped,
         };
-        Some(CaseLine { name: name.chars().take(TEXT_MAX).collect(), end })
+        Some(CaseLine { name: name.chars().take(TEXT_MAX).collect(), end, error: None })
     }
 
     /// Under prove, each file is one case.

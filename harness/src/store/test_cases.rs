@@ -90,16 +90,21 @@ impl Junit {
 
     /// The cases that a suite has printed.
     pub fn of_lines(lines: &[CaseLine]) -> Self {
-        let case = |CaseLine { name, end }: &CaseLine| {
+        let case = |CaseLine { name, end, error }: &CaseLine| {
             let end = match end {
                 LineEnd::Passed => CaseEnd::Passed,
                 LineEnd::Skipped => CaseEnd::Skipped,
                 LineEnd::Failed(text) => {
                     let mut of_go =
                         text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
-                    let cause = first_line(of_go.next_back().unwrap_or("failed"));
+                    let cause = first_line(of_go.next_back().or(error.as_deref()).unwrap_or("failed"));
                     // Where runners print the reason varies, so `fail-on` may match any of the lines.
-                    let texts = text.lines().chain([&*cause]).map(|line| line.trim().to_owned()).collect();
+                    let texts = text
+                        .lines()
+                        .chain([&*cause])
+                        .chain(error.as_deref())
+                        .map(|line| line.trim().to_owned())
+                        .collect();
                     let kind = kind_with_causes(FailureKind::Assertion, text);
                     CaseEnd::Failed(CaseFailure { message: cause.clone(), cause, texts, kind, crash: None })
                 }

@@ -45,6 +45,8 @@ struct Execution {
     loans: BTreeMap<usize, Loan>,
     /// The data folders in which some server has synced.
     synced: BTreeSet<PathBuf>,
+    /// How long each server's log was when the present case began, in bytes.
+    log_lengths: BTreeMap<PathBuf, u64>,
 }
 
 struct Server {
@@ -132,6 +134,11 @@ impl<'a> ProcessExecutor<'a> {
             servers: BTreeMap::new(),
             loans: BTreeMap::new(),
             synced: BTreeSet::new(),
+            log_lengths: self
+                .server_logs()
+                .into_iter()
+                .filter_map(|log| Some((log.clone(), log.metadata().ok()?.len())))
+                .collect(),
         });
         let logs = self.logs()?;
         real.suite_command(names, &seen_inside(&logs, &logs), Connection::name(id), command)

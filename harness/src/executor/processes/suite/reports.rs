@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use super::{Server, Stage};
 use crate::executor::processes::{Network, ProcessExecutor};
 use crate::run::own_tests::suite::SuiteEvent;
+use crate::store::case_lines::{CaseLine, LineEnd};
+use crate::store::logs::last_error;
 use crate::systems::daemons::Extent;
 use crate::testbed::launcher::suite::{Reply, Report, ServerId};
 use crate::testbed::launcher::{Match, ServerCommand};
@@ -42,11 +44,7 @@ impl ProcessExecutor<'_> {
             Report::Returned { server, is_killed } => self.return_folder(server, is_killed),
             Report::Ended { server, status, is_signalled } => self.end_server(server, status, is_signalled),
             Report::Synced => self.sync_loans(),
-            Report::Case(case) => {
-                // What the servers have logged belongs to this case.
-                self.read_all_logs(Extent::Lines);
-                self.tell(SuiteEvent::Case(case));
-            }
+            Report::Case(case) => self.end_case(case),
         }
         Ok(Reply::Done)
     }
@@ -114,6 +112,24 @@ impl ProcessExecutor<'_> {
             self.tell(SuiteEvent::Restarted { node, is_abandoned });
         }
         Ok(())
+    }
+
+    /// Reports a case. What the servers have logged until now belongs to it.
+    fn end_case(&mut self, mut case: CaseLine) {
+        self.read_all_logs(Extent::Lines);
+        for log in self.server_logs() {
+            let length = log.metadata().map_or(0, |facts| facts.len());
+            let from = self.execution().log_lengths.insert(log.clone(), length).unwrap_or(0);
+            if matches!(case.end, LineEnd::Failed(_)) && case.error.is_none() {
+                case.error = last_error(&log, from, false).map(|line| format!("a server logged: {line}"));
+            }
+        }
+        self.tell(SuiteEvent::Case(case));
+    }
+
+    pub(super) fn server_logs(&self) -> Vec<PathBuf> {
+        let logs = self.suite.nodes.keys().flat_map(|node| &self.node_handles[*node].logs);
+        logs.map(|(_, log)| log.path().to_owned()).collect()
     }
 
     /// Reports what may explain the end of a server's process.
