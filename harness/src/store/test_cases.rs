@@ -89,7 +89,10 @@ impl Junit {
     }
 
     /// The cases that a suite has printed.
-    pub fn of_lines(lines: &[CaseLine]) -> Self {
+    pub fn of_lines(lines: &[CaseLine], output: &str) -> Self {
+        // pytest gives its reasons in a summary after all cases.
+        let summary = output.lines().filter_map(|line| line.strip_prefix("FAILED ")?.split_once(" - "));
+        let summary = std::collections::BTreeMap::from_iter(summary);
         let case = |CaseLine { name, end, error }: &CaseLine| {
             let end = match end {
                 LineEnd::Passed => CaseEnd::Passed,
@@ -97,7 +100,8 @@ impl Junit {
                 LineEnd::Failed(text) => {
                     let mut of_go =
                         text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
-                    let cause = first_line(of_go.next_back().or(error.as_deref()).unwrap_or("failed"));
+                    let own = of_go.next_back().or_else(|| summary.get(&**name).copied());
+                    let cause = first_line(own.or(error.as_deref()).unwrap_or("failed"));
                     // Where runners print the reason varies, so `fail-on` may match any of the lines.
                     let texts = text
                         .lines()

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A server for suites that start their own, and its client. FLAW names what is wrong with it.
 
-    serve PORT --data DIR [--peer PORT] [--daemonize]
+    serve PORT --data DIR [--peer PORT] [--daemonize] [--config FILE] [--pidfile FILE] [--ready-fd N] [--dumps]
     ask PORT WORD...
 """
 
@@ -76,9 +76,27 @@ def handle(data, connection):
             pass
 
 
+def claim(pidfile):
+    try:
+        os.kill(int(pidfile.read_text()), 0)
+    except OSError:
+        pidfile.write_text(str(os.getpid()))
+    else:
+        sys.exit("already running")
+
+
 def serve(port, flags):
     data = Path(flags[flags.index("--data") + 1])
     data.mkdir(exist_ok=True)
+    if "--config" in flags:
+        Path(flags[flags.index("--config") + 1]).read_text()
+    if "--pidfile" in flags:
+        claim(Path(flags[flags.index("--pidfile") + 1]))
+    if "--ready-fd" in flags:
+        with os.fdopen(int(flags[flags.index("--ready-fd") + 1]), "w") as ready:
+            ready.write("ready\n")
+    if "--dumps" in flags:
+        signal.signal(signal.SIGQUIT, lambda *_: print("thread dump", flush=True))
     if FLAW == "fragile" and (data / "running").exists():
         sys.exit("the last shutdown was not clean")
     if FLAW == "checked" and len(lines(data / "log")) < len(lines(data / "index")):

@@ -37,12 +37,17 @@ pub fn trials() -> Vec<Trial> {
         trial("suite: faults without a server, and executions that never end, prove nothing", no_evidence),
         trial("suite: each cluster has its own terms", clusters),
         trial("suite: a server restarts unnoticed after a kill, and has to", restarts),
+        trial("suite: what is left of a server's last life is no failure to restart", leftovers),
+        trial("suite: a control that stops at a refusal vouches for no later case", short_control),
+        trial("suite: it doesn't see its own copy within the project", results_in_project),
         trial("suite: a mistake is a set-up error that names its cause", mistakes),
         trial("suite: wrong keys are refused", wrong_keys),
         trial("suite: new system counts the servers, and later runs reuse the control", new_system),
         on_disk("suite: nothing is left after SIGKILL", killed),
         on_disk("suite: its kills become power failures only if the description says so", power_failures),
         on_disk("suite: a server that can't restart after a power failure is a violation", no_restart),
+        on_disk("suite: a thread dump is no kill, and excuses no crash", thread_dump),
+        on_disk("suite: it may remove a data folder at any time", removed_folder),
         on_disk("suite: a server that never syncs loses nothing, and proves nothing", never_syncs),
         on_disk("suite: a power failure on request hits a daemon's files", requested_power_failure),
     ]
@@ -196,6 +201,10 @@ fn clusters() {
     run(&format!("for leader in 1 2; do {in_turn}; done"), 0);
     run(&format!("start 1; start 2; {both}"), 0);
     assert_says(&run(&format!("start 1; start 2; ask 1 call 7002; {both}"), 1), "n1 and n2 both led term 2");
+    assert_says(
+        &run(&format!("start 1; start 2; ask 1 call 7002; stop 2 KILL; start 2; {both}"), 1),
+        "both led term 2",
+    );
 }
 
 fn restarts() {
@@ -210,6 +219,59 @@ fn restarts() {
     test(&temblor, "");
     flaw(&temblor, "fragile");
     assert_says(&under(&temblor, &kill, 1), "n1 could not restart (db: code 1) after a fault had killed it");
+}
+
+fn leftovers() {
+    let kill = json!({ "kill": { "node": "n1" } });
+    let temblor = project(
+        "./db.py serve 7001 --data data1 --pidfile pid --ready-fd 7 7>ready > >(head -1) & pids[1]=$!; await 1
+         again && healed; check restarts 'await 1'",
+    );
+    test(&temblor, ", judges = true");
+    under(&temblor, &kill, 0);
+
+    let temblor = project("touch conf; start 1 --config conf; rm conf; again && healed; await 1; check ends true");
+    assert_says(&under(&temblor, &kill, 0), "db exited by itself (code 1)");
+}
+
+fn short_control() {
+    let asks = "start 1; check asks 'temblor ctl pause port:7001 && temblor ctl heal'";
+    let temblor = project(&format!("{asks}; [ $failed ] && exit 1; check aborts 'ask 1 abort; stop 1'"));
+    assert_says(&temblor.run_in_time(QUIET, 3), "a crash of db in aborts, but the control stopped before that case");
+
+    // Without names of cases, a failure that the control had too may be all there is.
+    let temblor =
+        project("start 1; temblor ctl pause port:7001; temblor ctl heal; python3 -c 'assert False'; failed=1");
+    assert_says(&temblor.run_in_time(QUIET, 3), "to tell the cases apart, run them verbosely");
+    let temblor = project("start 1; temblor ctl pause port:7001 || exit 1; python3 -c 'assert False'; failed=1");
+    temblor.run_in_time(QUIET, 1);
+}
+
+fn results_in_project() {
+    let temblor = project("start 1; check walks '[ $(find . -name db.py) = ./db.py ]'");
+    let ended = temblor.run_in_time(&format!("{QUIET} --out project/results"), 0);
+    assert_says(&ended, "1 case passed");
+}
+
+fn thread_dump() {
+    let dump = "start 1 --dumps; ask 1 put a; kill -QUIT ${pids[1]}; ask 1 ping";
+    let temblor = project(&format!("{dump}; stop 1; check keeps 'start 1 && ask 1 get | grep -x a'"));
+    test(&temblor, ", judges = true");
+    flaw(&temblor, "unsynced");
+    twice(&temblor, 0);
+    let temblor = project(&format!("{dump}; again && ask 1 abort; check ends 'stop 1'"));
+    assert_says(&twice(&temblor, 1), "n1 crashed (db: signal 6, SIGABRT)");
+}
+
+fn removed_folder() {
+    let temblor = project(
+        "for round in 1 2 3 4 5; do
+           start 1; ask 1 put a; check moves 'kill -KILL ${pids[1]}; mv data1 old$round'; wait
+           start 1; ask 1 put a; check removes 'rm -r data1 && [ ! -e data1 ]'; stop 1 KILL
+         done",
+    );
+    test(&temblor, ", judges = true");
+    assert_says(&twice(&temblor, 0), "10 cases passed");
 }
 
 fn mistakes() {
@@ -286,6 +348,11 @@ fn no_restart() {
     let temblor = project(RECOVERY);
     flaw(&temblor, "checked");
     assert_says(&twice(&temblor, 1), "could not restart (db: code 1) after a power failure that lost changes to log");
+
+    // A server that has to fail in the same case is no excuse.
+    let temblor = project("start 2 --config none; start 1; ask 1 put a; stop 1 KILL; start 1; check ends true");
+    flaw(&temblor, "checked");
+    assert_says(&twice(&temblor, 1), "could not restart (db: code 1)");
 }
 
 fn never_syncs() {

@@ -59,7 +59,9 @@ pub(super) fn begin_with(cli: Cli, flags: &Flags) -> u8 {
         | Verb::Hunt(_)
         | Verb::Replay(_)
         | Verb::Shrink(_) => contained(|| execute_with(cli, flags)),
-        Verb::New(_) if flags.system.launch.is_some() => contained(|| execute_with(cli, flags)),
+        Verb::New(_) if flags.system.launch.is_some() || !flags.system.servers.is_empty() => {
+            contained(|| execute_with(cli, flags))
+        }
         _ => execute_with(cli, flags).code(),
     }
 }

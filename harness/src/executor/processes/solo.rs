@@ -123,6 +123,8 @@ impl RecoveryFailure {
 impl<'a> Solo<'a> {
     /// Creates the network and the disks, without starting the node. Call this within a `LocalSet`.
     pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, goes_on: &'a dyn Fn() -> bool) -> Result<Self> {
+        let has_suite = setup.launch.real.as_ref().is_some_and(|real| real.description.has_suite());
+        anyhow::ensure!(!has_suite, "only the suite can start its servers");
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let network = network::open(setup, RunClock::start())?;
         // `false`: no script will request disk faults.

@@ -166,13 +166,13 @@ impl Nemesis {
         }
     }
 
-    /// Tells the user which faults of the plan were impossible.
-    pub fn note_skipped_faults(&mut self, cx: &mut Context<'_>) {
+    /// Tells the user which faults were impossible, of the plan and of the `repeated` ones that extended it.
+    pub fn note_skipped_faults(&mut self, repeated: usize, cx: &mut Context<'_>) {
         if self.skipped.is_empty() {
             return;
         }
 
-        let planned = counted(cx.task.plan.faults.len(), "planned fault", "planned faults");
+        let planned = counted(cx.task.plan.faults.len() + repeated, "planned fault", "planned faults");
         let each = Vec::from_iter(self.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})")));
         cx.note(format!("{} of {planned} did not happen: {}", self.skipped_faults(), each.join(", ")));
     }

@@ -175,7 +175,8 @@ impl Conductor<'_> {
         // Add notes for the user on what the run did not test: skipped faults, waits that ended before a recovery,
         // nodes that were not upgraded or healed, background tests without a success, and operator commands that
         // always failed.
-        self.with_nemesis(Nemesis::note_skipped_faults);
+        let repeated = self.phases.overtime.repeated.len();
+        self.with_nemesis(|nemesis, cx| nemesis.note_skipped_faults(repeated, cx));
         self.note_forced_scenes();
         self.with_nemesis(Nemesis::note_versions);
         self.note_faulty();

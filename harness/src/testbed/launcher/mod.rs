@@ -128,6 +128,7 @@ pub(crate) fn run_if_asked(verb: &str, mut words: impl Iterator<Item = String>) 
 
 /// The command of a hidden verb.
 fn command_of(verb: &str, argument: &impl Serialize) -> std::io::Result<Vec<String>> {
-    let temblor = std::env::current_exe()?.to_string_lossy().into_owned();
+    // Once a new build has replaced the program, the kernel marks its path.
+    let temblor = std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").to_owned();
     Ok(vec![temblor, verb.to_owned(), serde_json::to_string(argument)?])
 }

@@ -16,7 +16,7 @@ use nix::libc;
 use nix::sys::ptrace::{self, AddressType, Options};
 use nix::unistd::{Pid, pipe2};
 
-pub(super) use self::processor::system_call;
+pub(super) use self::processor::{set_first_argument, system_call};
 use super::{Match, Pattern};
 use crate::host::containment::fork;
 use crate::host::terminal::note;
@@ -214,6 +214,10 @@ mod processor {
         let registers = ptrace::getregs(thread)?;
         Ok((registers.orig_rax.cast_signed(), [registers.rdi, registers.rsi, registers.rdx]))
     }
+
+    pub fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
+        Ok(ptrace::setregs(thread, libc::user_regs_struct { rdi: value, ..ptrace::getregs(thread)? })?)
+    }
 }
 
 #[cfg(target_arch = "aarch64")]
@@ -241,6 +245,12 @@ mod processor {
         let registers = ptrace::getregs(thread)?.regs;
         Ok((registers[8].cast_signed(), [registers[0], registers[1], registers[2]]))
     }
+
+    pub fn set_first_argument(thread: Pid, value: u64) -> io::Result<()> {
+        let mut registers = ptrace::getregs(thread)?;
+        registers.regs[0] = value;
+        Ok(ptrace::setregs(thread, registers)?)
+    }
 }
 
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
@@ -252,6 +262,10 @@ mod processor {
     }
 
     pub fn system_call(_: Pid) -> io::Result<(i64, [u64; 3])> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    pub fn set_first_argument(_: Pid, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

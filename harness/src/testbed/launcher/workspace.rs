@@ -36,9 +36,9 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// Where the workspace lies beside these logs.
+    /// Where the workspace lies beside these logs. Test runners that search a project skip names with a leading dot.
     pub fn folder_in(logs: &Path) -> PathBuf {
-        logs.join(format!("{LAUNCHER}.files"))
+        logs.join(format!(".{LAUNCHER}.files"))
     }
 
     /// Creates one for a launcher that starts in `folder`.

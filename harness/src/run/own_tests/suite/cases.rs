@@ -33,12 +33,16 @@ pub(super) struct Progress {
     pub incidents: Vec<Incident>,
     pub expected: Vec<Trace>,
     pub has_asked: bool,
-    is_asking: bool,
+    pub is_asking: bool,
     /// The cases that have asked for faults.
     pub asking: BTreeSet<String>,
     has_met_planned_fault: bool,
     /// By data folder: the files that the last kill has lost; `None` if its server had never synced.
     pub killed: BTreeMap<String, Option<Vec<String>>>,
+    /// By data folder: the cluster of its last server.
+    pub clusters: BTreeMap<String, u64>,
+    /// An incident in a case that the control has not reached.
+    pub uncontrolled: Option<String>,
     /// The kills that a restart has followed. Those of a teardown are no evidence.
     power_failures: u64,
     spared_kills: u64,
@@ -66,8 +70,8 @@ impl Progress {
         (!files.is_empty()).then(|| self.losses.push((self.lines.len(), files.clone()))).map(|()| files)
     }
 
-    pub fn junit(&self) -> Option<Junit> {
-        (!self.lines.is_empty()).then(|| Junit::of_lines(&self.lines))
+    pub fn junit(&self, output: &str) -> Option<Junit> {
+        (!self.lines.is_empty()).then(|| Junit::of_lines(&self.lines, output))
     }
 
     /// The files that were lost during a case. If the output doesn't name it, those of the whole execution.
@@ -117,12 +121,12 @@ impl Conductor<'_> {
         value: &mut Value,
     ) -> Type {
         self.settle_incidents(None);
-        let progress = std::mem::take(&mut self.own_tests.suite.progress);
+        let mut progress = std::mem::take(&mut self.own_tests.suite.progress);
         let is_from_lines = execution.junit.is_none();
         if execution.test.when != When::Script {
-            execution.junit = execution.junit.take().or_else(|| progress.junit());
+            execution.junit = execution.junit.take().or_else(|| progress.junit(output));
         }
-        let status = if self.set_cases_aside(execution, status) { "code 0" } else { status };
+        let status = if self.set_cases_aside(execution, status, &mut progress) { "code 0" } else { status };
 
         // A case has to pass under its own faults, as with `temblor up`.
         let control = self.control();
@@ -141,7 +145,11 @@ impl Conductor<'_> {
                 (value["counts"], value["cause"]) = (true.into(), clipped(line, TEXT_MAX).into());
             }
             if has_only_own_faults && execution.junit.is_none() {
-                value["counts"] = true.into();
+                if self.control().is_some_and(|control| control.has_other_errors) {
+                    value["doubt"] = "failed, as its control did; to tell the cases apart, run them verbosely".into();
+                } else {
+                    value["counts"] = true.into();
+                }
             }
             self.add_losses(&progress, value);
         }
@@ -150,11 +158,15 @@ impl Conductor<'_> {
     }
 
     /// Sets the cases aside that have failed in the control. Returns whether only they explain the status.
-    fn set_cases_aside(&self, execution: &mut Execution, status: &str) -> bool {
+    fn set_cases_aside(&self, execution: &mut Execution, status: &str, progress: &mut Progress) -> bool {
         let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
         for case in &mut junit.cases {
             match &mut case.end {
                 CaseEnd::Failed(_) if control.failed.contains(&case.name) => case.end = CaseEnd::Expected,
+                CaseEnd::Failed(_) if control.has_missed(&case.name) && !progress.asking.contains(&case.name) => {
+                    progress.uncontrolled.get_or_insert_with(|| format!("a failure in {}", case.name));
+                    case.end = CaseEnd::Expected;
+                }
                 // The suite's own process may die of a fault.
                 CaseEnd::Failed(failure) => failure.crash = None,
                 _ => {}
@@ -212,6 +224,10 @@ impl Conductor<'_> {
             );
         }
 
+        if let Some(what) = &progress.uncontrolled {
+            let advice = "let the suite go on after a failed case";
+            value["doubt"] = format!("had {what}, but the control stopped before that case; {advice}").into();
+        }
         match &progress.shortage {
             Some((_, why)) if execution.test.when == When::Script => {
                 value["doubt"] = format!("started more servers than there are nodes: {why}").into();

@@ -13,6 +13,7 @@ use crate::run::own_tests::executions::Execution;
 use crate::run::own_tests::results::matching_line;
 use crate::run::recorder::Type;
 use crate::store::test_cases::CaseEnd;
+use crate::store::test_output::messages;
 use crate::systems::daemons::test_commands::When;
 
 /// The answer to a request for a fault.
@@ -33,7 +34,23 @@ pub(crate) struct Control {
     /// Whether its output shows when each case ends.
     pub(super) has_lines: bool,
     pub(super) matches_fail_on: bool,
+    /// Whether its output has error messages other than temblor's refusal.
+    pub(super) has_other_errors: bool,
+    /// The cases that it ran, if it ended right after a refusal, as `pytest -x` does.
+    reached: Option<BTreeSet<String>>,
     pub(super) incidents: Vec<Trace>,
+}
+
+impl Control {
+    /// Whether a refusal may have ended it early.
+    pub(super) fn is_cut_short(&self) -> bool {
+        self.reached.is_some()
+    }
+
+    /// Whether it ended before this case, and so knows nothing of it.
+    pub(super) fn has_missed(&self, case: &str) -> bool {
+        self.reached.as_ref().is_some_and(|reached| !reached.contains(case))
+    }
 }
 
 impl Conductor<'_> {
@@ -64,11 +81,17 @@ impl Conductor<'_> {
     ) -> Type {
         self.settle_incidents(None);
         let progress = std::mem::take(&mut self.own_tests.suite.progress);
-        let junit = execution.junit.take().or_else(|| progress.junit()).unwrap_or_default();
+        let junit = execution.junit.take().or_else(|| progress.junit(output)).unwrap_or_default();
         let is_refused = |texts: &[String]| texts.iter().any(|text| text.contains(REFUSAL));
         let refused = junit.failed().filter(|(_, failure)| is_refused(&failure.texts)).map(|(name, _)| name.to_owned());
         let asking = BTreeSet::from_iter(refused.chain(progress.asking));
+        let last_case = progress.lines.last();
+        let is_cut_short = !ProcessStatus::parse(status).is_success()
+            && last_case.is_some_and(|case| progress.is_asking || asking.contains(&case.name));
+        let names = progress.lines.iter().map(|case| &case.name).chain(junit.cases.iter().map(|case| &case.name));
         let control = Control {
+            has_other_errors: messages(output).iter().any(|message| !message.contains(REFUSAL)),
+            reached: is_cut_short.then(|| names.cloned().collect()),
             took_ns: self.now_ns - execution.begun_ns,
             status: status.to_owned(),
             passed: junit.names(CaseEnd::Passed).count(),
@@ -83,17 +106,17 @@ impl Conductor<'_> {
         let name = &execution.test.name;
         let has_failed = control.passed == 0 && !control.has_asked && !ProcessStatus::parse(status).is_success();
         let mistake = if let Some((_, why)) = progress.shortage {
-            format!("the suite {name} started more servers than there are nodes: {why}")
+            format!("the test {name} started more servers than there are nodes: {why}")
         } else if execution.is_cancelled || execution.excuse.is_some() {
             let limit = format!("it reached its limit of {} s; raise `limit`", seconds(execution.test.limit_us));
             let why = execution.excuse.as_ref().unwrap_or(&limit);
             self.own_tests.suite.progress.verdict =
-                Some((format!("the control of the suite {name} did not end: {why}"), false));
+                Some((format!("the control of the test {name} did not end: {why}"), false));
             return Type::Info;
         } else if has_failed {
-            format!("the suite {name} fails without any fault ({status})")
+            format!("the test {name} fails without any fault ({status})")
         } else if progress.starts == 0 {
-            format!("the suite {name} started no server that matches `started-as`")
+            format!("the test {name} started no server that matches `started-as`")
         } else if progress.starts_with_folder == 0 && self.layout.converts_kills {
             "`data-folder` matches no server's arguments, variables or configuration files".to_owned()
         } else {

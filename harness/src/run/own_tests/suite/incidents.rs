@@ -42,6 +42,9 @@ pub(super) struct Trace {
     what: String,
     #[serde(rename = "crash")]
     pub is_crash: bool,
+    /// Whether it is the exit of a server whose data folder another one had before.
+    #[serde(rename = "restart")]
+    is_of_restart: bool,
     /// The case that ended before it, and its own. An execution that is cut off has no name for its last case.
     after: Option<String>,
     case: Option<String>,
@@ -52,7 +55,8 @@ impl Trace {
     fn is_like(&self, incident: &Incident) -> bool {
         // A server that is made to crash may log anything on its way.
         let is_line_of_crash = self.is_crash && matches!(incident.kind, Kind::Line(_));
-        self.process == incident.trace.process && (self.what == incident.trace.what || is_line_of_crash)
+        let is_same = self.what == incident.trace.what && self.is_of_restart == incident.trace.is_of_restart;
+        self.process == incident.trace.process && (is_same || is_line_of_crash)
     }
 
     fn is_in_case_of(&self, other: &Self) -> bool {
@@ -88,7 +92,8 @@ impl Conductor<'_> {
             Kind::Line(hit) => (hit.text.clone(), hit.is_crash()),
         };
         let after = suite.progress.lines.last().map(|case| case.name.clone());
-        let trace = Trace { process: server.process.clone(), what, is_crash, after, case: None };
+        let is_of_restart = server.is_successor && matches!(kind, Kind::Exit(_));
+        let trace = Trace { process: server.process.clone(), what, is_crash, is_of_restart, after, case: None };
 
         // A server may give up because of another fault, or long after its start for reasons of its own.
         let is_recent = |since_ns: u64| self.now_ns - since_ns <= self.task.bound_ms * 1_000_000;
@@ -98,6 +103,7 @@ impl Conductor<'_> {
             Incident { node, kind, trace, case_of_server: server.case.clone(), recovery: recovery.map(|(of, _)| of) };
 
         let may_be_expected = self.is_in_control()
+            || suite.control.as_ref().is_some_and(|control| control.is_cut_short())
             || suite.control.iter().flat_map(|control| &control.incidents).any(|known| known.is_like(&incident));
         // A fault of the disk excuses it now, and may not later.
         if !may_be_expected || self.nodes[node].impaired_by.is_some() {
@@ -127,11 +133,17 @@ impl Conductor<'_> {
             let room = INCIDENTS_MAX.saturating_sub(suite.progress.expected.len());
             suite.progress.expected.extend(own.take(room).map(|incident| incident.trace.clone()));
         }
+        let is_missed = suite.control.as_ref().zip(case).is_some_and(|(control, case)| control.has_missed(case));
+        let is_uncontrolled = is_missed && !suite.progress.is_asking;
         for incident in incidents {
             let expected = &mut self.own_tests.suite.progress.expected;
             let found =
                 expected.iter().position(|known| known.is_like(&incident) && known.is_in_case_of(&incident.trace));
             match found {
+                None if is_uncontrolled && incident.trace.is_crash => {
+                    let what = format!("a crash of {} in {}", incident.trace.process, case.unwrap_or_default());
+                    self.own_tests.suite.progress.uncontrolled.get_or_insert(what);
+                }
                 None => self.report_incident(incident),
                 // Without names of cases, all that is left to compare is the number of incidents.
                 Some(at)

@@ -101,6 +101,9 @@ struct Server {
     ports: BTreeSet<u16>,
     has_listened: bool,
     case: Option<String>,
+    /// Whether an earlier server of this execution had its data folder.
+    is_successor: bool,
+    folder: Option<String>,
     cluster: u64,
     /// The nodes to whose present servers it has sent packets.
     peers: BTreeSet<usize>,
@@ -192,13 +195,18 @@ impl Conductor<'_> {
         let lost = suite.progress.note_start(folder.as_deref());
         suite.server_count += 1;
         suite.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
+        // A member that restarts stays in its cluster. Once all have stopped, the folder may be that of a new one.
+        let former = folder.as_ref().and_then(|folder| suite.progress.clusters.get(folder)).copied();
+        let cluster = former.filter(|former| suite.servers.values().any(|other| other.cluster == *former));
         let server = Server {
             process,
             pids: BTreeSet::from([pid]),
             ports: BTreeSet::new(),
             has_listened: false,
             case,
-            cluster: suite.server_count,
+            is_successor: former.is_some(),
+            folder,
+            cluster: cluster.unwrap_or(suite.server_count),
             peers: BTreeSet::new(),
             started_ns: self.now_ns,
             recovery: lost.map(|files| (Recovery::PowerFailure(files), self.now_ns)),
@@ -214,7 +222,8 @@ impl Conductor<'_> {
             self.note_exit_of_server(node, status);
         }
 
-        self.own_tests.suite.servers.remove(&node);
+        let Suite { servers, progress, .. } = &mut self.own_tests.suite;
+        progress.clusters.extend(servers.remove(&node).and_then(|server| Some((server.folder?, server.cluster))));
         self.nodes[node].is_vacant = true;
         // The next cluster counts its terms anew.
         self.leaders.retain(|_, (_, leader)| *leader != node);

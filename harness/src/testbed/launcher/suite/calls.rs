@@ -1,8 +1,12 @@
 //! The system calls of a suite that its tracer looks at. They then run as usual.
 
+use std::ffi::{CStr, OsStr};
+use std::fs;
 use std::io::{self, IoSliceMut, Write as _};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use nix::libc;
@@ -14,7 +18,8 @@ use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 use super::Report;
 use super::tracer::{Thread, Tracer};
 use crate::host::containment::open_pid;
-use crate::testbed::launcher::tracee::system_call;
+use crate::host::paths::normalized;
+use crate::testbed::launcher::tracee::{set_first_argument, system_call};
 use crate::testbed::seccomp::{Abi, Rule};
 
 /// The most that is kept of one write, and of a node's log, in bytes.
@@ -23,16 +28,31 @@ const LOG_MAX: u64 = 256 << 20;
 /// The size of `struct iovec`, in bytes.
 const VECTOR: u64 = 16;
 
-/// The calls of all processes: the kernel passes neither on to a FUSE server.
+/// Other processors have only `unlinkat`.
+#[cfg(target_arch = "x86_64")]
+const RMDIR: Option<i64> = Some(libc::SYS_rmdir);
+#[cfg(not(target_arch = "x86_64"))]
+const RMDIR: Option<i64> = None;
+
+fn rule(number: i64) -> Rule {
+    Rule::trace(Abi::Native, number)
+}
+
+/// The calls of all processes. The kernel passes neither kind of sync on to a FUSE server.
 pub(super) fn of_suite() -> Vec<Rule> {
-    [libc::SYS_sync, libc::SYS_syncfs].map(|number| Rule::trace(Abi::Native, number)).into()
+    let kills = [libc::SYS_kill, libc::SYS_pidfd_send_signal];
+    let mut rules = Vec::from_iter([libc::SYS_sync, libc::SYS_syncfs].into_iter().chain(RMDIR).map(rule));
+    rules.extend(kills.map(|number| rule(number).with_argument(1, u32::MAX, libc::SIGKILL as u32)));
+    rules.push(rule(libc::SYS_unlinkat).with_argument(2, u32::MAX, libc::AT_REMOVEDIR as u32));
+    rules
 }
 
 /// The further calls of servers. Their output stays where the suite has sent it, so their writes are copied.
 pub(super) fn of_servers() -> Vec<Rule> {
-    let mut rules = Vec::from([libc::SYS_bind, libc::SYS_listen].map(|number| Rule::trace(Abi::Native, number)));
+    let mut rules = Vec::from([libc::SYS_bind, libc::SYS_listen].map(rule));
+    rules.push(rule(libc::SYS_kill).with_argument(1, u32::MAX, 0));
     for number in [libc::SYS_write, libc::SYS_writev] {
-        rules.extend([1, 2].map(|stream| Rule::trace(Abi::Native, number).with_argument(0, u32::MAX, stream)));
+        rules.extend([1, 2].map(|stream| rule(number).with_argument(0, u32::MAX, stream)));
     }
     rules
 }
@@ -41,14 +61,37 @@ impl Tracer {
     pub(super) fn handle_call(&mut self, thread: Pid) -> Result<()> {
         // Whatever can't be read belongs to a thread that has been killed, or to a call that will fail.
         let Ok((number, [descriptor, address, length])) = system_call(thread) else { return Ok(()) };
-        if matches!(number, libc::SYS_sync | libc::SYS_syncfs) {
-            return self.report(&Report::Synced);
-        }
-        let Thread { process, server: Some(id) } = self.threads[&thread] else { return Ok(()) };
+        let Thread { process, server } = self.threads[&thread];
+        let id = match (number, server) {
+            (libc::SYS_sync | libc::SYS_syncfs, _) => return self.report(&Report::Synced),
+            (libc::SYS_kill | libc::SYS_pidfd_send_signal, None) => {
+                self.note_killer(thread);
+                return Ok(());
+            }
+            (libc::SYS_unlinkat, _) => {
+                self.give_way(|| path_of(thread, descriptor as i32, address));
+                return Ok(());
+            }
+            _ if Some(number) == RMDIR => {
+                self.give_way(|| path_of(thread, libc::AT_FDCWD, descriptor));
+                return Ok(());
+            }
+            (_, Some(id)) => id,
+            (_, None) => return Ok(()),
+        };
         let Some(server) = self.servers.get_mut(&id) else { return Ok(()) };
 
         let port = match number {
+            libc::SYS_kill | libc::SYS_pidfd_send_signal => {
+                // A restarted server must not take itself for the owner of a stale pid file.
+                let is_probe = number == libc::SYS_kill && address as i32 == 0;
+                if is_probe && server.is_restarting && descriptor as i32 == server.main.as_raw() {
+                    let _ = set_first_argument(thread, i32::MAX as u64);
+                }
+                return Ok(());
+            }
             libc::SYS_listen => {
+                server.is_restarting = false;
                 let Ok(address) = socket_of(process, descriptor).and_then(|socket| Ok(getsockname(socket)?)) else {
                     return Ok(());
                 };
@@ -85,6 +128,14 @@ fn read(thread: Pid, address: u64, length: u64) -> Vec<u8> {
     let count = process_vm_readv(thread, &mut [IoSliceMut::new(&mut bytes)], &remote).unwrap_or(0);
     bytes.truncate(count);
     bytes
+}
+
+/// The path that a call names by a directory's descriptor and a text.
+fn path_of(thread: Pid, directory: i32, address: u64) -> Option<PathBuf> {
+    let base = if directory == libc::AT_FDCWD { "cwd".to_owned() } else { format!("fd/{directory}") };
+    let bytes = read(thread, address, libc::PATH_MAX as u64);
+    let text = OsStr::from_bytes(CStr::from_bytes_until_nul(&bytes).ok()?.to_bytes());
+    Some(normalized(&fs::read_link(format!("/proc/{thread}/{base}")).ok()?.join(text)))
 }
 
 /// The bytes of `writev`.

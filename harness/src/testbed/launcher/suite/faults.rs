@@ -84,8 +84,7 @@ impl Tracer {
         let (Stage::Parked { .. }, Ok(network)) = (&server.stage, File::open(format!("/proc/{main}/ns/net"))) else {
             return Ok(());
         };
-        let is_abandoned =
-            server.life.is_restart && !server.folder.iter().chain([&server.life.folder]).all(|it| it.is_dir());
+        let is_abandoned = server.life.is_restart && server.is_abandoned();
 
         let loan = self.lend(id)?;
         let channel = self.channel.as_ref().expect("only the controller gives orders");
@@ -114,6 +113,7 @@ impl Tracer {
             held.into_iter().for_each(|(thread, _)| resume(thread, 0));
         }
         server.life.is_restart = true;
+        server.is_restarting = true;
         server.life.arguments.clone_from(&server.restart_arguments);
         self.report(&Report::Dying(id))
     }
@@ -128,6 +128,7 @@ impl Tracer {
         let server = self.servers.get_mut(&id).expect("it was just found");
 
         match &mut server.stage {
+            Stage::Running if is_of_suite && hand_to_first_thread(process, thread, next) => resume(thread, 0),
             Stage::Running => next.apply(thread),
             Stage::Paused { held, .. } => held.push((thread, next)),
             // It was created during the kill.
@@ -199,6 +200,15 @@ impl Tracer {
         }
         Ok(())
     }
+}
+
+/// Sends a request to end on to the first thread of a process, which gets it when nothing is traced. Python relies on that.
+fn hand_to_first_thread(process: Pid, thread: Pid, next: Next) -> bool {
+    let Next::Run(signal @ 1..) = next else { return false };
+    thread != process
+        && raw::bit(signal) & ENDING != 0
+        && Status::of(process).accepts(signal)
+        && raw::signal_thread(process, process, signal)
 }
 
 /// Makes these threads stop before they run another instruction. Some may have ended.

@@ -19,6 +19,7 @@ use super::status::descriptors_of;
 use super::tracer::Tracer;
 use super::{Reply, Report, ServerId};
 use crate::testbed::disk::mount::mount_and_send;
+use crate::testbed::images::remove;
 
 /// How long the suite may keep a file of the disk open after the server has ended. After that, its calls on that file fail.
 const RETURN_WAIT: Duration = Duration::from_secs(1);
@@ -38,6 +39,8 @@ pub(super) struct Loan {
     is_shared: bool,
     /// Whether the folder was created for the loan.
     is_new: bool,
+    /// Whether the suite has removed it while its server was running.
+    is_removed: bool,
     /// The files that were open before the loan, such as the server's stdout. They stay the host's.
     open_files: Vec<(PathBuf, File)>,
 }
@@ -69,6 +72,9 @@ impl Loan {
 
     /// Returns `false` if the suite still uses the disk, and may go on with that.
     fn unmount(&mut self) -> bool {
+        if self.is_removed {
+            return true;
+        }
         for (path, _) in &self.open_files {
             let _ = umount2(path, MntFlags::MNT_DETACH);
         }
@@ -88,7 +94,7 @@ impl Loan {
 impl Tracer {
     /// The position of the loan that has this folder, or a part of it.
     pub(super) fn loan_around(&self, folder: &Path) -> Option<usize> {
-        self.loans.iter().position(|loan| overlap(&loan.folder, folder))
+        self.loans.iter().position(|loan| !loan.is_removed && overlap(&loan.folder, folder))
     }
 
     /// Has the data folder of a server copied to its disk. Returns the loan, which has yet to be mounted.
@@ -119,6 +125,7 @@ impl Tracer {
             is_killed: false,
             is_shared: false,
             is_new,
+            is_removed: false,
             open_files,
         }))
     }
@@ -133,6 +140,18 @@ impl Tracer {
         let open =
             |path: PathBuf| File::options().read(true).custom_flags(O_PATH).open(&path).ok().map(|file| (path, file));
         BTreeSet::from_iter(paths).into_iter().filter_map(open).collect()
+    }
+
+    /// Unmounts a data folder that a thread is about to remove, because a mount point can't be removed.
+    pub(super) fn give_way(&mut self, path: impl FnOnce() -> Option<PathBuf>) {
+        let Some(path) = (!self.loans.is_empty()).then(path).flatten() else { return };
+        let Some(loan) = self.loans.iter_mut().find(|loan| !loan.is_removed && loan.folder == path) else { return };
+        let is_empty = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
+        if is_empty && umount2(&path, MntFlags::MNT_DETACH).is_ok() {
+            loan.is_removed = true;
+            // The files from before the loan are still there.
+            fs::read_dir(&path).into_iter().flatten().flatten().for_each(|entry| _ = remove(&entry.path()));
+        }
     }
 
     /// Notes that a server no longer uses its folder.
@@ -154,8 +173,8 @@ impl Tracer {
         interrupt(&self.threads_of(None));
         std::thread::sleep(SETTLE);
         for loan in Vec::from_iter(self.loans.extract_if(.., |loan| loan.is_due() && loan.unmount())) {
-            self.report(&Report::Returned { server: loan.owner, is_killed: loan.is_killed })?;
-            if loan.is_new && !self.servers.contains_key(&loan.owner) {
+            self.report(&Report::Returned { server: loan.owner, is_killed: loan.is_killed && !loan.is_removed })?;
+            if loan.is_new && !loan.is_removed && !self.servers.contains_key(&loan.owner) {
                 // This only succeeds if the server has never used it.
                 let _ = fs::remove_dir(&loan.folder);
             }

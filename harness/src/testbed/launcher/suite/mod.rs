@@ -7,6 +7,7 @@
 //! `faults`       kills and pauses a server, without the suite's knowledge
 //! `calls`        sees what a server prints, and where it listens
 //! `loans`        mounts the node's served disk on the server's data folder
+//! `killers`      holds the suite after its SIGKILL until that folder is back
 //! ```
 //!
 //! **Why does a server stay on the suite's machine, unlike that of a launcher?** Suites signal their servers' children, read pid
@@ -15,6 +16,7 @@
 mod calls;
 mod channel;
 mod faults;
+mod killers;
 mod loans;
 mod output;
 mod raw;

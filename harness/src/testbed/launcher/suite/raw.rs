@@ -3,6 +3,7 @@
 // nix knows no real-time signals, and can't read the unions of `siginfo_t`.
 #![allow(unsafe_code)]
 
+use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 
@@ -47,6 +48,12 @@ pub(super) fn sender(thread: Pid) -> Option<Pid> {
     is_sent.then(|| Pid::from_raw(unsafe { info.si_pid() }))
 }
 
+/// Sends a signal to one thread. Returns whether that still exists.
+pub(super) fn signal_thread(process: Pid, thread: Pid, signal: i32) -> bool {
+    // SAFETY: this call takes numbers only.
+    unsafe { libc::syscall(libc::SYS_tgkill, process.as_raw(), thread.as_raw(), signal) == 0 }
+}
+
 /// Ignores and blocks exactly these signals. Bit 0 stands for signal 1.
 pub(super) fn set_signals(ignored: u64, blocked: u64) {
     for signal in 1..=64 {
@@ -58,6 +65,22 @@ pub(super) fn set_signals(ignored: u64, blocked: u64) {
     unsafe {
         libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &raw const blocked, 0_usize, size_of::<u64>())
     };
+}
+
+/// Whether a descriptor is a pipe that has no reader.
+pub(super) fn is_broken_pipe(descriptor: i32) -> bool {
+    let mut request = libc::pollfd { fd: descriptor, events: 0, revents: 0 };
+    // SAFETY: the call fills in one request, which is valid for writes.
+    unsafe { libc::poll(&raw mut request, 1, 0) == 1 && request.revents & libc::POLLERR != 0 }
+}
+
+/// Leaves a file open under this number, for the program that this process executes next.
+pub(super) fn move_descriptor(file: OwnedFd, number: i32) {
+    // SAFETY: the caller has closed that number, so nothing else in this process owns it.
+    unsafe { libc::dup2(file.as_raw_fd(), number) };
+    if file.as_raw_fd() == number {
+        std::mem::forget(file);
+    }
 }
 
 /// A signal's place in a set.

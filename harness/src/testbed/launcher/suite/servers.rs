@@ -29,6 +29,9 @@ use crate::testbed::launcher::{self, DataFolder, Match, ServerCommand};
 /// How long a new server waits for the end of one that the suite has stopped.
 const HANDOVER: Duration = Duration::from_secs(2);
 
+/// The paths of inherited descriptors.
+const STREAMS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
+
 pub(super) struct Server {
     /// The position of the pattern that it matches.
     pattern: usize,
@@ -42,6 +45,10 @@ pub(super) struct Server {
     pub status: Option<ExitStatus>,
     pub life: Life,
     pub restart_arguments: Vec<String>,
+    /// Whether a fault has killed it, and it has not listened since.
+    pub is_restarting: bool,
+    /// The files that its arguments named when it started.
+    inputs: Vec<PathBuf>,
     /// A server without a node has none.
     pub log: Option<File>,
     /// Its data folder, if its node has a disk for that.
@@ -65,9 +72,8 @@ pub(super) struct Newcomer {
 
 /// The signals with which a suite ends a server, apart from SIGKILL.
 pub(super) const ENDING: u64 = raw::bit(libc::SIGTERM) | raw::bit(libc::SIGINT) | raw::bit(libc::SIGQUIT);
-/// Those with which it makes one crash.
-const FATAL: u64 = raw::bit(libc::SIGQUIT)
-    | raw::bit(libc::SIGILL)
+/// Those with which it makes one crash, perhaps of another signal. After SIGQUIT, many servers go on or shut down.
+const FATAL: u64 = raw::bit(libc::SIGILL)
     | raw::bit(libc::SIGTRAP)
     | raw::bit(libc::SIGABRT)
     | raw::bit(libc::SIGBUS)
@@ -84,6 +90,15 @@ impl Server {
     fn is_killed(&self) -> bool {
         self.status.is_some_and(|status| status.signal() == Some(libc::SIGKILL))
             || self.has_got(self.main, raw::bit(libc::SIGQUIT))
+    }
+
+    /// Whether the suite has removed what it needs for a restart, or it had an input that can be read only once.
+    pub fn is_abandoned(&self) -> bool {
+        let is_stream = |path: PathBuf| STREAMS.iter().any(|stream| path.starts_with(stream));
+        !self.folder.iter().chain([&self.life.folder]).all(|folder| folder.is_dir())
+            || !self.inputs.iter().all(|input| input.exists())
+            || self.life.arguments.iter().any(|argument| argument == "-")
+            || paths_of(&self.life).any(is_stream)
     }
 
     /// Whether a new server with this data folder should wait for its end.
@@ -163,8 +178,10 @@ impl Tracer {
             carrier: pid,
             processes: BTreeSet::from([pid]),
             status: None,
+            inputs: paths_of(&life).filter(|path| path.is_file()).collect(),
             life,
             restart_arguments: Vec::new(),
+            is_restarting: false,
             log: None,
             folder: None,
             network: None,
@@ -198,7 +215,12 @@ impl Tracer {
         // A sender that has ended may have been the suite's `kill`.
         let is_of_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
         if is_of_suite {
-            *server.signals.entry(self.threads[&thread].process).or_default() |= raw::bit(signal);
+            let sent = server.signals.entry(self.threads[&thread].process).or_default();
+            // Only the last request to end counts: SIGQUIT may have asked for a thread dump.
+            if raw::bit(signal) & ENDING != 0 {
+                *sent &= !ENDING;
+            }
+            *sent |= raw::bit(signal);
         }
         is_of_suite
     }
@@ -215,9 +237,11 @@ impl Tracer {
         // A child's exit code may stand for anything. That of a wrapper script stands for its server's signal.
         let is_fatal =
             crash_signal(&status_text(status)).is_some() && (status.signal().is_some() || thread == server.main);
+        let is_of_quit = status.signal() == Some(libc::SIGQUIT) || status.code() == Some(128 + libc::SIGQUIT);
+        let causes = if is_of_quit { raw::bit(libc::SIGQUIT) } else { FATAL };
         let is_provoked = server.signals.keys().any(|process| {
             (*process == thread || *process == server.main || status.signal().is_none())
-                && server.has_got(*process, FATAL)
+                && server.has_got(*process, causes)
         });
         let has_crashed = is_fatal && !is_provoked && server.stage.runs_server();
         if thread == server.main && server.status.is_none() {
@@ -245,6 +269,12 @@ impl Tracer {
             server.is_killed() || server.has_got(server.main, ENDING | FATAL) || !server.stage.runs_server();
         self.report(&Report::Ended { server: id, status: status_text(server.status.unwrap_or(last)), is_signalled })
     }
+}
+
+/// The paths that a server's arguments may mean.
+fn paths_of(life: &Life) -> impl Iterator<Item = PathBuf> {
+    let words = life.arguments.iter().skip(1).map(|word| word.rsplit_once('=').map_or(&**word, |(_, value)| value));
+    words.map(|word| life.folder.join(word))
 }
 
 fn command_of(life: &Life) -> ServerCommand {

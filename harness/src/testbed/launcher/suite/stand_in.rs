@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::IntoRawFd as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
@@ -92,17 +91,19 @@ pub(super) fn main(Argument { file }: &Argument) -> Result<()> {
 /// Closes what the killed server has opened, as its death would have.
 fn close_own_descriptors(life: &Life) -> Result<()> {
     for number in descriptors_of(Pid::this()) {
-        if life.descriptors.get(&number) != Some(&inode_of(Pid::this(), number)) {
+        let is_inherited = life.descriptors.get(&number) == Some(&inode_of(Pid::this(), number));
+        let is_pipe = || fs::read_link(format!("/proc/self/fd/{number}")).is_ok_and(|target| target.is_relative());
+        if !is_inherited || is_pipe() && raw::is_broken_pipe(number) {
             let _ = close(number);
         }
     }
-    // A daemon has replaced its standard streams. Each new descriptor gets the lowest free number.
-    loop {
-        let nowhere = open(Path::new("/dev/null"), OFlag::O_RDWR, Mode::empty())?.into_raw_fd();
-        if nowhere > 2 {
-            return Ok(close(nowhere)?);
-        }
+    // The server has closed some that it inherited, or nobody reads them any more. Its next life expects them to work.
+    let open_ones = descriptors_of(Pid::this()).into_iter().filter(|number| inode_of(Pid::this(), *number) != 0);
+    let open_ones = Vec::from_iter(open_ones);
+    for number in (0..=2).chain(life.descriptors.keys().copied()).filter(|number| !open_ones.contains(number)) {
+        raw::move_descriptor(open(Path::new("/dev/null"), OFlag::O_RDWR, Mode::empty())?, number);
     }
+    Ok(())
 }
 
 /// The first life also gets a user namespace. It keeps the capability for this, because such namespaces nest only 32 deep.

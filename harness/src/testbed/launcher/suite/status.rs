@@ -5,6 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 
 use nix::unistd::Pid;
 
+use super::raw;
+
 /// Empty for a thread that is gone.
 pub(super) struct Status(String);
 
@@ -26,13 +28,22 @@ impl Status {
         self.signals("SigPnd") | self.signals("ShdPnd")
     }
 
+    /// Whether the thread still runs, and doesn't block this signal.
+    pub fn accepts(&self, signal: i32) -> bool {
+        let is_alive = self.value("State").is_some_and(|state| !state.starts_with(['Z', 'X']));
+        is_alive && self.signals("SigBlk") & raw::bit(signal) == 0
+    }
+
     pub fn umask(&self) -> u32 {
         self.number("Umask", 8) as u32
     }
 
     fn number(&self, key: &str, radix: u32) -> u64 {
-        let value = self.0.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
-        value.and_then(|value| u64::from_str_radix(value.trim(), radix).ok()).unwrap_or(0)
+        self.value(key).and_then(|value| u64::from_str_radix(value, radix).ok()).unwrap_or(0)
+    }
+
+    fn value(&self, key: &str) -> Option<&str> {
+        self.0.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':')).map(str::trim)
     }
 }
 

@@ -8,12 +8,14 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use nix::libc;
+use nix::mount::{MsFlags, mount};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::CloneFlags;
 use nix::sys::ptrace::{self, Options};
 use nix::unistd::{Pid, setsid};
 
 use super::channel::Channel;
+use super::killers::Killer;
 use super::loans::Loan;
 use super::output::Output;
 use super::servers::{Newcomer, Server};
@@ -42,6 +44,7 @@ pub(super) struct Tracer {
     /// The processes that have executed a server, and wait for their node.
     pub newcomers: Vec<Newcomer>,
     pub loans: Vec<Loan>,
+    pub killers: BTreeMap<Pid, Killer>,
     output: Output,
 }
 
@@ -107,6 +110,7 @@ pub(super) fn main(job: &SuiteJob, command: &[String]) -> Result<()> {
         last_server: 0,
         newcomers: Vec::new(),
         loans: Vec::new(),
+        killers: BTreeMap::new(),
         output,
     };
     end_as(tracer.run(root)?)
@@ -117,7 +121,12 @@ fn enter_copy(PrivateCopy { logs, kept }: &PrivateCopy, folder: &Path) -> Result
     let workspace = Workspace::create_here(logs, folder)?;
     let view = View { logs: logs.clone(), roots: workspace.roots.clone(), kept: kept.clone(), copy: None };
     std::mem::forget(workspace);
-    view.mount()
+    view.mount()?;
+
+    // The results may lie within the project, which would then contain itself.
+    let own = Workspace::folder_in(logs);
+    mount(Some("tmpfs"), &own, Some("tmpfs"), MsFlags::MS_RDONLY, None::<&str>)
+        .with_context(|| format!("failed to hide {}", own.display()))
 }
 
 impl Tracer {
@@ -143,6 +152,7 @@ impl Tracer {
                 self.carry_out(server, order)?;
             }
             self.return_loans()?;
+            self.release_killers();
             self.look_at_servers()?;
             self.admit_newcomers()?;
 
@@ -161,6 +171,7 @@ impl Tracer {
 
     fn is_waiting(&self) -> bool {
         !self.newcomers.is_empty()
+            || !self.killers.is_empty()
             || self.loans.iter().any(Loan::is_due)
             || self.servers.values().any(Server::is_waiting)
     }
@@ -212,7 +223,7 @@ impl Tracer {
         };
         match server {
             Some(server) => self.handle_server_stop(server, thread, event, next),
-            None => next.apply(thread),
+            None => self.handle_suite_stop(thread, event, next),
         }
         Ok(())
     }
