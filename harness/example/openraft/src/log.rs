@@ -8,12 +8,11 @@ use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{Entry, LogId, OptionalSend, RaftLogId as _, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::alias::{EntryOf, LogIdOf, VoteOf};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{OptionalSend, RaftLogReader};
 
 use crate::Types;
-
-type Result<T, E = StorageError<u64>> = std::result::Result<T, E>;
 
 #[derive(Clone)]
 pub struct Log(Arc<Mutex<Files>>);
@@ -22,13 +21,9 @@ pub struct Log(Arc<Mutex<Files>>);
 struct Files {
     folder: PathBuf,
     log: File,
-    purged: Option<LogId<u64>>,
-    entries: BTreeMap<u64, Entry<Types>>,
-    vote: Option<Vote<u64>>,
-}
-
-pub fn failed(error: io::Error) -> StorageError<u64> {
-    StorageIOError::write(&error).into()
+    purged: Option<LogIdOf<Types>>,
+    entries: BTreeMap<u64, EntryOf<Types>>,
+    vote: Option<VoteOf<Types>>,
 }
 
 /// Writes a file as a whole or not at all.
@@ -48,7 +43,7 @@ impl Log {
         let purged = lines.next().map_or(Ok(None), serde_json::from_str)?;
         // The last line may be half an entry, if the node died while it wrote that.
         let entries = lines.map_while(|line| serde_json::from_str(line).ok());
-        let entries = entries.map(|entry: Entry<Types>| (entry.log_id.index, entry)).collect();
+        let entries = entries.map(|entry: EntryOf<Types>| (entry.log_id.index, entry)).collect();
         let vote = match fs::read(folder.join("vote")) {
             Ok(text) => Some(serde_json::from_slice(&text)?),
             Err(_) => None,
@@ -77,7 +72,7 @@ impl Files {
         Ok(())
     }
 
-    fn append(&mut self, entries: impl IntoIterator<Item = Entry<Types>>) -> io::Result<()> {
+    fn append(&mut self, entries: impl IntoIterator<Item = EntryOf<Types>>) -> io::Result<()> {
         let mut text = Vec::new();
         for entry in entries {
             serde_json::to_writer(&mut text, &entry)?;
@@ -93,17 +88,21 @@ impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry<Types>>> {
+    ) -> io::Result<Vec<EntryOf<Types>>> {
         Ok(self.files().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
+        Ok(self.files().vote)
     }
 }
 
 impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let files = self.files();
-        let last = files.entries.values().next_back().map(|entry| *entry.get_log_id());
+        let last = files.entries.values().next_back().map(|entry| entry.log_id);
         Ok(LogState { last_purged_log_id: files.purged, last_log_id: last.or(files.purged) })
     }
 
@@ -111,46 +110,42 @@ impl RaftLogStorage<Types> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<()> {
+    async fn save_vote(&mut self, vote: &VoteOf<Types>) -> io::Result<()> {
         let mut files = self.files();
         files.vote = Some(*vote);
-        replace(&files.folder.join("vote"), &serde_json::to_vec(vote).expect("a vote is JSON")).map_err(failed)
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>> {
-        Ok(self.files().vote)
+        replace(&files.folder.join("vote"), &serde_json::to_vec(vote).expect("a vote is JSON"))
     }
 
     /// `openraft` can do without, but then a leader that restarts answers reads before it has applied its log again.
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Result<()> {
+    async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> io::Result<()> {
         let path = self.files().folder.join("committed");
-        replace(&path, &serde_json::to_vec(&committed).expect("an id is JSON")).map_err(failed)
+        replace(&path, &serde_json::to_vec(&committed).expect("an id is JSON"))
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId<u64>>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<Types>>> {
         let text = fs::read(self.files().folder.join("committed")).unwrap_or(b"null".to_vec());
-        serde_json::from_slice(&text).map_err(|error| failed(error.into()))
+        Ok(serde_json::from_slice(&text)?)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
+        I: IntoIterator<Item = EntryOf<Types>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        callback.log_io_completed(self.files().append(entries));
+        callback.io_completed(self.files().append(entries));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<()> {
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
         let mut files = self.files();
-        files.entries.split_off(&from.index);
-        files.rewrite().map_err(failed)
+        files.entries.split_off(&last.map_or(0, |last| last.index + 1));
+        files.rewrite()
     }
 
-    async fn purge(&mut self, to: LogId<u64>) -> Result<()> {
+    async fn purge(&mut self, to: LogIdOf<Types>) -> io::Result<()> {
         let mut files = self.files();
         files.entries = files.entries.split_off(&(to.index + 1));
         files.purged = Some(to);
-        files.rewrite().map_err(failed)
+        files.rewrite()
     }
 }

@@ -9,18 +9,22 @@ use std::env::args;
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::impls::leader_id_std::LeaderId;
+use openraft::raft::StreamAppendError;
 use openraft::storage::Snapshot;
-use openraft::{BasicNode, Config, Raft, RaftMetrics, ServerState, SnapshotPolicy};
+use openraft::{BasicNode, Config, Raft, RaftMetrics, ReadPolicy, ServerState, SnapshotPolicy};
 use serde_json::{Value, json};
 
 use crate::log::Log;
-use crate::state::{Change, Outcome, State, Store};
+use crate::state::{Change, Outcome, Store};
 use crate::wire::{Peers, Request, serve};
 
-openraft::declare_raft_types!(pub Types: D = Change, R = Outcome, SnapshotData = State);
+// With this kind of id, a term has at most one leader.
+openraft::declare_raft_types!(pub Types: D = Change, R = Outcome, LeaderId = LeaderId<u64, u64>);
 
 struct Server {
-    raft: Raft<Types>,
+    raft: Raft<Types, Store>,
     store: Store,
     number: u64,
     members: BTreeMap<u64, BasicNode>,
@@ -57,11 +61,11 @@ async fn main() {
 }
 
 /// Logs each term in which this node leads.
-async fn log_terms(raft: Raft<Types>) {
+async fn log_terms(raft: Raft<Types, Store>) {
     let (mut metrics, mut logged) = (raft.metrics(), 0);
     while metrics.changed().await.is_ok() {
         // Two borrows at once would deadlock with an update between them.
-        let RaftMetrics { state, current_term: term, .. } = *metrics.borrow();
+        let RaftMetrics { state, current_term: term, .. } = *metrics.borrow_watched();
         if state == ServerState::Leader && term > logged {
             eprintln!("leads in term {term}");
             logged = term;
@@ -73,10 +77,12 @@ impl Server {
     /// The reply, or `None` where nobody knows what came of the request.
     async fn answer(&self, request: Request) -> Option<Value> {
         match request {
-            Request::Append(rpc) => Some(json!(self.raft.append_entries(rpc).await.ok()?)),
+            Request::Append(rpc) => {
+                Some(json!(self.raft.append_entries(rpc).await.ok()?.map_err(StreamAppendError::from)))
+            }
             Request::Vote(rpc) => Some(json!(self.raft.vote(rpc).await.ok()?)),
             Request::Install(vote, meta, state) => {
-                let snapshot = Snapshot { meta, snapshot: Box::new(state) };
+                let snapshot = Snapshot { meta, snapshot: state };
                 Some(json!(self.raft.install_full_snapshot(vote, snapshot).await.ok()?))
             }
             Request::Read(key) if self.stale => Some(json!({ "value": self.store.get(key) })),
@@ -85,7 +91,7 @@ impl Server {
                 Some(json!({ "ask": leader.map(|leader| &leader.addr) }))
             }
             Request::Read(key) => {
-                self.raft.ensure_linearizable().await.ok()?;
+                self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
                 Some(json!({ "value": self.store.get(key) }))
             }
             // Even if this node turns out to lead no more, the change may have reached somebody who will.

@@ -4,19 +4,16 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::{fs, io};
+use std::{fmt, fs, io};
 
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{
-    BasicNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageError,
-    StoredMembership,
-};
+use futures_util::{Stream, TryStreamExt as _};
+use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
+use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 use crate::Types;
-use crate::log::{failed, replace};
-
-type Result<T> = std::result::Result<T, StorageError<u64>>;
+use crate::log::replace;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Change {
@@ -34,8 +31,8 @@ pub enum Outcome {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct State {
-    applied: Option<LogId<u64>>,
-    membership: StoredMembership<u64, BasicNode>,
+    applied: Option<LogIdOf<Types>>,
+    membership: StoredMembershipOf<Types>,
     registers: BTreeMap<u64, u64>,
 }
 
@@ -43,7 +40,29 @@ pub struct State {
 #[derive(Clone)]
 pub struct Store(Arc<Mutex<State>>, PathBuf);
 
+impl fmt::Display for Change {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{self:?}")
+    }
+}
+
 impl State {
+    fn apply(&mut self, entry: EntryOf<Types>) -> Outcome {
+        self.applied = Some(entry.log_id);
+        match entry.payload {
+            EntryPayload::Blank => Outcome::Done,
+            EntryPayload::Normal(change) => {
+                let outcome = self.change(change.clone());
+                println!("applied {change} at index {}, state {:x}", entry.log_id.index, self.checksum());
+                outcome
+            }
+            EntryPayload::Membership(members) => {
+                self.membership = StoredMembership::new(Some(entry.log_id), members);
+                Outcome::Done
+            }
+        }
+    }
+
     fn change(&mut self, change: Change) -> Outcome {
         let (key, value) = match change {
             Change::Write { key, value } => (key, value),
@@ -61,10 +80,9 @@ impl State {
         BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.registers)
     }
 
-    fn snapshot(self) -> Snapshot<Types> {
-        let snapshot_id = self.applied.map_or(String::new(), |applied| applied.to_string());
-        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone(), snapshot_id };
-        Snapshot { meta, snapshot: Box::new(self) }
+    fn snapshot(self) -> SnapshotOf<Types, State> {
+        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
+        Snapshot { meta, snapshot: self }
     }
 }
 
@@ -91,13 +109,15 @@ impl Store {
         }
     }
 
-    fn save(&self, state: &State) -> Result<()> {
-        replace(&self.1, &serde_json::to_vec(state).expect("a state is JSON")).map_err(failed)
+    fn save(&self, state: &State) -> io::Result<()> {
+        replace(&self.1, &serde_json::to_vec(state).expect("a state is JSON"))
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Store {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>> {
+    type SnapshotData = State;
+
+    async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, State>> {
         let state = self.state().clone();
         self.save(&state)?;
         Ok(state.snapshot())
@@ -105,54 +125,40 @@ impl RaftSnapshotBuilder<Types> for Store {
 }
 
 impl RaftStateMachine<Types> for Store {
+    type SnapshotData = State;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogIdOf<Types>>, StoredMembershipOf<Types>)> {
         let state = self.state();
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcome>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut state = self.state();
-        let apply = |entry: Entry<Types>| {
-            state.applied = Some(entry.log_id);
-            match entry.payload {
-                EntryPayload::Blank => Outcome::Done,
-                EntryPayload::Normal(change) => {
-                    let outcome = state.change(change.clone());
-                    println!("applied {change:?} at index {}, state {:x}", entry.log_id.index, state.checksum());
-                    outcome
-                }
-                EntryPayload::Membership(members) => {
-                    state.membership = StoredMembership::new(Some(entry.log_id), members);
-                    Outcome::Done
-                }
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let outcome = self.state().apply(entry);
+            if let Some(responder) = responder {
+                responder.send(outcome);
             }
-        };
-        Ok(entries.into_iter().map(apply).collect())
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<State>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(&mut self, _: &SnapshotMeta<u64, BasicNode>, state: Box<State>) -> Result<()> {
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, state: State) -> io::Result<()> {
         self.save(&state)?;
         let index = state.applied.map_or(0, |applied| applied.index);
         println!("installed a snapshot through index {index}, state {:x}", state.checksum());
-        *self.state() = *state;
+        *self.state() = state;
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>> {
-        Ok(Self::saved(&self.1).map_err(failed)?.map(State::snapshot))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<Types, State>>> {
+        Ok(Self::saved(&self.1)?.map(State::snapshot))
     }
 }

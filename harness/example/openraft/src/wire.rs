@@ -2,11 +2,13 @@
 
 use std::io;
 
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use openraft::storage::Snapshot;
-use openraft::{BasicNode, OptionalSend, SnapshotMeta, Vote};
+use openraft::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, VoteRequest, VoteResponse,
+};
+use openraft::{BasicNode, OptionalSend};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,8 +25,8 @@ const PORT: u16 = 7000;
 #[derive(Serialize, Deserialize)]
 pub enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<u64>),
-    Install(Vote<u64>, SnapshotMeta<u64, BasicNode>, State),
+    Vote(VoteRequest<Types>),
+    Install(VoteOf<Types>, SnapshotMetaOf<Types>, State),
     Read(u64),
     Change(Change),
 }
@@ -75,7 +77,7 @@ impl RaftNetworkFactory<Types> for Peers {
 }
 
 impl Peer {
-    async fn ask<T: DeserializeOwned>(&self, request: Request, option: RPCOption) -> Result<T, Unreachable> {
+    async fn ask<T: DeserializeOwned>(&self, request: Request, option: RPCOption) -> Result<T, Unreachable<Types>> {
         let exchange = async {
             let mut stream = BufStream::new(TcpStream::connect((self.0.as_str(), PORT)).await?);
             send(&mut stream, &request).await?;
@@ -86,31 +88,37 @@ impl Peer {
     }
 }
 
-type Failure = RPCError<u64, BasicNode, RaftError<u64>>;
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = State;
 
-impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failure> {
-        Ok(self.ask(Request::Append(rpc), option).await?)
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        // Only this kind of error can be serialized.
+        let reply: Result<_, StreamAppendError<Types>> = self.ask(Request::Append(rpc), option).await?;
+        Ok(reply.map_err(Into::into))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Failure> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         Ok(self.ask(Request::Vote(rpc), option).await?)
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<u64>,
-        snapshot: Snapshot<Types>,
+        vote: VoteOf<Types>,
+        snapshot: SnapshotOf<Types, State>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            reply = self.ask(Request::Install(vote, snapshot.meta, *snapshot.snapshot), option) => Ok(reply?),
+            reply = self.ask(Request::Install(vote, snapshot.meta, snapshot.snapshot), option) => Ok(reply?),
         }
     }
 }
