@@ -5,6 +5,7 @@
     ask PORT WORD...
 """
 
+import faulthandler
 import os
 import signal
 import socket
@@ -96,6 +97,7 @@ def serve(port, flags):
         with os.fdopen(int(flags[flags.index("--ready-fd") + 1]), "w") as ready:
             ready.write("ready\n")
     if "--dumps" in flags:
+        faulthandler.enable()
         signal.signal(signal.SIGQUIT, lambda *_: print("thread dump", flush=True))
     if FLAW == "fragile" and (data / "running").exists():
         sys.exit("the last shutdown was not clean")

@@ -148,6 +148,12 @@ fn plain_exit() {
          check ends 'stop 1 $(again && echo ABRT)'",
     );
     assert_says(&temblor.run_in_time(QUIET, 0), "db exited by itself (code 3); that is no violation");
+
+    // What it logs about that crash is none either.
+    let temblor = asking("start 1 --dumps; check ends 'stop 1 $(again && echo SEGV)'");
+    describe(&temblor, "process = [{ name = 'db', started-as = 'db.py serve', forbidden = ['Fatal Python error'] }]");
+    temblor.run_in_time(QUIET, 0);
+    assert!(temblor.read("results/latest/nodes/n1.db.log").contains("Fatal Python error"));
 }
 
 fn listed() {

@@ -22,6 +22,7 @@ fn able(asks: Ask) -> Setting {
         processes: vec!["db".to_owned()],
         serves: true,
         leader: true,
+        is_of_suite: false,
         faulty_max: 3,
         actions: features.actions.iter().map(|action| action.name.clone()).collect(),
         own_actions: Vec::new(),

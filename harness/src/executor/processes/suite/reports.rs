@@ -38,6 +38,12 @@ impl ProcessExecutor<'_> {
                     self.tell(SuiteEvent::Crashed { node, status });
                 }
             }
+            Report::Provoked { server, is_main } => {
+                if let Some(node) = self.node_of(server) {
+                    self.read_logs(node, Extent::Lines);
+                    self.tell(SuiteEvent::Provoked { node, is_main });
+                }
+            }
             Report::Dying(server) => self.release_disk(server),
             Report::Paused(server) => self.node_of(server).into_iter().for_each(|node| self.report_paused(node, true)),
             Report::Shared(server) => self.note_shared_folder(server),

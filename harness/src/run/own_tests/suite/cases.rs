@@ -103,6 +103,7 @@ impl Conductor<'_> {
 
     pub(super) fn case_ended(&mut self, case: CaseLine) {
         self.settle_incidents(Some(&case.name));
+        self.own_tests.suite.servers.values_mut().for_each(|server| server.has_provoked_child = false);
         let progress = &mut self.own_tests.suite.progress;
         if std::mem::take(&mut progress.is_asking) {
             progress.asking.insert(case.name.clone());

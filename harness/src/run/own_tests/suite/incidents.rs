@@ -68,10 +68,10 @@ impl Conductor<'_> {
     /// Takes a hit in the log of a suite's server.
     pub(in crate::run) fn server_logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
         self.set_time(now_ns);
-        if hit.is_forbidden && self.own_tests.suite.servers.contains_key(&node) {
-            self.add_incident(node, Kind::Line(Box::new(hit)));
-        } else {
-            self.logged(now_ns, node, hit);
+        match self.own_tests.suite.servers.get(&node).filter(|_| hit.is_forbidden) {
+            Some(server) if server.is_provoked || server.has_provoked_child && hit.is_crash() => {}
+            Some(_) => self.add_incident(node, Kind::Line(Box::new(hit))),
+            None => self.logged(now_ns, node, hit),
         }
     }
 

@@ -56,6 +56,11 @@ pub(crate) enum SuiteEvent {
         node: usize,
         status: String,
     },
+    /// The suite has sent a fatal signal to a server's main process, or to another one.
+    Provoked {
+        node: usize,
+        is_main: bool,
+    },
     /// `is_signalled`: the suite has asked for the end.
     Ended {
         node: usize,
@@ -108,6 +113,10 @@ struct Server {
     /// The nodes to whose present servers it has sent packets.
     peers: BTreeSet<usize>,
     started_ns: u64,
+    /// Whether the suite has made it crash, so that it may log anything.
+    is_provoked: bool,
+    /// The same for one of its other processes, in the present case.
+    has_provoked_child: bool,
     /// What it has to recover from, and since when, in ns.
     recovery: Option<(Recovery, u64)>,
 }
@@ -158,6 +167,12 @@ impl Conductor<'_> {
                 }
             }
             SuiteEvent::Crashed { node, status } => self.add_incident(node, Kind::Crash(status)),
+            SuiteEvent::Provoked { node, is_main } => {
+                if let Some(server) = suite.servers.get_mut(&node) {
+                    server.is_provoked |= is_main;
+                    server.has_provoked_child |= !is_main;
+                }
+            }
             SuiteEvent::Ended { node, status, is_signalled } => self.server_ended(node, status, is_signalled),
             SuiteEvent::PowerFailed { node, folder, files } => {
                 let names = files.iter().filter_map(|file| Some(file["file"].as_str()?.to_owned()));
@@ -209,6 +224,8 @@ impl Conductor<'_> {
             cluster: cluster.unwrap_or(suite.server_count),
             peers: BTreeSet::new(),
             started_ns: self.now_ns,
+            is_provoked: false,
+            has_provoked_child: false,
             recovery: lost.map(|files| (Recovery::PowerFailure(files), self.now_ns)),
         };
         suite.servers.insert(node, server);

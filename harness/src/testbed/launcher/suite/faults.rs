@@ -118,12 +118,11 @@ impl Tracer {
         self.report(&Report::Dying(id))
     }
 
-    /// Decides how a thread of a server goes on after a stop with this ptrace event.
-    pub(super) fn handle_server_stop(&mut self, id: ServerId, thread: Pid, event: i32, next: Next) {
+    /// Decides how a thread of a server goes on after a stop with this ptrace event. `is_of_suite`: the suite has sent its signal.
+    pub(super) fn handle_server_stop(&mut self, id: ServerId, thread: Pid, event: i32, next: Next, is_of_suite: bool) {
         if !self.servers.contains_key(&id) {
             return next.apply(thread);
         }
-        let is_of_suite = self.note_signal(id, thread, next);
         let process = self.threads[&thread].process;
         let server = self.servers.get_mut(&id).expect("it was just found");
 

@@ -89,6 +89,11 @@ pub(crate) enum Report {
         server: ServerId,
         status: String,
     },
+    /// The suite is making its main process crash, or another one.
+    Provoked {
+        server: ServerId,
+        is_main: bool,
+    },
     /// No thread of a killed server will run again, so its disk may answer their calls.
     Dying(ServerId),
     Paused(ServerId),
@@ -151,8 +156,11 @@ impl SuiteJob {
     }
 }
 
+/// It gets the JSON of its job, and the remaining arguments.
+type Main = fn(&str, Vec<String>) -> Result<()>;
+
 /// The main function of a hidden verb of this module.
-pub(super) fn main_of(verb: &str) -> Option<fn(&str, Vec<String>) -> Result<()>> {
+pub(super) fn main_of(verb: &str) -> Option<Main> {
     match verb {
         tracer::VERB => Some(|json, command| tracer::main(&serde_json::from_str(json)?, &command)),
         stand_in::VERB => Some(|json, _| stand_in::main(&serde_json::from_str(json)?)),

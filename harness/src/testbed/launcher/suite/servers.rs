@@ -209,9 +209,8 @@ impl Tracer {
     }
 
     /// Notes a signal that a thread of a server is about to get. Returns whether the suite has sent it.
-    pub(super) fn note_signal(&mut self, id: ServerId, thread: Pid, next: Next) -> bool {
-        let Next::Run(signal @ 1..) = next else { return false };
-        let server = self.servers.get_mut(&id).expect("it has a thread");
+    pub(super) fn note_signal(&mut self, id: ServerId, thread: Pid, next: Next) -> Result<bool> {
+        let (Next::Run(signal @ 1..), Some(server)) = (next, self.servers.get_mut(&id)) else { return Ok(false) };
         // A sender that has ended may have been the suite's `kill`.
         let is_of_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
         if is_of_suite {
@@ -221,8 +220,12 @@ impl Tracer {
                 *sent &= !ENDING;
             }
             *sent |= raw::bit(signal);
+            if raw::bit(signal) & FATAL != 0 {
+                let is_main = self.threads[&thread].process == server.main;
+                self.report(&Report::Provoked { server: id, is_main })?;
+            }
         }
-        is_of_suite
+        Ok(is_of_suite)
     }
 
     /// Handles the end of any thread.

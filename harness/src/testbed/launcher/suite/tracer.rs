@@ -222,7 +222,10 @@ impl Tracer {
             _ => Next::Run(0),
         };
         match server {
-            Some(server) => self.handle_server_stop(server, thread, event, next),
+            Some(server) => {
+                let is_of_suite = self.note_signal(server, thread, next)?;
+                self.handle_server_stop(server, thread, event, next, is_of_suite);
+            }
             None => self.handle_suite_stop(thread, event, next),
         }
         Ok(())
