@@ -18,10 +18,10 @@ pub fn has_index(f: &str, value: &Value) -> bool {
     ["deliver", INSTALLED, STATE].contains(&f) && value.get("index").is_some() && !is_positional
 }
 
-/// Checks the value of such an op, except for its message.
+/// Validates the value of an op for which [`has_index`] holds, except for its message.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// What is wrong with the value, in words.
 pub fn validate(f: &str, value: &Value) -> Result<(), String> {
     let why = if !value["index"].is_u64() {
         "needs an index, a whole number from 0 to 2^64 - 1"

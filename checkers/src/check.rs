@@ -1,9 +1,9 @@
 //! Checks a history file and returns the verdict. Reads the whole file at most twice.
 //!
-//! The first reading finds the violations. The second one finds the ops that prove them; a clean history does not need it.
+//! The first reading finds the violations. The second one finds the ops that prove them, so only a violation needs it.
 //!
-//! **Why does the judge read a file twice when something is wrong?** Otherwise it would have to remember every line, just to
-//! name the few ops that prove a violation. Most histories are clean and are read once.
+//! **Why does the judge read a file twice when something is wrong?** Otherwise it would have to remember every line,
+//! just to name the few ops that prove a violation. Most histories have no violation, and are read once.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -40,8 +40,8 @@ impl fmt::Display for CheckError {
 
 impl std::error::Error for CheckError {}
 
-/// Judges a history. `open` returns its bytes from the beginning. It is called again if messages turn out to have groups,
-/// and if there is a violation. It starts no program, so the property of a history's own checker is unknown.
+/// Judges a history. `open` returns its bytes from the beginning. It is called again if messages turn out to have
+/// groups, and if there is a violation. This starts no program, so the property of a custom checker is unknown.
 pub fn check<R: Read>(open: impl FnMut() -> io::Result<R>, options: &Options) -> Result<Verdict, CheckError> {
     Ok(check_typed(open, options)?.verdict)
 }
@@ -54,8 +54,8 @@ pub fn check_typed<R: Read>(
     check_with(open, options, |_, _| None)
 }
 
-/// Judges a history that may name its own checker. Once the history has proved readable, `ask` gets that program and the
-/// number of ops, and may start it. Without an answer, its property is unknown.
+/// Judges a history that may name a custom checker. Once the history has proved readable, `ask` gets that program and
+/// the number of ops, and may start it. Without an answer, its property is unknown.
 pub fn check_with<R: Read>(
     mut open: impl FnMut() -> io::Result<R>,
     options: &Options,
@@ -96,7 +96,8 @@ fn check_boxed<'a>(
     }
 
     if let Some(mut op) = first {
-        let (mut line, mut has_transactions) = (TransactionLine::default(), false);
+        let mut line = TransactionLine::default();
+        let mut has_transactions = false;
         loop {
             if let Some(group) = reader.take_group() {
                 // Groups need all earlier ops, which the judge does not keep for other histories.
@@ -104,15 +105,15 @@ fn check_boxed<'a>(
                     drop((judge, reader));
                     return check_boxed(open, options, ask, Groups::Seen);
                 }
-                judge.take_group(&op, &group);
+                judge.set_group(&op, &group);
             }
-            judge.take_error(&op, || reader.last_error());
+            judge.store_error(&op, || reader.last_error());
             judge.op(&op, reader.names());
 
             // Transactions have a fast path of their own. Other histories don't pay for trying it.
             has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
             while has_transactions && reader.transaction(&mut line).map_err(CheckError::History)? {
-                judge.take_error(&line.op, || reader.last_error());
+                judge.store_error(&line.op, || reader.last_error());
                 judge.transaction_line(&line, reader.names());
             }
             if !reader.read(&mut op).map_err(CheckError::History)? {
@@ -120,7 +121,7 @@ fn check_boxed<'a>(
             }
         }
     }
-    if let Some(answer) = judge.own_checker().and_then(|checker| ask(checker, reader.lines())) {
+    if let Some(answer) = judge.custom_checker_to_ask().and_then(|checker| ask(checker, reader.lines())) {
         judge.answered(answer);
     }
     let tail = if reader.torn() { Tail::Torn } else { Tail::Whole };

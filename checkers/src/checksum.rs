@@ -1,8 +1,8 @@
 //! The checksum of a history's first line, where one changed letter could remove a promise.
 //!
-//! It covers the content of the value, not its bytes: spaces and the order of keys do not matter, so it survives conversion to
-//! another format. It is FNV-1a, 64 bits, over the value as JSON without spaces and with sorted keys, but without the checksum
-//! itself. Two texts of equal length that differ in one letter never have the same checksum.
+//! It covers the content of the value, not its bytes: spaces and the order of keys do not matter, so it survives
+//! conversion to another format. It is FNV-1a, 64 bits, over the value as JSON without spaces and with sorted keys, but
+//! without the checksum itself. Two texts of equal length that differ in one letter never have the same checksum.
 
 use serde_json::Value;
 

@@ -1,4 +1,5 @@
-//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Their old modules re-export them.
+//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Their old modules
+//! re-export them.
 //!
 //! They are re-exports, because `use` can't reach variants through a type alias.
 

@@ -1,11 +1,12 @@
 //! Compares the nodes' own copies of replicated data, for the property `replicas-agree`.
 //!
-//! In a *round*, a user's command runs on each node and prints one line for each *part* (such as a shard) that the node
-//! holds. A run repeats rounds until its [`Comparison`] is decided, and records the lines. The checker then builds the
-//! same comparison from the history.
+//! In each round, a user's command runs on each node and prints a [`PartCopy`] for each part, such as a shard, that the
+//! node holds. A run repeats rounds until its [`Comparison`] is decided, and records the lines. The checker then builds
+//! the same comparison from the history.
 //!
-//! Replicas may lag, so a difference counts only if it lasts for a whole *window*: the latest rounds that cover the
-//! configured time to agree. A node is *excused* if a disk fault allows it to stop working, and *correct* otherwise.
+//! Replicas may lag, so a difference counts only if it lasts for a whole window: the latest rounds that cover the
+//! configured time to agree. A node that a disk fault allows to stop working is excused, and all others count as
+//! correct.
 
 mod difference;
 mod rules;
@@ -46,7 +47,7 @@ pub struct PartCopy {
     pub position: Value,
     /// The nodes that should hold the part, in this node's view.
     pub members: BTreeSet<String>,
-    /// What has to be equal on all members. The keys of an object are its *fields*.
+    /// What has to be equal on all members. If it is an object, each of its fields is compared.
     pub state: Value,
 }
 
@@ -65,7 +66,7 @@ pub enum Occasion {
     /// After the heal, when all load had ended.
     #[default]
     End,
-    /// Before a scene, a section of the plan with its own faults. Such a round only decides whether the plan goes on.
+    /// Before a scene. Such a round only decides whether the plan goes on.
     Scene,
 }
 
@@ -172,9 +173,9 @@ impl Comparison {
         }
 
         // A violation stands even if the command failed somewhere, but agreement needs every correct node's answer.
-        let violated = BTreeSet::from_iter(self.disagreements().into_iter().map(|found| found.part));
+        let violated = BTreeSet::from_iter(self.disagreements().into_iter().map(|disagreement| disagreement.part));
         let has_enough_answers = !violated.is_empty() || window[window.len() - 1].failure().is_none();
-        if has_enough_answers && self.unsettled_parts().iter().all(|part| violated.contains(*part)) {
+        if has_enough_answers && self.disagreeing_parts().iter().all(|part| violated.contains(*part)) {
             return true;
         }
 
@@ -196,12 +197,12 @@ impl Comparison {
         if recent.iter().all(|round| round.failure().is_some()) {
             return failure;
         }
-        self.unsettled_parts().first().map(|part| rules::objection(recent, part)).or(failure)
+        self.disagreeing_parts().first().map(|part| rules::describe_difference(recent, part)).or(failure)
     }
 
     /// Whether two nodes have different states at the same position, for good.
     pub fn has_diverged(&self) -> bool {
-        self.disagreements().iter().any(|found| found.shape == Shape::Diverged)
+        self.disagreements().iter().any(|disagreement| disagreement.shape == Shape::Diverged)
     }
 
     /// Whether there is a violation other than that of a node at another position, which the next write may wake up.
@@ -217,7 +218,7 @@ impl Comparison {
     /// catching up. The `shape` says how; `Diverged` means different states at the same position.
     pub(crate) fn disagreements(&self) -> Vec<Disagreement> {
         let Some(window) = self.window() else { return Vec::new() };
-        rules::disagreements(window, &self.unsettled_parts())
+        rules::disagreements(window, &self.disagreeing_parts())
     }
 
     pub(crate) fn rounds(&self) -> &[Round] {
@@ -254,7 +255,7 @@ impl Comparison {
     }
 
     /// The parts that don't agree in the latest round, except those that are merely busy.
-    fn unsettled_parts(&self) -> Vec<&str> {
+    fn disagreeing_parts(&self) -> Vec<&str> {
         let Some(last) = self.rounds.last() else { return Vec::new() };
         let window = self.window().unwrap_or_default();
         self.differing_parts(last).into_iter().filter(|part| !is_merely_busy(window, part)).collect()

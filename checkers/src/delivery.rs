@@ -1,4 +1,4 @@
-//! A delivery, as checkers hear of it.
+//! A delivery, in the form in which checkers receive it.
 
 use crate::ledger::StreamPosition;
 use crate::ledger::faults::Moment;
@@ -16,16 +16,16 @@ pub struct Delivery {
     pub place: Option<StreamPosition>,
     /// The line.
     pub at: Moment,
-    /// Whether this life of the node had already delivered the message, perhaps in a lost line.
+    /// Whether this incarnation of the node had already delivered the message, perhaps in a lost line.
     pub again: bool,
     /// Whether the node need not show all earlier messages: it joined without a past, or its log has gaps.
     pub is_partial: bool,
-    /// Whether a kill may have cut lines off the node's log before.
+    /// Whether a kill may have lost earlier lines of the node's log.
     pub follows_kill: bool,
     /// Whether the node is not the sender, and a fault was in force at some time between broadcast and delivery.
     pub disturbed: bool,
-    /// Whether it is disturbed, or the node delivered another disturbed message after this one was broadcast: this one could have
-    /// overtaken it.
+    /// Whether this delivery is `disturbed`, or could have overtaken one: the node delivered a disturbed message after
+    /// this one was broadcast.
     pub contested: bool,
 }
 

@@ -1,10 +1,12 @@
 //! Parses EDN (github.com/edn-format/edn), everything else that Clojure prints, and JSON.
 //!
-//! The result is a JSON value. Keywords, symbols and characters become strings, and tags are dropped. A number that JSON can't
-//! hold exactly becomes a string too. A set becomes `{"#set":[...]}` with sorted items, so that equal sets are equal values.
+//! The result is a JSON value. Keywords, symbols and characters become strings, and tags are dropped. A number that
+//! JSON can't hold exactly becomes a string too. A set becomes `{"#set":[...]}` with sorted items, so that equal sets
+//! are equal values.
 //!
-//! **Why not a library?** EDN libraries refuse `#object[...]`, `#<...>` and other forms that Clojure prints into histories.
-//! JSON shares this parser because serde_json rounds big integers, and does not say where the items of an array begin.
+//! **Why not a library?** EDN libraries refuse `#object[...]`, `#<...>` and other forms that Clojure prints into
+//! histories. JSON shares this parser because serde_json rounds big integers, and does not say where the items of an
+//! array begin.
 
 mod atoms;
 
@@ -19,8 +21,10 @@ const DEPTH_MAX: usize = 100;
 /// The only key of the object that represents a set.
 pub const SET: &str = "#set";
 
+/// The class of bytes that count as white space.
 const BLANK: u8 = 1;
-const ENDS: u8 = 2;
+/// The class of bytes that end a word.
+const ENDS_WORD: u8 = 2;
 
 /// The language of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,19 +38,20 @@ pub struct Parser<'a> {
     text: &'a [u8],
     pub at: usize,
     dialect: Dialect,
-    /// By byte: whether it is [`BLANK`], and whether it [`ENDS`] a word.
+    /// By byte: its classes, [`BLANK`] and [`ENDS_WORD`], in this dialect.
     classes: &'static [u8; 256],
     /// Whether a list had `...` in place of its last items.
     pub is_abridged: bool,
 }
 
 const fn classes(is_json: bool) -> [u8; 256] {
-    let (mut classes, mut byte) = ([0; 256], 0);
+    let mut classes = [0; 256];
+    let mut byte = 0;
     while byte < classes.len() {
         classes[byte] = match byte as u8 {
-            b' ' | b',' | b'\t'..=b'\r' => BLANK | ENDS,
-            b':' if is_json => BLANK | ENDS,
-            0..b' ' | b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'"' | b';' => ENDS,
+            b' ' | b',' | b'\t'..=b'\r' => BLANK | ENDS_WORD,
+            b':' if is_json => BLANK | ENDS_WORD,
+            0..b' ' | b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'"' | b';' => ENDS_WORD,
             _ => 0,
         };
         byte += 1;
@@ -118,7 +123,7 @@ impl<'a> Parser<'a> {
         &self.text[self.at..]
     }
 
-    /// The next form.
+    /// Parses the next form. `depth` is how deeply it is nested, 0 at the top level.
     #[inline]
     pub fn form(&mut self, depth: usize) -> Result<Value, String> {
         match self.natural() {
@@ -138,7 +143,7 @@ impl<'a> Parser<'a> {
             b'"' => self.string().map(|text| Value::String(text.into_owned())),
             byte @ (b'}' | b']' | b')') => Err(format!("unexpected `{}`", char::from(byte))),
             b'(' if is_edn => self.list(b')', depth).map(Value::Array),
-            b'#' if is_edn => self.dispatched(depth),
+            b'#' if is_edn => self.dispatch_form(depth),
             b'\\' if is_edn => self.character(),
             // Metadata is no part of a value.
             b'^' if is_edn => {
@@ -212,7 +217,7 @@ impl<'a> Parser<'a> {
     }
 
     /// A form that begins with `#`.
-    fn dispatched(&mut self, depth: usize) -> Result<Value, String> {
+    fn dispatch_form(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
         match self.rest().first().ok_or("it ends unexpectedly")? {
             b'{' => self.list(b'}', depth).map(set),

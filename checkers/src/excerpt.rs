@@ -8,7 +8,8 @@ const SIDE: usize = 100;
 /// The beginning of these bytes. Control characters and invalid UTF-8 are escaped, and no escape is cut.
 pub fn excerpt(bytes: &[u8]) -> String {
     // A character has at most four bytes, so we never show more than this.
-    let (mut text, mut shown) = (String::new(), 0);
+    let mut text = String::new();
+    let mut shown = 0;
     for piece in without_half_character(&bytes[..bytes.len().min(4 * SHOWN + 4)]).utf8_chunks().flat_map(pieces) {
         shown += piece.chars().count();
         if shown > SHOWN {
@@ -31,7 +32,8 @@ pub fn abridged(message: &str) -> String {
     if text.len() <= 2 * SIDE {
         return text.into_iter().collect();
     }
-    let (begin, end) = (&text[..SIDE], &text[text.len() - SIDE..]);
+    let begin = &text[..SIDE];
+    let end = &text[text.len() - SIDE..];
     begin.iter().chain(&['.', '.', '.']).chain(end).collect()
 }
 

@@ -1,8 +1,8 @@
-//! Messages in flight: one number per node for each message that some node has not delivered yet.
+//! A table of the messages in flight: one number per node for each message that some node has not delivered yet.
 //!
-//! A message gets a row when the history first mentions it, and loses it once every node that can still deliver it has done so.
-//! So a message takes 4 bytes per node while it is in flight, and 4 bytes afterwards. (If the history does not list
-//! its nodes, no row is ever freed.)
+//! A message gets a row when the history first mentions it, and loses it once every node that can still deliver it has
+//! done so. So a message takes 4 bytes per node while it is in flight, and 4 bytes afterwards. (If the history does not
+//! list its nodes, no row is ever freed.)
 
 use std::collections::VecDeque;
 
@@ -20,11 +20,13 @@ const SWEEP_MIN: usize = 4_096;
 pub struct Flight {
     /// How many numbers a row has.
     width: usize,
-    /// By message: the place of its row. A sliding window would jump back and forth in the logs of one node after the other.
+    /// By message: the index of its row. A sliding window would thrash on a history that has one node's log after the
+    /// other.
     rows: Vec<u32>,
     /// By row: the message that had it last.
     owners: Vec<Id>,
-    /// By row: how many nodes have delivered the message, then its numbers. Both are read together, so they lie together.
+    /// By row: how many nodes have delivered the message, then its numbers. Both are read together, so they lie
+    /// together.
     cells: Vec<u32>,
     /// How many rows there are, in use or not.
     count: usize,
@@ -38,14 +40,14 @@ impl Flight {
     /// The row of a message, if it is in flight.
     #[inline]
     pub fn get(&self, id: Id) -> Option<&[u32]> {
-        let first = self.place(id)?;
+        let first = self.first_cell(id)?;
         Some(&self.cells[first + 1..][..self.width])
     }
 
     /// The row of a message, mutable, if it is in flight.
     #[inline]
     pub fn get_mut(&mut self, id: Id) -> Option<&mut [u32]> {
-        let first = self.place(id)?;
+        let first = self.first_cell(id)?;
         Some(&mut self.cells[first + 1..][..self.width])
     }
 
@@ -57,7 +59,7 @@ impl Flight {
     /// Adds a row of zeros for a message that has none, wide enough for this node.
     pub fn add(&mut self, ledger: &Ledger, id: Id, node: Node) {
         self.widen(node.at() + 1);
-        if self.place(id).is_some() {
+        if self.first_cell(id).is_some() {
             return;
         }
         self.sweep(ledger);
@@ -77,19 +79,19 @@ impl Flight {
         self.owners[row as usize] = id;
     }
 
-    /// A node has delivered a message, but its row is still needed.
-    pub fn note(&mut self, id: Id) {
-        if let Some(first) = self.place(id) {
+    /// Counts a delivery of a message, without freeing its row.
+    pub fn count_delivery(&mut self, id: Id) {
+        if let Some(first) = self.first_cell(id) {
             self.cells[first] += 1;
         }
     }
 
-    /// A node has delivered a message; once all nodes have, the row goes.
+    /// Counts a delivery of a message, and frees its row once all nodes have delivered it.
     #[inline]
     pub fn delivered(&mut self, ledger: &Ledger, id: Id) {
-        let Some(first) = self.place(id) else { return };
+        let Some(first) = self.first_cell(id) else { return };
         self.cells[first] += 1;
-        if self.cells[first] as usize >= ledger.staying() && ledger.is_everywhere(id) {
+        if self.cells[first] as usize >= ledger.remaining_receivers() && ledger.is_everywhere(id) {
             self.free(id);
         }
     }
@@ -104,12 +106,13 @@ impl Flight {
             cells.extend_from_slice(&self.cells[row * (self.width + 1)..][..self.width + 1]);
             cells.resize((row + 1) * (width + 1), 0);
         }
-        (self.cells, self.width) = (cells, width);
+        self.cells = cells;
+        self.width = width;
     }
 
     /// Where the row of a message begins.
     #[inline]
-    fn place(&self, id: Id) -> Option<usize> {
+    fn first_cell(&self, id: Id) -> Option<usize> {
         let row = *self.rows.get(id.at())?;
         (row != FREE).then(|| row as usize * (self.width + 1))
     }
@@ -144,7 +147,8 @@ mod tests {
 
     /// A ledger of three nodes, with this many messages from the first one and their rows.
     fn sent(count: usize) -> (Ledger, Flight, Vec<Id>) {
-        let (mut ledger, mut flight) = (Ledger::new(Crashes::Stop, Acknowledges::Taken), Flight::default());
+        let mut ledger = Ledger::new(Crashes::Stop, Acknowledges::Taken);
+        let mut flight = Flight::default();
         ledger.size = Some(3);
         let ids = (0..count as u64).map(|number| {
             let id = ledger.broadcast(Node(0), number).expect("each is news");

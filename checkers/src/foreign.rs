@@ -1,15 +1,16 @@
 //! Converts the histories of Jepsen, Maelstrom, Knossos, Elle and Porcupine to temblor's format.
 //!
-//! ```text
-//! text (encoding.rs) -> ops with their lines (syntax.rs) -> requests (requests.rs) -> a model (models.rs) -> temblor's ops
-//! ```
+//! The steps are: decode the text (`encoding.rs`), parse it into ops (`syntax.rs`), pair those into requests
+//! (`requests.rs`), and let a model translate each request into temblor's ops (`models.rs`).
 //!
-//! Such a history does not say what its ops mean or what was promised, so it is read twice. The first reading offers each request
-//! to every model, and chooses the one that fits most (`survey.rs`). The second one writes the history, with a first line that has
-//! the model's promises (`conversion.rs`). All that had to be assumed or skipped is returned as a [`Reading`].
+//! Such a history does not say what its ops mean or what was promised, so the import makes two passes. The first offers
+//! each request to every model, and chooses the model that fits the most (`first_pass.rs`). The second writes the
+//! history, with the model's promises in its header (`conversion.rs`). A [`Reading`] lists all that had to be assumed
+//! or skipped.
 
 mod conversion;
 mod encoding;
+mod first_pass;
 mod forms;
 mod log;
 mod models;
@@ -19,7 +20,6 @@ mod op;
 mod options;
 mod requests;
 mod streams;
-mod survey;
 mod syntax;
 mod translation;
 
@@ -37,7 +37,7 @@ use crate::edn::{Dialect, Parser};
 use crate::excerpt::excerpt;
 use crate::options::Options;
 use crate::verdict::Outcome;
-use survey::Surveyed;
+use first_pass::ScanResult;
 use syntax::{Ops, Syntax};
 
 /// What is known about a foreign history besides its ops.
@@ -60,7 +60,7 @@ pub struct Settings {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Imported {
-    /// How its ops were understood; `None` if they were temblor's own, in another layout.
+    /// How the ops were interpreted; `None` if they were temblor's own, in another layout.
     pub reading: Option<Reading>,
     /// By the index of a converted op: its line in the original file, from 1.
     pub lines: Vec<u64>,
@@ -68,7 +68,7 @@ pub struct Imported {
     pub has_times: bool,
 }
 
-/// What a verdict on a foreign history rests on.
+/// How a foreign history was interpreted: the model, assumptions and omissions that its verdict rests on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Reading {
@@ -87,11 +87,11 @@ pub struct Reading {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Skipped {
-    /// How many.
+    /// The number of requests.
     pub count: u64,
-    /// What they are: "`incr` outside the model".
+    /// A description of the requests: "`incr` outside the model".
     pub what: String,
-    /// Whether they could change the verdict, which is then inconclusive.
+    /// Whether the requests could change the verdict, which is then inconclusive.
     pub matters: bool,
 }
 
@@ -107,8 +107,8 @@ pub struct ImportError {
     pub is_of_settings: bool,
 }
 
-/// Writes a history to `out` in temblor's format. Returns `None`, and writes nothing, if it is in that format already, or in none
-/// that is known here; then [`check`] accepts or refuses it. `open` returns its bytes from the beginning.
+/// Writes a history to `out` in temblor's format. Returns `None`, and writes nothing, if it is in that format already,
+/// or in none that is known here; then [`check`] accepts or refuses it. `open` returns its bytes from the beginning.
 pub fn import<R: Read>(
     mut open: impl FnMut() -> io::Result<R>,
     settings: &Settings,
@@ -116,44 +116,50 @@ pub fn import<R: Read>(
 ) -> Result<Option<Imported>, ImportError> {
     let mut open = || open().map(Utf8::new);
     let mut head = Vec::new();
-    open()?.take(syntax::HEAD).read_to_end(&mut head)?;
-    let Some(syntax) = Syntax::of(&head) else { return without_model(settings).map(|()| None) };
-    match (survey::survey(open()?, syntax, settings)?, syntax) {
-        (Surveyed::Native { is_plain: false }, Syntax::Forms(dialect)) => {
-            without_model(settings)?;
+    open()?.take(syntax::HEAD_BYTES).read_to_end(&mut head)?;
+    let Some(syntax) = Syntax::of(&head) else { return reject_model_flags(settings).map(|()| None) };
+
+    match (first_pass::scan(open()?, syntax, settings)?, syntax) {
+        (ScanResult::Native { is_canonical: false }, Syntax::Forms(dialect)) => {
+            reject_model_flags(settings)?;
             native::convert(open()?, dialect, out).map(Some)
         }
-        (Surveyed::Native { .. }, _) => without_model(settings).map(|()| None),
-        (Surveyed::Foreign(survey), Syntax::Lines) if survey.ops == 0 && !survey.facts.preamble.contains("jepsen.") => {
+        (ScanResult::Native { .. }, _) => reject_model_flags(settings).map(|()| None),
+        (ScanResult::Foreign(first_pass), Syntax::Lines)
+            if first_pass.ops == 0 && !first_pass.facts.preamble.contains("jepsen.") =>
+        {
             let first = head.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
             let expected = "JSON, EDN, Jepsen's history.txt or a jepsen.log";
             Err(ImportError::at(1, format!("not an op: a history must be {expected}; found {}", excerpt(first))))
         }
-        (Surveyed::Foreign(mut survey), _) => {
-            let chosen = survey.choose(settings)?;
-            // A concurrent write may explain the value of a register too.
-            if chosen.1.guess.is_some()
-                && chosen.1.promises == ["linearizable"]
-                && let Some((text, imported)) = clean_if_empty(&mut open, syntax, settings)?
+        (ScanResult::Foreign(mut first_pass), _) => {
+            let (candidate, setup) = first_pass.choose(settings)?;
+
+            // The initial value is a guess, but a concurrent write may explain that value too.
+            if setup.guess.is_some()
+                && setup.promises == ["linearizable"]
+                && let Some((text, imported)) = convert_with_empty_registers(&mut open, syntax, settings)?
             {
                 out.write_all(&text)?;
                 return Ok(Some(imported));
             }
-            conversion::convert(Ops::new(open()?, syntax), *survey, chosen, out).map(Some)
+            conversion::convert(Ops::new(open()?, syntax), *first_pass, (candidate, setup), out).map(Some)
         }
     }
 }
 
-/// The converted history with registers that start empty, unless that has a violation.
-fn clean_if_empty<R: Read>(
+/// Converts the history with registers that start empty. Returns `None` if the result has a violation.
+fn convert_with_empty_registers<R: Read>(
     open: &mut impl FnMut() -> io::Result<R>,
     syntax: Syntax,
     settings: &Settings,
 ) -> Result<Option<(Vec<u8>, Imported)>, ImportError> {
-    let (settings, mut text) = (Settings { initial: Some(Value::Null), ..settings.clone() }, Vec::new());
-    let Surveyed::Foreign(mut survey) = survey::survey(open()?, syntax, &settings)? else { return Ok(None) };
-    let chosen = survey.choose(&settings)?;
-    let imported = conversion::convert(Ops::new(open()?, syntax), *survey, chosen, &mut text)?;
+    let settings = Settings { initial: Some(Value::Null), ..settings.clone() };
+    let ScanResult::Foreign(mut first_pass) = first_pass::scan(open()?, syntax, &settings)? else { return Ok(None) };
+    let chosen = first_pass.choose(&settings)?;
+
+    let mut text = Vec::new();
+    let imported = conversion::convert(Ops::new(open()?, syntax), *first_pass, chosen, &mut text)?;
     let verdict = check(|| Ok(&text[..]), &Options::default());
     Ok(verdict.is_ok_and(|verdict| verdict.outcome == Outcome::Clean).then_some((text, imported)))
 }
@@ -165,16 +171,17 @@ pub fn models() -> impl Iterator<Item = (&'static str, &'static [&'static str])>
 
 /// A value as a person types it, in JSON or in EDN: `0`, `nil`, `"text"`.
 pub fn value(text: &str) -> Result<Value, String> {
-    let whole = |dialect| {
+    let parse_as = |dialect| {
         let mut parser = Parser::new(text.as_bytes(), dialect);
         let value = parser.form(0)?;
         parser.peek().map_or(Ok(value), |_| Err("it has more than one value".to_owned()))
     };
     let is_json = serde_json::from_str::<Value>(text).is_ok();
-    if text.is_empty() { Ok(Value::from("")) } else { whole(if is_json { Dialect::Json } else { Dialect::Edn }) }
+    if text.is_empty() { Ok(Value::from("")) } else { parse_as(if is_json { Dialect::Json } else { Dialect::Edn }) }
 }
 
-fn without_model(settings: &Settings) -> Result<(), ImportError> {
+/// Rejects `--model` and `--initial`, which don't apply to a history in temblor's format.
+fn reject_model_flags(settings: &Settings) -> Result<(), ImportError> {
     if settings.model.is_none() && settings.initial.is_none() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! What a described system guarantees beyond its promises. It stands in the first line of a history, under one key.
+//! What a real system guarantees beyond its promises. This is stored in the first line of a history, under one key.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::messaging::Messaging;
 pub const KEY: &str = "guarantees";
 /// How long two nodes may both lead, unless the description sets a bound, in us.
 pub(crate) const LEADER_OVERLAP_DEFAULT_US: u64 = 1_000_000;
-/// The keys below it.
+/// The keys of the object under [`KEY`].
 pub(crate) const KEYS: [&str; 11] = [
     "survives",
     "recovers_from",
@@ -34,7 +34,7 @@ pub(crate) const KEYS: [&str; 11] = [
 #[serde(default)]
 #[non_exhaustive]
 pub struct Guarantees {
-    /// The faults of disks and clocks that it claims to survive, by their names.
+    /// The faults of disks and clocks that the system claims to survive, by their names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub survives: Vec<String>,
     /// The errors of a disk after which a node has to serve again, once it is restarted.
@@ -46,19 +46,20 @@ pub struct Guarantees {
     /// The bound of `majority-serves`, us.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serves_within_us: Option<u64>,
-    /// What may be wrong with the other nodes meanwhile.
+    /// The partial failures of other nodes despite which a majority has to serve.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub serves_despite: Vec<PartialFailure>,
-    /// By key, such as `deliver`: the nodes whose logs have a text for these events.
+    /// By key, such as `deliver`: the nodes whose logs have a pattern for these events.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub logs: BTreeMap<String, Vec<String>>,
-    /// The properties that only workloads promise which don't run. Those among the promises are judged if they get events.
+    /// The properties that are only promised by workloads which don't run. Those among the promises are judged if they
+    /// get events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_workloads: Option<Vec<String>>,
     /// Whether nodes that the heal leaves out may come back at a `return` line.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faulty_return: bool,
-    /// Which messages its receivers owe.
+    /// Which messages the system's receivers owe.
     #[serde(skip_serializing_if = "Messaging::is_default")]
     pub messaging: Messaging,
     /// Whether the run records how its logs are flushed and what each kill interrupts, and ends with a demand.
@@ -69,14 +70,14 @@ pub struct Guarantees {
     pub leader_overlap_us: Option<u64>,
 }
 
-/// A failure that leaves a node half alive.
+/// A failure that leaves a node partly working.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum PartialFailure {
-    /// Its disk stalls, or is slow.
+    /// The node's disk stalls, or is slow.
     StalledDisk,
-    /// It is cut off from only some nodes, or in one direction.
+    /// The node is cut off from only some nodes, or in one direction.
     PartialCut,
 }
 
@@ -86,7 +87,7 @@ impl Guarantees {
         self.leader_overlap_us.unwrap_or(LEADER_OVERLAP_DEFAULT_US).saturating_mul(1_000)
     }
 
-    /// Those in the value of a first line, if it has any.
+    /// Parses the guarantees in the value of a first line, if it has any.
     pub(crate) fn read(header: &Value) -> Result<Option<Self>, String> {
         let read = header.get(KEY).filter(|value| value.is_object()).map(Self::deserialize).transpose();
         read.map_err(|error| format!("the first line has invalid `{KEY}`: {}", abridged(&error.to_string())))

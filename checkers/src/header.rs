@@ -23,7 +23,7 @@ pub enum Crashes {
     Recover,
 }
 
-/// What an acknowledgement binds to.
+/// What the `ok` of a broadcast request promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Acknowledges {
@@ -111,7 +111,8 @@ pub struct Header {
     /// The share of requests that have to succeed if `availability` is required, in millionths; all if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability_ppm: Option<u32>,
-    /// How long the system may take to serve again and to agree after the heal, in us. With it, clients kept asking for so long.
+    /// How long the system may take to serve again and to agree after the heal, in us. With it, clients kept asking for
+    /// so long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settle_us: Option<u64>,
     /// The profile of the disks that temblor served, such as `ext4` or `posix`. It does not affect the judgement.
@@ -138,11 +139,11 @@ pub struct Header {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeRole {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Its nodes.
+    /// The nodes that have the role.
     pub nodes: Vec<String>,
-    /// Whether they get requests. Otherwise they owe no reads and no deliveries.
+    /// Whether these nodes get requests. Otherwise they owe no reads and no deliveries.
     pub serves: bool,
     /// How many of them may be faulty within the system model.
     pub faulty_max: u32,

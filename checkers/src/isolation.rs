@@ -1,14 +1,19 @@
-//! Isolation of transactions on lists and registers, by the dependencies between them (Adya 1999; Kingsbury and Alvaro 2020).
+//! Checks the isolation of transactions on lists and registers, by the dependencies between them (Adya 1999; Kingsbury
+//! and Alvaro 2020).
 //!
-//! The ledger keeps the transactions. In the end one `analysis` decides all `levels`. It traces each read to its write
-//! (`versions`), builds the `graph` of the certain dependencies, and looks for `cycles`. Where no read shows the order of some
-//! writes, a `search` finds one or proves that there is none. So a level only holds if there is an order that explains every read.
+//! The ledger keeps the transactions. At the end, one `analysis` decides all `levels`. It traces each read to its write
+//! (`versions`), builds the `graph` of the certain dependencies, and looks for `cycles`. Where no read shows the order
+//! of some writes, a `search` finds one or proves that there is none. So a level only holds if there is an order that
+//! explains every read.
+//!
+//! Transactions are numbered in the order in which they ended, and their micro-operations in one sequence. All
+//! submodules identify them by these numbers.
 
 pub(crate) mod analysis;
 mod anomalies;
 mod cycles;
+mod flat_lists;
 mod graph;
-mod groups;
 pub(crate) mod levels;
 mod order;
 mod search;
@@ -37,8 +42,9 @@ pub fn is_level(property: &str) -> bool {
     Level::named(property).is_some()
 }
 
-/// The transactions of a witness that is a cycle, in its order; otherwise none. The fact of each step is the edge to the next one,
-/// and its bar `is_wrong` if that edge is a missed write (rw). The other steps of clients are evidence for the edges.
+/// The transactions of a witness that is a cycle, in its order; otherwise none. The fact of each step is the edge to
+/// the next one, and its bar `is_wrong` if that edge is a missed write (rw). The other steps of clients are evidence
+/// for the edges.
 pub fn cycle(witness: &Witness) -> Vec<(&Step, &Bar)> {
     let transactions = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
     let bar = |name: String| witness.bars.iter().find(|bar| bar.what == name);
@@ -48,28 +54,29 @@ pub fn cycle(witness: &Witness) -> Vec<(&Step, &Bar)> {
 
 /// The weakest levels that are broken, among the common and the promised ones.
 pub fn weakest_broken(properties: &[PropertyVerdict]) -> Vec<&PropertyVerdict> {
-    let broken = named(properties, Judgement::Invalid);
+    let broken = levels_with(properties, Judgement::Invalid);
     let is_weakest = |level: &Level| !broken.iter().any(|(other, _)| *other != level && level.implies(other));
     broken.iter().filter(|(level, _)| is_weakest(level)).map(|(_, verdict)| *verdict).collect()
 }
 
 /// The strongest levels that held, among the common and the promised ones. Empty if nothing could have broken any.
 pub fn classification(properties: &[PropertyVerdict]) -> Vec<String> {
-    let held = named(properties, Judgement::Valid);
-    if held.iter().all(|(_, verdict)| verdict.exercised == 0) && named(properties, Judgement::Invalid).is_empty() {
+    let held = levels_with(properties, Judgement::Valid);
+    if held.iter().all(|(_, verdict)| verdict.exercised == 0) && levels_with(properties, Judgement::Invalid).is_empty()
+    {
         return Vec::new();
     }
     let is_strongest = |level: &Level| !held.iter().any(|(other, _)| *other != level && other.implies(level));
-    let prefix = if named(properties, Judgement::Unknown).is_empty() { "" } else { "at least " };
+    let prefix = if levels_with(properties, Judgement::Unknown).is_empty() { "" } else { "at least " };
     let strongest = held.iter().filter(|(level, _)| is_strongest(level)).map(|(level, _)| level.name);
     strongest.chain(held.is_empty().then_some("none")).map(|name| format!("{prefix}{name}")).collect()
 }
 
 /// The common and the promised levels with this judgement.
-fn named(properties: &[PropertyVerdict], judgement: Judgement) -> Vec<(&'static Level, &PropertyVerdict)> {
+fn levels_with(properties: &[PropertyVerdict], judgement: Judgement) -> Vec<(&'static Level, &PropertyVerdict)> {
     let levels = properties.iter().filter_map(|verdict| Some((Level::named(&verdict.property)?, verdict)));
-    let named = levels.filter(|(level, verdict)| level.is_common || verdict.standing != Standing::NotPromised);
-    named
+    let reported = levels.filter(|(level, verdict)| level.is_common || verdict.standing != Standing::NotPromised);
+    reported
         .filter(|(_, verdict)| verdict.judgement == judgement && verdict.reason.as_deref() != Some(OTHER_WORKLOAD))
         .collect()
 }

@@ -1,27 +1,29 @@
 //! The judge: reads a history once, op by op, and drives every checker on the way.
 //!
-//! It records what the file has said in the ledger (`ledger.rs`). It holds each delivery back until the position of its message
-//! is known (`judge/hold_back.rs`), and stops at the `drained` line. At the end every checker returns its finding, and
-//! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the earlier ops
-//! that its witness mentions.
+//! It records the facts in the ledger (`ledger.rs`). It holds each delivery back until the position of its message is
+//! known (`judge/hold_back.rs`), and stops at the `drained` line. At the end every checker returns its finding, and
+//! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the
+//! earlier ops that its witness mentions.
 
 mod applied;
+mod before_return;
+mod checker_set;
 mod classification;
 mod coverage;
+mod custom_checker;
 mod definitions;
+mod delivery_logs;
 mod demands;
 mod down_nodes;
 mod evidence;
 mod exits;
 mod findings;
-mod first_ending;
+mod finish;
 mod groups;
 mod hold_back;
-mod log_ends;
-mod logs;
+mod lost_lines;
 mod nemesis;
 mod outcome;
-mod own;
 mod promises;
 mod reads;
 mod registers;
@@ -32,6 +34,8 @@ mod service;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
 
 pub use findings::Findings;
 pub use promises::JudgeError;
@@ -49,10 +53,12 @@ use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::properties::durability;
 use crate::properties::payloads::DamagedDeliveries;
-use crate::property::{Close, Delivery, Property, ReportContent};
+use crate::property::{Close, Delivery, ReportContent};
 use crate::statistics::Availability;
 use crate::table::{CHECKERS, Checker};
 use crate::verdict::Counts;
+use checker_set::CheckerSet;
+use custom_checker::CustomChecker;
 use hold_back::{HoldBack, WaitingLine};
 
 #[doc(hidden)]
@@ -61,9 +67,9 @@ pub use crate::compat::{FifoGaps, Options};
 /// How the file ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// With a whole line.
+    /// The last line is complete.
     Whole,
-    /// In the middle of a line: the writer was killed.
+    /// The last line is incomplete, because the writer was killed.
     Torn,
 }
 
@@ -77,52 +83,47 @@ pub struct Judge {
     requests: Availability,
     ledger: Ledger,
     orders: Orders,
-    held: HoldBack,
+    hold_back: HoldBack,
     damaged: DamagedDeliveries,
-    checkers: Vec<Box<dyn Property>>,
-    /// The `checkers` that want deliveries.
-    delivery_checkers: Vec<usize>,
-    /// The `checkers` that want broadcasts.
-    broadcast_checkers: Vec<usize>,
-    /// Those that want inventions.
-    invention_checkers: Vec<usize>,
-    /// Those that want requests of clients.
-    wanted: requests::Wanted,
-    /// The program that judges all requests, if there is one.
-    own: Option<own::Own>,
-    first_ending: first_ending::FirstEnding,
+    checkers: CheckerSet,
+    /// The user's program that judges all requests, if there is one.
+    custom_checker: Option<CustomChecker>,
+    before_return: before_return::BeforeReturn,
     /// The ops about messages, if they are judged group by group in the end.
     recording: Option<Box<groups::Recording>>,
-    /// In the judge of one group, which gets no faults: whether one has met a message of that group.
-    has_met_fault: bool,
+    /// In the judge of one group, which gets no fault ops: whether a fault has affected a message of that group.
+    is_group_disturbed: bool,
     counts: Counts,
     /// Requests that have completed in any way.
     completed: u64,
-    /// The highest position that a snapshot covers whose messages may still be unknown.
-    awaited: u64,
+    /// The highest position that any snapshot covers. A delivery up to here may reveal what a waiting snapshot holds.
+    highest_snapshot_position: u64,
     /// Set by the `drained` line, after which nothing counts.
     close: Option<Close>,
+    /// The current line.
     last: Moment,
+    /// Why the run was interrupted, if it was.
     interrupted: Option<String>,
     limits: evidence::Limits,
-    /// What a converted history rests on without saying it, so that only a violation is certain.
-    guess: Option<String>,
-    /// Whether the harness ended the run because the host was too busy, or at a limit of its own. Then missing events prove nothing.
-    starved: bool,
-    /// Whether temblor conducted the run: it heals every cluster. Histories of others only say what clients saw.
-    conducted: bool,
-    /// The messages of the nodes that the judge has no room for.
-    unfollowed: BTreeSet<Message>,
-    /// Whether the system has to come back after the heal, so that its requests are followed.
-    follows: bool,
-    /// Whether a witness may quote the errors of requests from here on.
-    quotes_errors: bool,
-    /// The error of the op that comes next.
+    /// An assumption that the importer of another tool's history had to make. With one, only a violation is certain.
+    import_assumption: Option<String>,
+    /// Whether the harness ended the run because the host was too busy, or at one of its own limits. Missing events
+    /// then prove nothing.
+    was_ended_by_harness: bool,
+    /// Whether temblor made the run, as a heal shows. Other tools' histories only record what clients saw.
+    is_temblor_run: bool,
+    /// The messages of the nodes beyond [`MAX_NODES`]. Their deliveries are ignored.
+    untracked_messages: BTreeSet<Message>,
+    /// Whether the system must serve again after the heal. Only then are its requests and its recovery tracked.
+    tracks_service: bool,
+    /// Whether the error texts of requests are kept for witnesses. Set at the heal, or at the first disk fault.
+    keeps_errors: bool,
+    /// The error text of the next op.
     error: Option<String>,
 }
 
 impl Judge {
-    /// A judge for a history with this header, or without one (a foreign history).
+    /// Creates a judge for a history with this header, or without one (a foreign history).
     pub fn new(header: Option<Header>, options: &Options) -> Result<Judge, JudgeError> {
         let options = options.clone().or(header.as_ref().map(Header::options).unwrap_or_default());
         let promises = promises::promises(header.as_ref(), &options)?;
@@ -137,10 +138,8 @@ impl Judge {
     ) -> Judge {
         let judges_reads = promises.keys().any(|name| name.starts_with("reads-") || name == durability::NAME);
         let fifo_gaps = options.fifo_gaps.unwrap_or_default();
-        let checkers: Vec<_> = table.into_iter().map(|checker| (checker.start)(fifo_gaps)).collect();
-        let delivery_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_deliveries()).collect();
-        let broadcast_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_broadcasts()).collect();
-        let invention_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_inventions()).collect();
+        let checkers = CheckerSet::new(table.into_iter().map(|checker| (checker.start)(fifo_gaps)).collect());
+
         let (crashes, ok) = header.as_ref().map_or_else(Default::default, |h| (h.crashes, h.ok));
         let mut ledger = Ledger::new(crashes, ok);
         if let Some(header) = &header {
@@ -153,12 +152,13 @@ impl Judge {
         ledger.registers.begin(header.as_ref());
         ledger.judges_quorums = promises.contains_key(crate::table::COMMIT_ON_QUORUM);
         ledger.transactions.start_from(header.as_ref().and_then(|header| header.initially.as_ref()));
+
         Judge {
-            follows: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
-            quotes_errors: false,
+            tracks_service: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
+            keeps_errors: false,
             error: None,
-            first_ending: Default::default(),
-            own: header.as_ref().and_then(|header| header.checker.clone()).map(own::Own::new),
+            before_return: Default::default(),
+            custom_checker: header.as_ref().and_then(|header| header.checker.clone()).map(CustomChecker::new),
             header,
             promises,
             fifo_gaps,
@@ -166,71 +166,69 @@ impl Judge {
             requests: Availability::default(),
             ledger,
             orders: Orders::default(),
-            held: HoldBack::default(),
+            hold_back: HoldBack::default(),
             damaged: DamagedDeliveries::default(),
-            wanted: requests::wanted(&checkers),
             checkers,
-            delivery_checkers,
-            broadcast_checkers,
-            invention_checkers,
             recording: None,
-            has_met_fault: false,
+            is_group_disturbed: false,
             counts: Counts::default(),
             completed: 0,
-            awaited: 0,
+            highest_snapshot_position: 0,
             close: None,
             last: Moment { index: 0, time: 0 },
             interrupted: None,
             limits: evidence::Limits { is_required: options.require.is_some(), ..Default::default() },
-            guess: None,
-            starved: false,
-            conducted: false,
-            unfollowed: BTreeSet::new(),
+            import_assumption: None,
+            was_ended_by_harness: false,
+            is_temblor_run: false,
+            untracked_messages: BTreeSet::new(),
         }
     }
 
-    /// Takes the next op of the file.
+    /// Processes the next op of the file.
     pub fn op(&mut self, op: &Op, names: &Names) {
         if let Some(recording) = &mut self.recording
             && self.close.is_none()
         {
             recording.add(op, names);
         }
+
         match self.ledger.members.renamed() {
-            None => self.take(op, names),
-            Some(names) => self.take(&self.ledger.members.translated(op), &names),
+            None => self.dispatch(op, names),
+            Some(names) => self.dispatch(&self.ledger.members.translated(op), &names),
         }
 
-        // The second judge got the first line when it was started, and stops before the `return`.
-        if let Some(earlier) = self.first_ending.judge()
+        // The judge of the time before a `return` got the first line when it was started, so skip that one.
+        if let Some(earlier) = self.before_return.judge()
             && op.index > 0
         {
             earlier.op(op, names);
         }
     }
 
-    /// Takes an op in which a node that has joined again is a new one.
-    fn take(&mut self, op: &Op, names: &Names) {
+    /// Dispatches an op, once a node that has rejoined has been mapped to its new identity.
+    fn dispatch(&mut self, op: &Op, names: &Names) {
         if !self.count(op, names) {
             return;
         }
+
         match (op.process, &op.event) {
             (Process::Client(_), Event::Request { node, message }) if node.at() < MAX_NODES => {
                 self.request(op.kind, *node, *message);
             }
             (Process::Client(client), _) if self.register(op, client) => {}
-            (Process::Client(client), Event::Other(other)) if self.own_request(op, client, other, names) => {}
+            (Process::Client(client), Event::Other(other)) if self.custom_request(op, client, other, names) => {}
             (Process::Client(client), Event::Other(other)) if other.f == TXN => {
                 self.transaction(op, client, &other.value, names);
             }
             (Process::Client(client), _) if self.wanted_request(op, client, names) => {}
             (Process::Client(client), Event::Other(other)) if self.other_register(op, client, other, names) => {}
             (Process::Client(client), Event::Other(other)) => self.recorded_request(op, client, other, names),
-            (Process::Node(node), event) if node.at() < MAX_NODES => self.indication(node, event, op, names),
+            (Process::Node(node), event) if node.at() < MAX_NODES => self.node_op(node, event, op, names),
             (Process::Node(_) | Process::Client(_), event) => {
-                self.limits.is_crowded = true;
+                self.limits.has_too_many_nodes = true;
                 if let Event::Broadcast(message) | Event::Request { message, .. } = event {
-                    self.unfollowed.insert(*message);
+                    self.untracked_messages.insert(*message);
                 }
             }
             (Process::Nemesis, Event::Other(other)) => {
@@ -241,22 +239,23 @@ impl Judge {
         }
     }
 
-    /// Does what is the same for all ops. Returns whether there is more to do with this one.
+    /// Does the bookkeeping that all ops share. Returns whether the op needs further handling.
     #[inline]
     fn count(&mut self, op: &Op, names: &Names) -> bool {
         self.counts.ops += 1;
         if self.close.is_some() {
             return false;
         }
+
         self.last = Moment::of(op);
-        self.ledger.faults.calm.tick(op.time, self.ledger.messages.len());
+        self.ledger.faults.fault_free.tick(op.time, self.ledger.messages.len());
         if let Process::Client(client) = op.process {
             if self.execution(op, client, names) {
                 return false;
             }
-            let reply = self.ledger.service.take(op, client, names);
-            if self.follows {
-                self.follow(op, client, reply, names);
+            let reply = self.ledger.service.record(op, client, names);
+            if self.tracks_service {
+                self.track_service(op, client, reply, names);
             }
             self.requests.asked += u64::from(op.kind == Kind::Invoke);
             self.requests.ok += u64::from(op.kind == Kind::Ok);
@@ -264,32 +263,36 @@ impl Judge {
         true
     }
 
-    /// The end of the file.
+    /// Ends the first reading, and collects the checkers' findings.
     pub fn finish(mut self, names: &Names, tail: Tail) -> Findings {
         if self.close.is_none() {
             self.release_all(None);
         }
         if let Some(bound_ns) = self.ledger.serves_within_ns() {
-            self.ledger.majorities.set(Default::default(), self.last, &self.ledger.attempts, bound_ns);
+            self.ledger.majorities.set(Default::default(), self.last, &self.ledger.open_requests, bound_ns);
         }
         self.ledger.transactions.close();
+
         let processes = self.processes(names);
         let names = &*self.ledger.members.with_successors(names);
         let crashed = processes.iter().filter(|node| self.ledger.nodes.get(**node).crashes > 0);
         let crashed = BTreeSet::from_iter(crashed.map(|node| self.ledger.members.first(*node)));
         self.counts.crashed = crashed.len() as u64;
-        self.limits.is_crowded |= names.len() > MAX_NODES;
-        // Without a first line, a record of what clients saw needs no last line either.
+        self.limits.has_too_many_nodes |= names.len() > MAX_NODES;
+
+        // A history without a header, which only records what clients saw, needs no `drained` line either.
         let is_bare =
             self.header.is_none() && self.counts.deliveries == 0 && !self.promises.contains_key("no-creation");
         self.counts.cut_short = self.close.is_none() && !is_bare || tail == Tail::Torn;
         self.counts.indeterminate = self.counts.invoked.saturating_sub(self.counts.acknowledged + self.counts.failed);
         self.counts.bites = self.ledger.faults.effects.by_class.clone();
-        findings::weigh(self, &processes, names)
+
+        findings::collect(self, &processes, names)
     }
 
+    /// Records a client's request for a broadcast, or its completion.
     fn request(&mut self, kind: Kind, node: Node, message: Message) {
-        self.readable(kind, node, message);
+        self.record_readable(kind, node, message);
         match kind {
             Kind::Invoke => {
                 self.counts.invoked += 1;
@@ -313,7 +316,8 @@ impl Judge {
         self.completed += 1;
     }
 
-    fn indication(&mut self, node: Node, event: &Event, op: &Op, names: &Names) {
+    /// Handles an op that a node reports.
+    fn node_op(&mut self, node: Node, event: &Event, op: &Op, names: &Names) {
         if op.kind != Kind::Info {
             return;
         }
@@ -323,10 +327,10 @@ impl Judge {
             Event::Deliver { message, pos } => {
                 // Each group counts its own positions.
                 let position = if self.expects_groups() { None } else { pos.map(|pos| u64::from(pos.get())) };
-                if self.positioned(node, *message, position) {
+                if self.record_position(node, *message, position) {
                     self.delivery(node, *message);
                 }
-                if position.is_some_and(|position| position <= self.awaited) {
+                if position.is_some_and(|position| position <= self.highest_snapshot_position) {
                     self.release_snapshots();
                 }
             }
@@ -355,8 +359,8 @@ impl Judge {
         self.counts.broadcasts += 1;
         let Some(id) = self.ledger.broadcast(node, message) else { return };
         self.ledger.logs.record(node, self.last, EventKind::Broadcast(id));
-        if self.held.holds(node) {
-            self.held.push(node, WaitingLine::Broadcast(id));
+        if self.hold_back.holds(node) {
+            self.hold_back.push(node, WaitingLine::Broadcast(id));
         } else {
             self.pass_broadcast(node, id);
             self.release(message);
@@ -369,26 +373,26 @@ impl Judge {
         if self.ledger.logs.has_deliveries {
             self.ledger.logs.gaps.broadcast(node, id);
         }
-        for checker in &self.broadcast_checkers {
-            self.checkers[*checker].broadcast(&self.ledger, node, id);
-        }
+        self.checkers.broadcast(&self.ledger, node, id);
     }
 
+    /// Passes a delivery to the checkers, or holds it back.
     #[inline]
     fn delivery(&mut self, node: Node, message: Message) {
         self.counts.deliveries += 1;
-        self.follow_recovery(node, message);
-        if self.held.holds(node) {
+        self.time_recovery(node, message);
+        if self.hold_back.holds(node) {
             return self.hold(node, message);
         }
         match self.ledger.messages.find(message) {
-            Some(id) if self.ledger.settled(id) => self.pass(node, id, self.last),
+            Some(id) if self.ledger.has_final_position(id) => self.pass(node, id, self.last),
             _ => self.hold(node, message),
         }
     }
 
+    /// Counts a delivery towards the recovery from the faults that have ended.
     #[inline]
-    fn follow_recovery(&mut self, node: Node, message: Message) {
+    fn time_recovery(&mut self, node: Node, message: Message) {
         if !self.ledger.recovery.is_idle() {
             let up = self.ledger.nodes.iter().filter(|(_, state)| state.down.is_none() && !state.unhealed);
             let members = &self.ledger.members;
@@ -397,15 +401,16 @@ impl Judge {
         }
     }
 
+    /// Records the start of a node. The checkers learn of a restart only after the node's waiting lines.
     fn start(&mut self, node: Node) {
         self.ledger.applied.restart(node, self.last);
         if !self.ledger.record_start(node, self.last) {
             return;
         }
-        self.ledger.tenures.end_life(node, self.last);
-        self.ledger.forget(node, self.last);
-        if self.held.holds(node) {
-            self.held.push(node, WaitingLine::Restart);
+        self.ledger.tenures.end_incarnation(node, self.last);
+        self.ledger.lose_volatile_state(node, self.last);
+        if self.hold_back.holds(node) {
+            self.hold_back.push(node, WaitingLine::Restart);
         } else {
             self.restart(node);
         }
@@ -416,9 +421,11 @@ impl Judge {
     fn pass(&mut self, node: Node, id: Id, at: Moment) {
         let sender = self.ledger.messages.get(id).sender;
         let remote = sender != node;
-        // A log does not say when its events happened, so each may have met a fault.
+        // A log does not show when its events happened, so a fault may have affected any of them.
         let disturbed = remote
-            && (!self.ledger.faults.calm_since(id.at()) || self.ledger.logs.has_deliveries || self.has_met_fault);
+            && (!self.ledger.faults.is_fault_free_since(id.at())
+                || self.ledger.logs.has_deliveries
+                || self.is_group_disturbed);
         let contested = disturbed || remote && self.ledger.nodes.get(node).disturbed_before > id.at();
         if disturbed {
             self.ledger.disturbed.insert(id.at());
@@ -433,7 +440,7 @@ impl Judge {
         let mut delivery =
             Delivery { node, id, place, at, again, is_partial, follows_kill: false, disturbed, contested };
         if self.ledger.logs.has_deliveries {
-            self.add_state_of_log(&mut delivery, sender);
+            self.mark_missing_lines(&mut delivery, sender);
         }
         if let Some(memories) = &mut self.ledger.memories {
             memories.record_delivery(node, id, at);
@@ -443,13 +450,11 @@ impl Judge {
             return self.ledger.consumers.record_delivery(node, id, at);
         }
         self.orders.deliver(&self.ledger, &delivery);
-        for checker in &self.delivery_checkers {
-            self.checkers[*checker].delivered(&self.ledger, &delivery);
-        }
+        self.checkers.delivered(&self.ledger, &delivery);
     }
 
-    /// Adds to a delivery what its log may lack before it.
-    fn add_state_of_log(&mut self, delivery: &mut Delivery, sender: Node) {
+    /// Marks a delivery if earlier lines of its node's log may be missing.
+    fn mark_missing_lines(&mut self, delivery: &mut Delivery, sender: Node) {
         let Delivery { node, id, at, again, .. } = *delivery;
         let logs = &mut self.ledger.logs;
         logs.record(node, at, EventKind::Deliver(id));
@@ -460,12 +465,13 @@ impl Judge {
         delivery.again |= delivery.follows_kill && logs.lost.excuse(node, id).is_some();
     }
 
+    /// Passes a restart to the checkers, in the node's own order.
     fn restart(&mut self, node: Node) {
         match self.ledger.crashes {
             Crashes::Stop => {
-                self.ledger.finish_life(node);
-                self.ledger.nodes.forget(node);
-                self.checkers.iter_mut().for_each(|checker| checker.restarted(node));
+                self.ledger.finish_incarnation(node);
+                self.ledger.nodes.begin_judged_incarnation(node);
+                self.checkers.restarted(node);
             }
             Crashes::Recover => {
                 let state = self.ledger.nodes.get_mut(node);
@@ -475,7 +481,8 @@ impl Judge {
         }
     }
 
-    /// The nodes of the system: those in the header, or else all that the history names; and those that took over a name.
+    /// The nodes of the system: those in the header, or else all that the history names, plus the nodes that replaced
+    /// one.
     fn processes(&self, names: &Names) -> Vec<Node> {
         let mut group: Vec<Node> = match &self.header {
             Some(header) => header.nodes.iter().filter_map(|name| names.find(name)).collect(),
@@ -487,4 +494,14 @@ impl Judge {
         group.dedup();
         group
     }
+}
+
+/// The supported nodes in a list of names.
+fn nodes_in(list: &Value, names: &Names) -> impl Iterator<Item = Node> {
+    list.as_array().into_iter().flatten().filter_map(|name| node_in(name, names))
+}
+
+/// The node with this name, if the judge supports it.
+fn node_in(name: &Value, names: &Names) -> Option<Node> {
+    names.find(name.as_str()?).filter(|node| node.at() < MAX_NODES)
 }

@@ -1,24 +1,24 @@
-//! Statistics that Maelstrom's users expect: how long an element took to become visible everywhere, how many were lost, stale or
-//! duplicated, and how many requests succeeded. The terms are those of Jepsen's set-full checker.
-//!
-//! An element is *known* once its request returned `ok` or a read returned it. It is *stable* if some read began after all reads
-//! that lack it, and returned it. Its latency is the time from when it was known until the last read that lacks it began. It is
-//! *lost* if a read that began after it was known lacks it, and no later read returns it.
+//! Computes the statistics that Maelstrom's users expect: how long an element took to become visible everywhere, how
+//! many were lost, stale or duplicated, and how many requests succeeded. The terms are those of Jepsen's set-full
+//! checker.
 
 use crate::ledger::Ledger;
-use crate::ledger::elements::{Element, Sight};
+use crate::ledger::elements::{Element, LatestReads};
 use crate::ledger::reads::Reads;
 use crate::ledger::requests::NEVER;
 use crate::ledger::topics::Topics;
 use crate::op::{Names, Node};
 use crate::statistics::{Availability, Polled, Quantiles, Statistics, Visibility};
 
-/// What became of an element.
+/// What became of an element, counting from when it was known: its request returned `ok`, or a read returned it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ElementOutcome {
-    /// It was visible everywhere after this many ns.
+    /// Some read began after all reads that lack the element, and returned it. Holds the latency in ns: the time from
+    /// when the element was known until the last read that lacks it began.
     Stable(u64),
+    /// A read that began after the element was known lacks it, and no later read returns it.
     Lost,
+    /// No read shows whether the element is there.
     NeverRead,
 }
 
@@ -76,7 +76,7 @@ fn visibility(reads: &Reads, names: &Names) -> Visibility {
     visibility
 }
 
-fn outcome_of(element: &Element, Sight { present_ns, absent_ns }: Sight) -> ElementOutcome {
+fn outcome_of(element: &Element, LatestReads { present_ns, absent_ns }: LatestReads) -> ElementOutcome {
     match (present_ns, absent_ns) {
         (Some(_), None) => ElementOutcome::Stable(0),
         (Some(present), Some(absent)) if present > absent => {
@@ -90,7 +90,8 @@ fn outcome_of(element: &Element, Sight { present_ns, absent_ns }: Sight) -> Elem
 /// The quantiles of sorted numbers.
 fn quantiles(rising: &[u64]) -> Option<Quantiles> {
     let at = |percent: usize| rising[(rising.len() * percent / 100).min(rising.len() - 1)];
-    let (least_us, longest_us) = (*rising.first()?, *rising.last()?);
+    let least_us = *rising.first()?;
+    let longest_us = *rising.last()?;
     Some(Quantiles { least_us, median_us: at(50), p95_us: at(95), p99_us: at(99), longest_us })
 }
 

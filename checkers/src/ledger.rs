@@ -1,19 +1,17 @@
-//! The *ledger*: the state that all checkers share, built from the lines of a history read so far.
+//! The ledger: the facts from the lines of a history that have been read so far.
 //!
-//! The *judge* reads the history in one pass, updates the ledger, and passes it to the checker of each property. The
-//! ledger holds facts, not verdicts. It keeps only a few bytes per message, so a second pass finds the lines that prove
-//! a violation.
+//! The ledger holds no verdicts. It keeps only a few bytes per message, so a second pass finds the lines that prove a
+//! violation.
 //!
 //! This file declares the state, mostly as one submodule per workload or subject. The methods that span several of them
-//! are in `broadcasts` (the order of each sender's messages) and `lives` (starts, exits, and which nodes are faulty). A
-//! *life* is one incarnation of a node, and the *heal* is the point at which the run lifts its faults.
+//! are in `broadcasts` (the order of each sender's messages) and `incarnations` (starts, exits, and which nodes are
+//! faulty).
 
 pub mod answers;
 pub mod applied;
 pub mod attempts;
 pub mod bits;
 mod broadcasts;
-pub mod calm;
 pub mod changes;
 pub mod consumers;
 pub mod contact;
@@ -22,13 +20,14 @@ pub mod counters;
 pub mod delivery_log;
 pub mod elements;
 pub mod executions;
+pub mod fault_free;
 pub mod faults;
-mod lives;
+mod incarnations;
 pub mod locks;
 pub mod logs;
 pub mod majority;
 pub mod members;
-pub mod memories;
+mod message_index;
 pub mod messages;
 pub mod nodes;
 pub mod objects;
@@ -41,16 +40,17 @@ mod refusals;
 pub mod registers;
 pub mod replicas;
 pub mod replicated_log;
+pub mod reply;
 pub mod reports;
 pub mod requests;
 pub mod resources;
-mod runs;
 pub mod service;
 pub mod streams;
 pub mod tenures;
 pub mod topics;
 pub mod transactions;
 pub mod values;
+pub mod volatile_state;
 pub mod watches;
 
 use crate::guarantees::Guarantees;
@@ -60,7 +60,7 @@ use crate::op::{Names, Node};
 use answers::Answers;
 use applied::AppliedLogs;
 use applied::comparison::Comparison;
-use attempts::Attempts;
+use attempts::OpenRequests;
 use bits::Bits;
 pub use broadcasts::StreamPosition;
 use counters::Counters;
@@ -80,7 +80,7 @@ use replicas::Replicas;
 use requests::RequestLedger;
 use resources::Resources;
 use service::Service;
-use streams::Stream;
+use streams::Streams;
 use topics::Topics;
 use transactions::History;
 use watches::Watches;
@@ -95,7 +95,7 @@ pub struct Ledger {
     pub ok: Acknowledges,
     /// Each message that was requested or broadcast.
     pub messages: Messages,
-    /// What each node has delivered, and how its lives ended.
+    /// What each node has delivered, and how its incarnations ended.
     pub nodes: Nodes,
     /// Which nodes belong to the system, and in which role (such as broker or client).
     pub members: Members,
@@ -110,7 +110,7 @@ pub struct Ledger {
     /// The nodes that share their messages, and what they have delivered.
     pub consumers: consumers::Consumers,
     /// What each node has delivered since its last restart, if a restart forgets everything.
-    pub memories: Option<memories::Memories>,
+    pub memories: Option<volatile_state::VolatileState>,
     /// Whether `commit-on-quorum` is promised or required.
     pub judges_quorums: bool,
     /// What each node applied at each index of a replicated log.
@@ -131,10 +131,10 @@ pub struct Ledger {
     pub executions: executions::Executions,
     /// The nodes' own copies of replicated data.
     pub copies: copies::Copies,
-    /// What a real system claims to guarantee; `None` for temblor's bundled algorithms.
+    /// What a real system claims to guarantee; `None` for a bundled algorithm.
     pub guarantees: Option<Guarantees>,
     /// The outstanding requests, if the system must serve again after the heal.
-    pub attempts: Attempts,
+    pub open_requests: OpenRequests,
     /// Which keys, locks and logs were served before and after the heal.
     pub parts: Parts,
     /// The periods in which no node answered any request.
@@ -159,7 +159,7 @@ pub struct Ledger {
     pub faults: FaultLedger,
     /// How long the service took to recover from faults.
     pub recovery: Recovery,
-    /// Messages whose delivery at some other node than the sender met a fault.
+    /// The messages whose delivery at another node than the sender may have been affected by a fault.
     pub disturbed: Bits,
     /// How often a node delivered a message again.
     pub redeliveries: u64,
@@ -182,13 +182,8 @@ pub struct Ledger {
     pub has_late_reporter: bool,
     /// How many nodes report their broadcasts.
     pub reporters: usize,
-    /// By sender: its *stream*, the list of its messages in the order of sending.
-    streams: Vec<Stream>,
-    /// By message: its index in its stream, or `u32::MAX`. Only for senders that report no broadcasts, whose streams
-    /// are ordered by acknowledgement.
-    acknowledgement_ranks: Vec<u32>,
-    /// Stands in for the stream of a node that has sent nothing.
-    empty_stream: Stream,
+    /// The order of each sender's messages.
+    streams: Streams,
 }
 
 impl Ledger {
@@ -218,7 +213,7 @@ impl Ledger {
             executions: Default::default(),
             copies: Default::default(),
             guarantees: None,
-            attempts: Attempts::new(),
+            open_requests: OpenRequests::new(),
             parts: Parts::default(),
             outages: Outages::default(),
             majorities: Majorities::default(),
@@ -242,9 +237,7 @@ impl Ledger {
             unreported: None,
             has_late_reporter: false,
             reporters: 0,
-            streams: Vec::new(),
-            acknowledgement_ranks: Vec::new(),
-            empty_stream: Stream::default(),
+            streams: Streams::default(),
         }
     }
 

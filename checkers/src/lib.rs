@@ -1,7 +1,8 @@
-//! Checks the history of a distributed system, and reports which guarantees held. Each violation comes with the operations that prove it.
+//! Checks the history of a distributed system, and reports which guarantees held. Each violation comes with the
+//! operations that prove it.
 //!
-//! A history has one JSON object per line; `HISTORY.md` in this package describes it. This crate does no I/O, and shares no code with the
-//! nodes that it checks.
+//! A history has one JSON object per line; `HISTORY.md` in this package describes it. This crate does no I/O, and
+//! shares no code with the nodes that it checks.
 //!
 //! ```
 //! use temblor_checkers::{check::check, options::Options, verdict::Outcome};
@@ -24,10 +25,11 @@
 //! - [`foreign`] converts the histories of Jepsen and Maelstrom.
 //!
 //! # Internals
-//! The other modules serve the `temblor` command. [`reader`] parses lines into an [`op::Op`] each, and [`judge`] passes them to the checkers.
+//! The other modules serve the `temblor` command. [`reader`] parses lines into an [`op::Op`] each, and [`judge`] passes
+//! them to the checkers.
 
 pub mod applied;
-mod budgets;
+mod census;
 pub mod check;
 mod checksum;
 mod compat;

@@ -4,31 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// The `f` of a node's op: lines of its log may be missing here.
+/// The `f` of a node's op: its log breaks off here, usually at a kill, so unflushed lines may be lost.
 pub const CUT: &str = "log-cut";
-/// The same: lines of its log are missing here, although the program went on. With `"anywhere":true`, also before each later line.
+/// The `f` of a node's op: lines of its log are missing here, although the program went on. With `"anywhere":true`,
+/// also before each later line.
 pub const GAP: &str = "log-gap";
-/// The same: from here on, some of its deliveries are left out, because they fit several incarnations of their sender.
+/// The `f` of a node's op: from here on, some of its deliveries are left out, because they fit several incarnations of
+/// their sender.
 pub const AMBIGUOUS: &str = "log-ambiguous";
-/// The same: its next broadcasts are not ordered after anything that it did before.
+/// The `f` of a node's op: its next broadcasts are not ordered after anything that it did before.
 pub const NEW_SEQUENCE: &str = "log-new-sequence";
 /// The `f` of the nemesis's op that sends all programs SIGTERM in the end.
 pub const STOP: &str = "stop-programs";
 /// The `f` of the nemesis's op with the [`Summary`].
 pub const SUMMARY: &str = "logs-read";
 
-/// The `f` of a node's op: an attempt to send a message that has no place in the node's order.
+/// The `f` of a node's op: an attempt to send a message that has no position in the node's order.
 pub const SEND: &str = "log-send";
-/// The same: the system has acknowledged a message of this node.
+/// The `f` of a node's op: the system has acknowledged a message of this node.
 pub const ACKNOWLEDGED: &str = "log-acknowledged";
-/// The same: the system has refused every attempt to send a message.
+/// The `f` of a node's op: the system has refused every attempt to send a message.
 pub const REFUSED: &str = "log-refused";
-/// The same: the node never learned what became of a message.
+/// The `f` of a node's op: the node never learned what became of a message.
 pub const ABANDONED: &str = "log-abandoned";
-/// The `f` of the nemesis's ops that begin and end the *demand*: the wait, after the time to settle, for all that is
-/// still owed.
+/// The `f` of the nemesis's ops that begin and end the demand.
 pub const DEMAND: &str = "demand";
-/// The `f` of the nemesis's note that a long stretch without faults has ended.
+/// The `f` of the nemesis's note that a long fault-free period has ended.
 pub const FAULT_FREE: &str = "fault-free";
 
 /// When a program writes its lines. The later variants prove less.
@@ -36,11 +37,11 @@ pub const FAULT_FREE: &str = "fault-free";
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Flushing {
-    /// Its description says that it writes each line at once, and its log looks like that.
+    /// The description says that the program writes each line at once, and its log looks like that.
     Declared,
-    /// Nothing is declared, and its log shows no buffering.
+    /// Nothing is declared, and the log shows no buffering.
     Undeclared,
-    /// It buffers its lines, by its description or visibly.
+    /// The program buffers its lines, by its description or visibly.
     Buffered,
 }
 
@@ -65,18 +66,18 @@ pub struct Summary {
     pub settled: bool,
     /// How many delivered messages have no broadcast in any log, which missing lines can explain.
     pub unlogged: u64,
-    /// Whether some of them have no `broadcast` op, because their sender or their place is unknown.
+    /// Whether some `unlogged` messages have no `broadcast` op, because their sender or their position is unknown.
     pub anonymous: bool,
     /// How many deliveries were left out as ambiguous.
     pub ambiguous: u64,
-    /// Whether a node's broadcasts are in another stream than its deliveries.
+    /// Whether a node's broadcasts are in another output stream than its deliveries.
     pub separate_streams: bool,
-    /// The keys whose texts matched in several streams of one node.
+    /// The keys whose patterns matched in several output streams of one node.
     pub unordered: BTreeSet<String>,
-    /// By such a key: the node, and its first line outside the stream that has most of them.
+    /// By key in `unordered`: the node, and its first line outside the output stream that has most of them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub stray_lines: BTreeMap<String, (String, String)>,
-    /// By key: the first name in such a line that belongs to no node.
+    /// By key: the first name in a matching line that belongs to no node.
     pub unknown_names: BTreeMap<String, String>,
     /// The first id that was broadcast twice.
     pub reused: Option<String>,
@@ -115,7 +116,7 @@ pub struct Summary {
     /// By property: what the ambiguous deliveries suggest against it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undecided: BTreeMap<String, String>,
-    /// By node, in a run that has watched its logs: when its programs write their lines.
+    /// By node, in a run that has monitored its logs: when its programs write their lines.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub flushing: BTreeMap<String, Flushing>,
 }

@@ -1,6 +1,4 @@
 //! What real messaging systems promise: order within a group, from a subscription on, and at least once.
-//!
-//! A *group* is a topic, a partition or a key. A *session* lasts from a start of its node, or a [`SESSION`] op, until the next one.
 
 mod wildcards;
 
@@ -13,7 +11,8 @@ pub use self::wildcards::Wildcards;
 use crate::op::Message;
 use crate::text::excerpt;
 
-/// The `f` of the op with which a node begins a session, as at a reconnection or in a new view.
+/// The `f` of the op with which a node begins a session, as at a reconnection or in a new view. A start of the node
+/// begins one too.
 pub const SESSION: &str = "session";
 /// The longest name of a group, in bytes.
 pub const GROUP_MAX: usize = 1_000;
@@ -54,7 +53,7 @@ pub struct Messaging {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Subscriptions {
-    /// It gets all of them.
+    /// A receiver gets all messages.
     #[default]
     FromStart,
     /// Each session gets a sender's messages from some point on, without holes.
@@ -77,9 +76,9 @@ pub enum Redelivery {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Group {
-    /// The numbers of its messages, in ascending order.
+    /// The numbers of the group's messages, in ascending order.
     pub messages: Vec<Message>,
-    /// The nodes that don't subscribe to it.
+    /// The nodes that don't subscribe to the group.
     pub outsiders: Vec<String>,
 }
 
@@ -87,11 +86,11 @@ pub struct Group {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupCount {
-    /// The name.
+    /// The group's name.
     pub name: String,
-    /// The messages that were sent under it.
+    /// How many messages were sent under this name.
     pub sent: u64,
-    /// The deliveries under it.
+    /// How many deliveries had this name.
     pub delivered: u64,
 }
 
@@ -99,9 +98,9 @@ pub struct GroupCount {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gaps {
-    /// How many such places there are.
+    /// How many gaps there are.
     pub count: u64,
-    /// How many deliveries are missing there.
+    /// How many deliveries are missing in all gaps.
     pub messages: u64,
 }
 
@@ -162,7 +161,7 @@ impl Subscriptions {
 /// The group that the value of a node's op names, if any.
 ///
 /// # Errors
-/// The group is neither a short string nor a whole number.
+/// The group is neither a short string nor an integer.
 pub fn group_of(value: &Value) -> Result<Option<String>, String> {
     match &value["group"] {
         Value::Null => Ok(None),

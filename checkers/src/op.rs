@@ -1,10 +1,11 @@
 //! An op: one line of a history, in memory.
 //!
 //! Node names are interned ([`Node`] is a position in [`Names`]). The three most frequent ops (a client's request, a
-//! node's `broadcast` and `deliver`) need no allocation. All others keep their JSON value, for the few checkers that need
-//! it.
+//! node's `broadcast` and `deliver`) need no allocation. All others keep their JSON value, for the few checkers that
+//! need it.
 
-/// The number of a message; the workload makes it unique within a run. At most 2^53 - 1, so that every JSON reader agrees.
+/// The number of a message; the workload makes it unique within a run. At most 2^53 - 1, so that every JSON reader
+/// agrees.
 pub type Message = u64;
 
 /// The largest message number that a history may hold.
@@ -18,7 +19,8 @@ pub const NULL: u64 = u64::MAX;
 pub struct Node(pub u16);
 
 impl Node {
-    /// The node of a request whose history does not say where it was sent. It has a name, but is not one of the [`Names`].
+    /// The node of a request whose history does not say where it was sent. It has a name, but is not one of the
+    /// [`Names`].
     pub(crate) const UNNAMED: Node = Node(u16::MAX);
 
     /// The position, for indexing.
@@ -27,7 +29,7 @@ impl Node {
     }
 }
 
-/// Who did it.
+/// The actor of an op.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Process {
     /// A client, by its number.
@@ -43,11 +45,11 @@ pub enum Process {
 pub enum Kind {
     /// A request begins. Written before the request is sent.
     Invoke,
-    /// It happened.
+    /// The request took effect.
     Ok,
-    /// It definitely did not happen.
+    /// The request definitely had no effect.
     Fail,
-    /// A report of a node, or it is unknown whether it happened.
+    /// A report of a node, or a request with an unknown outcome.
     Info,
 }
 
@@ -71,7 +73,8 @@ pub enum Event {
         /// The value, if it is known already; [`NULL`] for none.
         value: u64,
     },
-    /// A client's request to write a register, or its completion. As a `fail` of any request: it conflicted with another one.
+    /// A client's request to write a register, or its completion. As a `fail` of any request: it conflicted with
+    /// another one.
     Write {
         /// The node that received the request.
         node: Node,
@@ -105,9 +108,9 @@ pub enum Event {
         /// Position in the delivery log, counted from 1; absent in crash mode `stop`.
         pos: Option<std::num::NonZeroU32>,
     },
-    /// A life of a node begins (1, 2, ...).
+    /// An incarnation of a node begins.
     Start {
-        /// Which life this is.
+        /// The number of the incarnation, from 1.
         incarnation: u32,
     },
     /// The node claims to lead this term.
@@ -120,8 +123,8 @@ pub enum Event {
 }
 
 impl Event {
-    /// The meaning of a failed request to a register, by its error code, if any. Maelstrom's code 20 means "no such key", 22 "a
-    /// different value", 30 "a conflict".
+    /// The meaning of a failed request to a register, by its error code, if any. Maelstrom's code 20 means "no such
+    /// key", 22 "a different value", 30 "a conflict".
     pub(crate) fn refused(self, code: Option<u32>) -> Event {
         let (node, key) = match self {
             Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
@@ -164,11 +167,11 @@ pub struct Op {
     pub index: u64,
     /// Nanoseconds since the run began; never falls.
     pub time: u64,
-    /// Who did it.
+    /// The client, node or nemesis that acted.
     pub process: Process,
-    /// Its type.
+    /// The op's `type`.
     pub kind: Kind,
-    /// Its content.
+    /// The op's `f` and `value`.
     pub event: Event,
 }
 
@@ -180,8 +183,8 @@ impl Other {
 }
 
 impl Op {
-    /// Turns the delivery of a message at an index into [`Event::Deliver`], and a send without a place in its sender's
-    /// order into [`Event::Broadcast`]. Both are read as [`Event::Other`]. Other ops stay as they are.
+    /// Turns the delivery of a message at an index into [`Event::Deliver`], and a send without a position in its
+    /// sender's order into [`Event::Broadcast`]. Both are read as [`Event::Other`]. Other ops stay as they are.
     #[must_use]
     pub fn without_index(mut self) -> Self {
         if let (Process::Node(_), Event::Other(other)) = (self.process, &self.event)

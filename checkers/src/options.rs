@@ -15,7 +15,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Whether they override nothing.
+    /// Whether the options override nothing.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -9,11 +9,8 @@
 //! no two of them do. We ignore repeated deliveries, messages that were never broadcast, and, if a crash erases a
 //! node's memory, all deliveries after a node's first incarnation.
 //!
-//! A *position* is an index in one node's deliveries. The [`Ledger`] holds the other facts of the history; its `size`
-//! is the number of nodes, if the history announces it.
-//!
-//! `Orders::deliver` is called for each delivery. At the end, the checkers ask for `fork`, `inversions` and `circle`. A
-//! *real system* is a user's, as opposed to one of temblor's bundled algorithms.
+//! A position is an index in one node's deliveries. The judge calls [`Orders::deliver`] for each delivery. At the end,
+//! the checkers ask for [`Orders::fork`], [`Orders::inversions`] and [`Orders::circle`].
 
 pub mod merge;
 
@@ -35,10 +32,10 @@ pub struct Orders {
     nodes: Vec<Deliveries>,
     state: State,
     /// How many deliveries tested the order: those after another sender's message, at a node that was not the first to
-    /// deliver both, with a fault in force. For a real system, all deliveries that complete a pair which another node has
-    /// too.
+    /// deliver both, with a fault in force. For a real system, all deliveries that complete a pair which another node
+    /// has too.
     exercised: u64,
-    /// The same for gap-free order, which a node can break without such a pair.
+    /// Like `exercised`, for gap-free order, which a node can break without such a pair.
     compared_positions: u64,
     /// Whether a node joined after positions that it must be compared with may have been freed. The verdict is then
     /// unknown.
@@ -114,8 +111,7 @@ enum State {
 #[derive(Default)]
 struct Pairs {
     /// A row for each message that some node has yet to deliver, with its position at each node, from 1; 0 means not
-    /// delivered. `add` creates a missing row, and `note` counts a delivery. `delivered` counts one too, and frees the
-    /// row once all nodes have the message.
+    /// delivered.
     positions: Flight,
     /// By nodes q and p: the highest position in p's order of a message that both have delivered, and that message.
     common: Vec<Vec<Option<(u32, Id)>>>,
@@ -225,7 +221,7 @@ impl Orders {
         let sequences = self.nodes.iter().enumerate().map(|(at, deliveries)| Sequence {
             node: Node(at as u16),
             common: &self.sequence[..deliveries.kept_from as usize],
-            own: &deliveries.kept,
+            suffix: &deliveries.kept,
         });
         circle(&sequences.collect::<Vec<_>>(), messages)
     }
@@ -268,7 +264,7 @@ impl Orders {
         }
     }
 
-    /// The first node has diverged: compares pairs from here on. Returns what [`Self::compare`] does.
+    /// Starts comparing pairs, because the first node has diverged. Returns what [`Self::compare`] does.
     #[cold]
     fn start_comparing(&mut self, ledger: &Ledger, delivery: &Delivery) -> bool {
         let count = self.nodes.len();
@@ -331,7 +327,8 @@ impl Orders {
 }
 
 impl Orders {
-    /// A pair is inverted, so there is no single order. Only the first position where nodes differ still matters.
+    /// Frees the sequences, because an inverted pair rules out a single order. Only the first position where nodes
+    /// differ still matters.
     #[cold]
     fn drop_sequences(&mut self) {
         for deliveries in &mut self.nodes {
@@ -368,7 +365,7 @@ impl Pairs {
         if let Some(row) = self.positions.get_mut(id) {
             row[node.at()] = position;
         }
-        self.positions.note(id);
+        self.positions.count_delivery(id);
     }
 
     /// Records a delivery at node q, and compares it with each node p that has already delivered the message. Returns

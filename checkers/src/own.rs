@@ -1,4 +1,4 @@
-//! A checker program of the user's own: how a header names it, and what it may answer (`harness/docs/own-workloads.md`).
+//! A user's custom checker: how a header names that program, and what it may answer (`harness/docs/own-workloads.md`).
 //!
 //! This crate starts no programs. The caller of [`crate::check::check_with`] does, and brings the answer.
 
@@ -18,15 +18,15 @@ const SHAPE_MAX: usize = 40;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OwnChecker {
-    /// The name of its property.
+    /// The name of the property that the program decides.
     pub property: String,
     /// The program and its arguments, with the words `{here}` and `{history}`.
     pub command: Vec<String>,
-    /// The folder in which it starts, and that `{here}` means.
+    /// The folder in which the program starts, and that `{here}` means.
     pub folder: String,
     /// The SHA-256 of the program, and of each file among its arguments, by the name that the command has for it.
     pub hashes: BTreeMap<String, String>,
-    /// How long it may take, in us.
+    /// How long the program may take, in us.
     pub limit_us: u64,
     /// The types of requests that change nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -38,13 +38,13 @@ pub struct OwnChecker {
 
 /// What a checker program has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer(pub(crate) Found);
+pub struct Answer(pub(crate) ProgramVerdict);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
-    /// The property held, on so many occasions if the program counts them.
+pub(crate) enum ProgramVerdict {
+    /// The property held. Holds how often it was checked, if the program counts that.
     Valid(Option<u64>),
-    /// It does not hold.
+    /// The property was violated.
     Invalid(Violation),
     /// There is no verdict, for this reason.
     Unknown(String),
@@ -74,49 +74,55 @@ struct Output {
 impl Answer {
     /// No verdict, for this reason.
     pub fn unknown(reason: impl Into<String>) -> Self {
-        Self(Found::Unknown(reason.into()))
+        Self(ProgramVerdict::Unknown(reason.into()))
     }
 
     /// Like [`Answer::unknown`], for a program that crashed, timed out or printed no verdict.
     pub fn failed(reason: impl Into<String>) -> Self {
-        Self(Found::Failed(reason.into()))
+        Self(ProgramVerdict::Failed(reason.into()))
     }
 
-    /// Reads what a program printed about a history with so many ops. The error says what is wrong with it.
+    /// Parses what a program printed about a history with this number of ops. The error says what is wrong with the
+    /// output.
     pub fn parse(output: &[u8], ops: u64) -> Result<Self, String> {
         let text = String::from_utf8_lossy(output);
         match text.trim_start_matches('\u{feff}').trim() {
             "" => Err("printed nothing".to_owned()),
             object if object.starts_with('{') => {
                 let read = serde_json::from_str::<Output>(object);
-                read.map_err(|error| format!("printed no verdict: {}", line(&error.to_string())))?.found(ops).map(Self)
+                read.map_err(|error| format!("printed no verdict: {}", line(&error.to_string())))?
+                    .into_verdict(ops)
+                    .map(Self)
             }
             other => Err(format!("printed {:?}, but a verdict is one JSON object", shortened(other))),
         }
     }
 
-    /// Whether it reports a violation.
+    /// Whether the program reports a violation.
     pub fn is_violation(&self) -> bool {
-        matches!(self.0, Found::Invalid(_))
+        matches!(self.0, ProgramVerdict::Invalid(_))
     }
 }
 
 impl Output {
-    fn found(self, count: u64) -> Result<Found, String> {
-        let ops = self.ops.iter().flatten().map(|op| named(op, count)).collect::<Result<Vec<_>, _>>()?;
+    fn into_verdict(self, count: u64) -> Result<ProgramVerdict, String> {
+        let ops = self.ops.iter().flatten().map(|op| parse_op(op, count)).collect::<Result<Vec<_>, _>>()?;
         let sentence = self.sentence.as_deref().map(line).filter(|sentence| !sentence.is_empty());
         match (&self.valid, sentence) {
             (Value::Bool(true), _) if !ops.is_empty() => Err("said `valid`, but named `ops` of a violation".to_owned()),
-            (Value::Bool(true), _) => Ok(Found::Valid(self.checked)),
+            (Value::Bool(true), _) => Ok(ProgramVerdict::Valid(self.checked)),
             (Value::Bool(false), None) => Err("reported a violation without a `sentence`".to_owned()),
             (Value::Bool(false), Some(sentence)) if ops.is_empty() => {
                 Err(format!("reported a violation without the `ops` that prove it ({sentence})"))
             }
-            (Value::Bool(false), Some(sentence)) => {
-                Ok(Found::Invalid(Violation { sentence, ops, shape: shape(self.shape)?, checked: self.checked }))
-            }
+            (Value::Bool(false), Some(sentence)) => Ok(ProgramVerdict::Invalid(Violation {
+                sentence,
+                ops,
+                shape: shape(self.shape)?,
+                checked: self.checked,
+            })),
             (valid, sentence) if valid == "unknown" => {
-                Ok(Found::Unknown(sentence.unwrap_or_else(|| "its checker can't decide".to_owned())))
+                Ok(ProgramVerdict::Unknown(sentence.unwrap_or_else(|| "its checker can't decide".to_owned())))
             }
             (valid, _) => {
                 Err(format!("gave `valid` as {}, not as true, false or \"unknown\"", shortened(&valid.to_string())))
@@ -125,8 +131,9 @@ impl Output {
     }
 }
 
-/// An op of a proof: its index, or an object with `index` and perhaps `fact`. So a program can return the ops as it read them.
-fn named(op: &Value, count: u64) -> Result<(u64, String), String> {
+/// Parses an op of a proof: its index, or an object with `index` and perhaps `fact`. So a program can return the ops as
+/// it read them.
+fn parse_op(op: &Value, count: u64) -> Result<(u64, String), String> {
     match op.get("index").unwrap_or(op).as_u64() {
         Some(index) if index < count => Ok((index, op["fact"].as_str().map(line).unwrap_or_default())),
         Some(index) => Err(format!("named op {index}, but the history ends with op {}", count.saturating_sub(1))),
@@ -134,9 +141,9 @@ fn named(op: &Value, count: u64) -> Result<(u64, String), String> {
     }
 }
 
-/// Shapes become parts of the names of files.
-fn shape(named: Option<String>) -> Result<String, String> {
-    let shape = named.unwrap_or_else(|| "violation".to_owned());
+/// Validates a shape, which becomes a part of file names.
+fn shape(given: Option<String>) -> Result<String, String> {
+    let shape = given.unwrap_or_else(|| "violation".to_owned());
     let is_plain = shape.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
     match is_plain && (1..=SHAPE_MAX).contains(&shape.len()) {
         true => Ok(shape),

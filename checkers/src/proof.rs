@@ -1,8 +1,8 @@
-//! Turns a checker's argument for a violation into a *witness*: a sentence, and the ops of the history that prove it.
+//! Turns a checker's argument for a violation into a witness: a sentence, and the ops of the history that prove it.
 //!
-//! The checking pass keeps no lines of the history. When a checker finds a violation, it knows the op that completes it
-//! and can only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`Point`] for each
-//! op. [`PointSearch`] finds the described ops in a second reading, and stops as soon as it can. Each point then
+//! The judge keeps no lines of the history. When a checker finds a violation, it knows the op that completes it and can
+//! only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`Point`] for each op.
+//! [`CitedOpSearch`] finds the described ops in a second reading, and stops as soon as it can. Each cited op then
 //! becomes a step of the witness, both as text ([`Step`]) and as data for reports ([`TypedStep`]).
 
 mod context;
@@ -45,7 +45,7 @@ impl Proof {
     }
 }
 
-/// One op of the argument.
+/// An op that a proof cites, and why it matters.
 pub struct Point {
     /// Identifies the op.
     pub op: OpRef,
@@ -59,13 +59,12 @@ pub struct Point {
     details: Option<Box<Details>>,
     /// The op as a step, once found.
     found: Option<(Step, TypedStep)>,
-    /// Whether a user's own checker program named the op. Then we can't interpret its `f`, and its node joins the
-    /// argument.
+    /// Whether a custom checker cited the op. Then we can't interpret its `f`, and its node joins the argument.
     is_of_program: bool,
     /// The node of that op, once found.
     node: Option<Node>,
     /// Whether the search for the op is over.
-    settled: bool,
+    is_final: bool,
 }
 
 /// Describes an op to find.
@@ -96,7 +95,7 @@ enum Match {
 }
 
 impl Point {
-    /// An op that must still be found.
+    /// Cites an op that the second reading must find.
     pub fn find(op: OpRef, fact: impl Into<String>) -> Point {
         Point {
             op,
@@ -107,28 +106,28 @@ impl Point {
             found: None,
             is_of_program: false,
             node: None,
-            settled: false,
+            is_final: false,
         }
     }
 
-    /// An op that a checker program names.
+    /// Cites an op that a custom checker names.
     pub fn of_program(index: u64, fact: String) -> Point {
         Point { is_of_program: true, ..Point::find(OpRef::Line(index), fact) }
     }
 
-    /// A known op: its line and time, its process, and what it did.
+    /// Cites a known op: its line and time, its process, and what it did.
     pub fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> Point {
         let fact = fact.into();
         let step = Step { index: at.index, time: at.time, process: process.to_owned(), what, fact: fact.clone() };
-        Point { found: Some((step, TypedStep::at(at.index))), settled: true, ..Point::find(OpRef::Here, fact) }
+        Point { found: Some((step, TypedStep::at(at.index))), is_final: true, ..Point::find(OpRef::Here, fact) }
     }
 
-    /// A known delivery.
+    /// Cites a known delivery.
     pub fn delivery(at: Moment, node: &str, message: Message, fact: impl Into<String>) -> Point {
         Point::known(at, node, format!("delivers m{message}"), fact).doing(Action::Delivers(message))
     }
 
-    /// Says what a known op did, for reports. An op that must still be found says so itself.
+    /// Sets what a known op did, for reports. For any other op, the second reading sets that.
     pub fn doing(mut self, action: Action) -> Point {
         if let Some((_, typed)) = &mut self.found {
             typed.action = action;
@@ -136,18 +135,18 @@ impl Point {
         self
     }
 
-    /// Says what the argument is about here, for reports.
+    /// Adds the nodes, values and terms that the argument is about here, for reports.
     pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> Point {
         self.subjects.extend(subjects);
         self
     }
 
-    /// Says which failure this op reports, so that programs can tell failures apart.
+    /// Sets which failure this op reports, so that programs can distinguish failures.
     pub fn with_details(self, details: Details) -> Point {
         Point { details: Some(Box::new(details)), ..self }
     }
 
-    /// The details of the witness, which are kept with its last point.
+    /// The details of the witness, which are kept with its last cited op.
     pub fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
     }
@@ -162,17 +161,16 @@ impl Point {
         Point { bar: Some(bar), ..self }
     }
 
-    /// Makes `op` the step of this point if it matches, unless the point has its final match already.
+    /// Accepts `op` as the cited one if it matches, unless a final match has been found already.
     fn offer(&mut self, op: &Op, names: &Names) {
-        if self.settled {
+        if self.is_final {
             return;
         }
         let Some(found) = self.op.matches(op) else { return };
-        self.settled = found == Match::Final;
+        self.is_final = found == Match::Final;
 
         let (process, mut what) = describe(op, names);
-        // For a user's checker program, note the op's node, and use neutral words for a client's request.
-        // `Event::Other` is an op without a variant of its own, whose value is plain JSON.
+        // For a custom checker, note the op's node, and use neutral words for a client's request.
         match (op.process, &op.event) {
             _ if !self.is_of_program => {}
             (Process::Client(_), Event::Other(other)) => {
@@ -278,26 +276,26 @@ fn mark_node(step: &mut Step, names: &Names) {
     }
 }
 
-/// The points that a second reading must find.
-pub struct PointSearch {
-    /// The points that describe an op about a message, each as the index of its proof and its index in that proof.
+/// The search of a second reading for the cited ops.
+pub struct CitedOpSearch {
+    /// The citations of an op about a message, each as the index of its proof and its index in that proof.
     by_message: BTreeMap<Message, Vec<(usize, usize)>>,
-    /// The points that name a line, in the same form.
+    /// The citations of a line, in the same form.
     by_line: BTreeMap<u64, Vec<(usize, usize)>>,
-    /// How many points without a final match may be anywhere in the file.
+    /// How many cited ops without a final match may be anywhere in the file.
     anywhere: usize,
-    /// The last line that a point names. The search goes at least this far.
+    /// The last line that is cited. The search goes at least this far.
     last_named_line: u64,
-    /// The line at which we give up on the points that may be anywhere.
+    /// The line at which we give up on the ops that may be anywhere.
     give_up_line: u64,
     done: bool,
 }
 
-impl PointSearch {
-    /// Collects the points that these proofs still lack. `waited` is the most lines by which any delivery in the
-    /// history preceded its broadcast; the search goes that much further.
-    pub fn of(proofs: &[Proof], waited: u64) -> PointSearch {
-        let mut search = PointSearch {
+impl CitedOpSearch {
+    /// Collects the ops that these proofs still lack. `waited` is the most lines by which any delivery in the history
+    /// preceded its broadcast; the search goes that much further.
+    pub fn of(proofs: &[Proof], waited: u64) -> CitedOpSearch {
+        let mut search = CitedOpSearch {
             by_message: BTreeMap::new(),
             by_line: BTreeMap::new(),
             anywhere: 0,
@@ -330,12 +328,12 @@ impl PointSearch {
     }
 
     /// Whether the search can still find something.
-    pub fn goes_on(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         !self.done
     }
 
-    /// Offers the next op of the second reading to the points that may describe it.
-    pub fn take(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
+    /// Matches the next op of the second reading against the citations that may describe it.
+    pub fn offer(&mut self, op: &Op, proofs: &mut [Proof], names: &Names) {
         let message = match &op.event {
             Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
                 Some(*message)
@@ -346,9 +344,9 @@ impl PointSearch {
         if let Some(points) = message.and_then(|message| self.by_message.get_mut(&message)) {
             for (proof_index, point_index) in points {
                 let point = &mut proofs[*proof_index].points[*point_index];
-                let was_open = !point.settled;
+                let was_open = !point.is_final;
                 point.offer(op, names);
-                if was_open && point.settled {
+                if was_open && point.is_final {
                     self.anywhere -= 1;
                 }
             }
@@ -379,7 +377,7 @@ impl Proof {
         bars.sort_by_key(|bar| bar.lines.first().copied());
         let details = self.points.iter_mut().find_map(|point| point.details.take());
 
-        // Points that the second reading did not find are left out.
+        // Cited ops that the second reading did not find are left out.
         let mut steps = Vec::new();
         let mut typed = Vec::new();
         for point in self.points {

@@ -1,9 +1,9 @@
-//! The interface of a checker: it takes the events of a history, and returns a finding at the end.
+//! The interface of a checker: it receives the events of a history, and returns a finding at the end.
 //!
 //! A checker receives the deliveries of each node in that node's order, and each delivery only once the position of its
 //! message is final; [`crate::judge`] holds it back until then. So findings do not depend on how pipes race.
 
-use crate::budgets::Census;
+use crate::census::Census;
 pub use crate::delivery::{Delivery, Invention};
 use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
@@ -32,33 +32,35 @@ use std::collections::BTreeMap;
 
 /// A checker at work on one history. Each property implements only the methods that it needs.
 pub trait Property {
-    /// Whether it wants deliveries. Called once.
+    /// Whether the checker wants deliveries. Called once.
     fn wants_deliveries(&self) -> bool {
         false
     }
 
-    /// Whether it wants broadcasts. Called once.
+    /// Whether the checker wants broadcasts. Called once.
     fn wants_broadcasts(&self) -> bool {
         false
     }
 
-    /// Whether it wants deliveries of messages that no node broadcast. Called once.
+    /// Whether the checker wants deliveries of messages that no node broadcast. Called once.
     fn wants_inventions(&self) -> bool {
         false
     }
 
-    /// The requests of clients that it wants, by their `f`. Called once. They count as requests in the verdict.
+    /// The requests of clients that the checker wants, by their `f`. Called once. They count as requests in the
+    /// verdict.
     fn wants(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// Whether this invocation of a wanted request changes nothing. A run in which only such requests succeed tests too little.
+    /// Whether this invocation of a wanted request changes nothing. A run in which only such requests succeed tests too
+    /// little.
     fn only_reads(&self, _f: &str, _value: &Value) -> bool {
         false
     }
 
-    /// A client sent a wanted request, or it completed; `request.kind` says which. A request may never complete. The value may be
-    /// anything; that of a `fail` has the code of its error, if any, under [`crate::op::ERROR_CODE`].
+    /// A client sent a wanted request, or it completed; `request.kind` says which. A request may never complete. The
+    /// value may be anything; that of a `fail` has the code of its error, if any, under [`crate::op::ERROR_CODE`].
     fn requested(&mut self, _ledger: &Ledger, _request: &RecordedRequest, _f: &str, _value: &Value) {}
 
     /// A node broadcast a message. The ledger has already recorded it.
@@ -73,16 +75,16 @@ pub trait Property {
     /// A node restarted without its memory (mode `stop`), in its own order.
     fn restarted(&mut self, _node: Node) {}
 
-    /// A node reported something else.
+    /// A node reported something other than a broadcast or a delivery.
     fn reported(&mut self, _ledger: &Ledger, _report: &NodeReport) {}
 
-    /// The end of the judgement.
+    /// Returns the finding, at the end of the history.
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding;
 }
 
-/// The data for a checker's finding at the end.
+/// All that is known at the end of a history, from which a checker derives its finding.
 pub struct Ending<'a> {
-    /// Everything that the file said.
+    /// The facts of the whole history.
     pub ledger: &'a Ledger,
     /// The delivery orders of the nodes.
     pub orders: &'a Orders,
@@ -106,7 +108,7 @@ pub struct Ending<'a> {
     pub open_requests: u64,
     /// How many requests there were, and how many succeeded.
     pub requests: Availability,
-    /// The required share, in millionths.
+    /// The share of requests that have to succeed, in millionths.
     pub availability_ppm: u32,
     /// The promises.
     pub promises: &'a BTreeMap<String, Condition>,
@@ -140,7 +142,7 @@ pub struct Finding {
     pub unknown: Option<Unknown>,
     /// How often the property could have been violated.
     pub exercised: u64,
-    /// What else the verdict has to say.
+    /// What else the verdict has to say about the property.
     pub remark: Option<Remark>,
     /// Why the property is not proven, even if it holds.
     pub unproven: Option<String>,
@@ -158,7 +160,7 @@ pub enum Severity {
     Proven,
 }
 
-/// An addition to a finding.
+/// A sentence that a checker adds to the verdict on its property.
 pub enum Remark {
     /// What was excused, if the property held.
     Excused(String),
@@ -207,27 +209,28 @@ impl Finding {
         self.or_unknown(other.unknown).or_unproven(other.unproven)
     }
 
-    /// Makes the property unknown if there is a cause, unless it is unknown already.
+    /// Makes the result unknown for this cause if there is no violation. A violation still counts. An earlier cause
+    /// wins.
     pub fn or_unknown(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { unknown: self.unknown.or(cause.map(Into::into)), ..self }
     }
 
-    /// Doubts the violations if there is a cause, unless they are in doubt already.
+    /// Makes the result unknown for this cause if there are violations, which it puts in doubt. An earlier cause wins.
     pub fn or_doubt(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
     }
 
-    /// Marks the property as not proven if there is a cause, unless it has such a mark already.
+    /// Marks the property as not proven for this cause if it holds. It stays valid. An earlier cause wins.
     pub fn or_unproven(self, cause: Option<String>) -> Finding {
         Finding { unproven: self.unproven.or(cause), ..self }
     }
 
-    /// Adds what was not judged, for a property that held.
+    /// Adds notes on what was not judged, which the verdict shows if the property held.
     pub fn noting(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
-        for note in notes.into_iter().flatten() {
+        for added in notes.into_iter().flatten() {
             match &mut self.remark {
-                Some(Remark::Excused(text)) => *text += &format!("; {note}"),
-                remark => *remark = Some(Remark::Excused(note)),
+                Some(Remark::Excused(text)) => *text += &format!("; {added}"),
+                remark => *remark = Some(Remark::Excused(added)),
             }
         }
         self
@@ -256,7 +259,7 @@ impl Ending<'_> {
         format!("m{}", self.ledger.messages.get(id).number)
     }
 
-    /// A node's name, which tells the nodes apart if one left and another joined under its name.
+    /// A node's name, which distinguishes the nodes if one left and another joined under its name.
     pub(crate) fn distinct_name(&self, node: Node) -> String {
         let name = self.name(node);
         let is_later = (0..node.0).any(|earlier| self.name(Node(earlier)) == name);
@@ -267,14 +270,15 @@ impl Ending<'_> {
         }
     }
 
-    /// The exception to "these nodes never delivered the message", if one of them reported it in a conflict with its own log.
+    /// The exception to "these nodes never delivered the message", if one of them reported it in a conflict with its
+    /// own log.
     pub(crate) fn except_in_conflict(&self, nodes: &[Node], id: Id) -> &'static str {
         let message = self.ledger.messages.get(id).number;
         let is_reported = nodes.iter().any(|node| self.ledger.nodes.get(*node).log.is_conflicting(message));
         if is_reported { " (except at a position that already held another message)" } else { "" }
     }
 
-    /// The `drained` line as the last step of a proof that an event never happened.
+    /// Cites the `drained` line, as the last op of a proof that an event never happened.
     pub fn last_point(&self, fact: String) -> Point {
         Point::known(self.last, "nemesis", "declares the run healed and drained".to_owned(), fact).doing(Action::Drains)
     }
@@ -289,10 +293,10 @@ impl Ending<'_> {
         self.censuses.iter().any(Census::is_exceeded)
     }
 
-    /// The replicas at the beginning.
+    /// The nodes that served clients at the beginning.
     pub fn founders(&self) -> impl Iterator<Item = Node> {
         let members = &self.ledger.members;
-        self.processes.iter().copied().filter(|node| members.is_founder(*node) && members.serves(*node))
+        self.processes.iter().copied().filter(|node| members.is_initial_member(*node) && members.serves(*node))
     }
 
     /// The replicas that are correct.
@@ -318,7 +322,7 @@ impl Ending<'_> {
 
     /// Whether the acknowledgements of this node still count at the end.
     pub fn binds(&self, node: Node) -> bool {
-        let has_handed_over = self.ledger.members.has_left(node) && self.ledger.nodes.get(node).left_in_order;
+        let has_handed_over = self.ledger.members.has_left(node) && self.ledger.nodes.get(node).left_gracefully;
         self.acknowledged_for_ever() || has_handed_over || self.group.contains(&node) && !self.ledger.faulty(node)
     }
 
@@ -355,7 +359,7 @@ impl Ending<'_> {
         Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(unknown)
     }
 
-    /// The finding of a liveness checker that asks for deliveries.
+    /// The finding of a liveness checker that requires deliveries.
     pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
         let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
         let finding = self.finding_of_liveness(tally, exercised).or_unknown(no_receiver);
@@ -377,12 +381,12 @@ impl Ending<'_> {
         ))
     }
 
-    /// The nodes that are faulty because of their disks, each with the fault and its own error.
+    /// Describes the nodes that are faulty because of their disks, each with the fault and its own error.
     pub fn excused(&self) -> Option<String> {
         let each = self.processes.iter().filter(|node| self.ledger.members.has(**node)).filter_map(|node| {
             let state = self.ledger.nodes.get(*node);
             let fault = &state.impairment.as_ref().filter(|_| state.is_excused())?.fault;
-            let error = state.error.as_ref().filter(|_| self.ledger.is_broken(*node))?;
+            let error = state.error.as_ref().filter(|_| self.ledger.is_out_of_action(*node))?;
             Some(format!("{} did not come back after {fault}, with {error}", self.name(*node)))
         });
         Some(each.take(LISTED).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())

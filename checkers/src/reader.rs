@@ -1,11 +1,11 @@
 //! The reader: turns bytes into ops, one line at a time. Its memory does not grow with the file.
 //!
-//! Lines exactly as the recorder writes them take the fast path, which compares bytes. All other valid JSON goes through
-//! serde_json, with the same meaning. Any other line is an error with its line number, unless it is blank. If the last line has
-//! no LF and is not a whole object, the file was cut short there ([`Reader::torn`]).
+//! Lines exactly as the recorder writes them take the fast path, which compares bytes. All other valid JSON goes
+//! through serde_json, with the same meaning. Any other line is an error with its line number, unless it is blank. If
+//! the last line has no LF and is not a whole object, the file was cut short there ([`Reader::torn`]).
 //!
-//! **Why two parsers?** With ten million lines, the judge spends most of its time parsing. The fast path reads exactly the
-//! recorder's form; a test checks that both paths agree.
+//! **Why two parsers?** With ten million lines, the judge spends most of its time parsing. The fast path reads exactly
+//! the recorder's form; a test checks that both paths agree.
 
 mod canonical;
 mod first_line;
@@ -29,10 +29,10 @@ pub use crate::compat::What;
 /// The longest allowed line, in bytes. The reader never keeps much more than this in memory.
 pub const LINE_MAX: usize = 1 << 20;
 
-/// The size of a read, or at least half of it.
-const PIECE: usize = 256 << 10;
+/// The number of bytes to read at a time. A read has room for at least half of it.
+const CHUNK_BYTES: usize = 256 << 10;
 /// How many known nodes an error lists.
-const NAMED: usize = 10;
+const LISTED_NODES_MAX: usize = 10;
 /// The longest allowed node name, in bytes; 65,536 such names still fit in memory.
 const NAME_MAX: usize = 255;
 
@@ -89,7 +89,7 @@ struct Context {
     table: NameTable,
     header: Option<Header>,
     /// Whether a description defines the requests. Then each keeps its JSON, whatever its name.
-    has_own_requests: bool,
+    has_custom_requests: bool,
     ids: MessageIds,
     /// The group of messages that the latest op has named, until it is taken.
     group: Option<String>,
@@ -107,7 +107,7 @@ impl<R: Read> Reader<R> {
             names: Names::default(),
             table: NameTable::default(),
             header: None,
-            has_own_requests: false,
+            has_custom_requests: false,
             ids: MessageIds::default(),
             group: None,
             has_changing_nodes: false,
@@ -116,7 +116,7 @@ impl<R: Read> Reader<R> {
         };
         Self {
             input,
-            buffer: vec![0; PIECE],
+            buffer: vec![0; CHUNK_BYTES],
             used: 0,
             filled: 0,
             ended: false,
@@ -134,36 +134,39 @@ impl<R: Read> Reader<R> {
         Ok(self.read(&mut op)?.then_some(op))
     }
 
-    /// Overwrites `op` with the next op. Returns whether there was one. Like [`next`](Reader::next), but without a move.
+    /// Overwrites `op` with the next op. Returns whether there was one. Like [`next`](Reader::next), but without a
+    /// move.
     #[inline(always)]
     pub fn read(&mut self, op: &mut Op) -> Result<bool, HistoryError> {
         let length = match canonical::read(&self.buffer[self.used..self.filled], &self.context.table) {
-            Some((read, length)) if !self.context.has_own_requests => {
+            Some((read, length)) if !self.context.has_custom_requests => {
                 *op = read;
                 length
             }
-            _ => match self.other_than_canonical(op)? {
+            _ => match self.read_slow_path(op)? {
                 Some(length) => length,
                 None => return Ok(false),
             },
         };
-        self.context.follow(op).map_err(|what| self.error(ErrorKind::Line(what)))?;
+        self.context.check_next(op).map_err(|what| self.error(ErrorKind::Line(what)))?;
         self.offset += length as u64;
         self.used += length;
         Ok(true)
     }
 
-    /// Overwrites `line` with the next op, if that is a transaction exactly as the recorder writes it. Returns whether it was.
+    /// Overwrites `line` with the next op, if that is a transaction exactly as the recorder writes it. Returns whether
+    /// it was.
     pub(crate) fn transaction(&mut self, line: &mut TransactionLine) -> Result<bool, HistoryError> {
-        let (bytes, context) = (&self.buffer[self.used..self.filled], &self.context);
+        let bytes = &self.buffer[self.used..self.filled];
+        let context = &self.context;
         let Some(length) = line.read(bytes, &context.table, &context.names) else { return Ok(false) };
-        self.context.follow(&line.op).map_err(|what| self.error(ErrorKind::Line(what)))?;
+        self.context.check_next(&line.op).map_err(|what| self.error(ErrorKind::Line(what)))?;
         self.offset += length as u64;
         self.used += length;
         Ok(true)
     }
 
-    /// The `error` of the line that was read last, in words. An [`Op`] has no room for it, and few are needed.
+    /// The text of the `error` in the line that was read last. An [`Op`] has no room for it, and few are needed.
     pub(crate) fn last_error(&self) -> Option<String> {
         let read = self.buffer[..self.used].strip_suffix(b"\n")?;
         tolerant::error(&read[memchr::memrchr(b'\n', read).map_or(0, |at| at + 1)..])
@@ -208,12 +211,12 @@ impl<R: Read> Reader<R> {
     /// Reads a line that the fast path could not read, perhaps only because it was incomplete. Returns its length with
     /// the LF; `None` at the end of the file.
     #[cold]
-    fn other_than_canonical(&mut self, op: &mut Op) -> Result<Option<usize>, HistoryError> {
-        let Some(end) = self.line_with_text()? else { return Ok(None) };
+    fn read_slow_path(&mut self, op: &mut Op) -> Result<Option<usize>, HistoryError> {
+        let Some(end) = self.next_nonblank_line()? else { return Ok(None) };
         let line = &self.buffer[self.used..end];
         let read = match canonical::read(line, &self.context.table) {
-            Some(read) if !self.context.has_own_requests => Ok(read),
-            _ => canonical::read_named(line, &mut self.context)
+            Some(read) if !self.context.has_custom_requests => Ok(read),
+            _ => canonical::read_with_string_id(line, &mut self.context)
                 .map_or_else(|| tolerant::read(&line[..line.len() - 1], &mut self.context), Ok)
                 .map(|op| (op, line.len())),
         };
@@ -223,14 +226,15 @@ impl<R: Read> Reader<R> {
     }
 
     /// Like [`line`](Self::line), but skips blank lines.
-    fn line_with_text(&mut self) -> Result<Option<usize>, HistoryError> {
+    fn next_nonblank_line(&mut self) -> Result<Option<usize>, HistoryError> {
         let begin = self.offset;
         while let Some(end) = self.line()? {
             if !self.buffer[self.used..end].trim_ascii().is_empty() {
                 return Ok(Some(end));
             }
             self.offset += (end - self.used) as u64;
-            (self.used, self.blank_lines) = (end, self.blank_lines + 1);
+            self.used = end;
+            self.blank_lines += 1;
             if self.offset - begin > LINE_MAX as u64 {
                 return Err(self.error(ErrorKind::Line(format!("more than {LINE_MAX} bytes of blank lines"))));
             }
@@ -243,16 +247,16 @@ impl<R: Read> Reader<R> {
     fn line(&mut self) -> Result<Option<usize>, HistoryError> {
         let mut searched = 0;
         loop {
-            let waiting = &self.buffer[self.used..self.filled];
-            let found = memchr::memchr(b'\n', &waiting[searched..]).map(|at| searched + at);
-            searched = waiting.len();
+            let unread = &self.buffer[self.used..self.filled];
+            let found = memchr::memchr(b'\n', &unread[searched..]).map(|at| searched + at);
+            searched = unread.len();
             if found.unwrap_or(searched) > LINE_MAX {
-                let what = format!("the line is longer than {LINE_MAX} bytes: {}", excerpt(waiting));
+                let what = format!("the line is longer than {LINE_MAX} bytes: {}", excerpt(unread));
                 return Err(self.error(ErrorKind::Line(what)));
             }
             match found {
                 Some(length) => return Ok(Some(self.used + length + 1)),
-                None if self.ended && is_whole(waiting) => {
+                None if self.ended && is_complete_object(unread) => {
                     self.buffer.insert(self.filled, b'\n');
                     self.filled += 1;
                 }
@@ -262,15 +266,15 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// Reads one more piece into the buffer, after the part that is still needed.
+    /// Reads one more chunk into the buffer, after the part that is still needed.
     fn fill(&mut self) -> Result<(), HistoryError> {
         if self.used > 0 {
             self.buffer.copy_within(self.used..self.filled, 0);
             self.filled -= self.used;
             self.used = 0;
         }
-        if self.buffer.len() - self.filled < PIECE / 2 {
-            self.buffer.resize(self.filled + PIECE, 0);
+        if self.buffer.len() - self.filled < CHUNK_BYTES / 2 {
+            self.buffer.resize(self.filled + CHUNK_BYTES, 0);
         }
         match self.input.read(&mut self.buffer[self.filled..]) {
             Ok(0) => self.ended = true,
@@ -281,7 +285,7 @@ impl<R: Read> Reader<R> {
         Ok(())
     }
 
-    /// The end of the file. A killed writer leaves the beginning of an object; any other fragment is an error.
+    /// Handles the end of the file. A killed writer leaves the beginning of an object; any other fragment is an error.
     fn end(&mut self) -> Result<(), HistoryError> {
         let fragment = self.buffer[self.used..self.filled].trim_ascii_start();
         if !fragment.is_empty() && fragment[0] != b'{' {
@@ -298,15 +302,15 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Whether a last line without LF is a whole object. No beginning of an object is one.
-fn is_whole(line: &[u8]) -> bool {
+/// Whether a last line without LF is a complete object. No proper prefix of an object is one.
+fn is_complete_object(line: &[u8]) -> bool {
     line.trim_ascii_end().ends_with(b"}") && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_ok()
 }
 
 impl Context {
     /// Checks that an op follows the previous one.
     #[inline]
-    fn follow(&mut self, op: &Op) -> Result<(), String> {
+    fn check_next(&mut self, op: &Op) -> Result<(), String> {
         if op.index != self.index {
             return Err(self.out_of_sequence(op.index));
         }
@@ -314,7 +318,7 @@ impl Context {
             return Err(format!("time goes back from {} to {} ns; it must never decrease", self.time, op.time));
         }
         if self.ids.are_checked() {
-            self.ids.follow(op, &self.names)?;
+            self.ids.check_next(op, &self.names)?;
         }
         self.index += 1;
         self.time = op.time;
@@ -332,13 +336,13 @@ impl Context {
         match self.table.find(name) {
             Some(node) => Ok(node),
             None if self.header.is_none() || name.is_empty() => self.add(name),
-            None => Err(format!("unknown node {}; {}", excerpt(name.as_bytes()), self.known())),
+            None => Err(format!("unknown node {}; {}", excerpt(name.as_bytes()), self.describe_known_nodes())),
         }
     }
 
     /// Lists the nodes of the header for an error.
-    fn known(&self) -> String {
-        let first: Vec<&str> = self.names.iter().map(|(_, name)| name).take(NAMED).collect();
+    fn describe_known_nodes(&self) -> String {
+        let first: Vec<&str> = self.names.iter().map(|(_, name)| name).take(LISTED_NODES_MAX).collect();
         let more = self.names.len() - first.len();
         let shown = excerpt(first.join(", ").as_bytes());
         if more > 0 {
@@ -349,7 +353,7 @@ impl Context {
     }
 
     fn add(&mut self, name: &str) -> Result<Node, String> {
-        let unfit = match name {
+        let problem = match name {
             "" => Some("a node's name is empty".to_owned()),
             "nemesis" => Some("a node can't be called nemesis: that is the process that injects faults".to_owned()),
             _ if name.len() > NAME_MAX => {
@@ -357,23 +361,23 @@ impl Context {
             }
             _ => None,
         };
-        if let Some(unfit) = unfit {
-            return Err(unfit);
+        if let Some(problem) = problem {
+            return Err(problem);
         }
         let node = self.names.push(name).ok_or("a history can have at most 65,536 nodes")?;
         self.table.insert(name, node);
         Ok(node)
     }
 
-    /// Takes the header.
-    fn begin(&mut self, header: Header) -> Result<(), String> {
+    /// Records the header, and adds its nodes.
+    fn set_header(&mut self, header: Header) -> Result<(), String> {
         for name in &header.nodes {
             if self.table.find(name).is_some() {
                 return Err(format!("the first line lists {} twice", excerpt(name.as_bytes())));
             }
             self.add(name)?;
         }
-        self.has_own_requests = header.checker.is_some();
+        self.has_custom_requests = header.checker.is_some();
         self.ids.has_checksum = header.checksum.is_some();
         self.header = Some(header);
         Ok(())

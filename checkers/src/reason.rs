@@ -1,4 +1,4 @@
-//! Reasons: why a run has no verdict. Programs decide on the variant, and [`Outcome`] gets the sentence.
+//! The reasons why a run is inconclusive. Programs decide on the variant, and [`Outcome`] gets the sentence.
 //!
 //! A `why` is a text for people, and may change between releases.
 //!
@@ -45,9 +45,9 @@ pub enum Reason {
     },
     /// A fault that the user requested had no effect.
     NoEffect {
-        /// Its name or class, as requested.
+        /// The fault's name or class, as requested.
         fault: String,
-        /// What became of it; may be empty.
+        /// What became of the fault; may be empty.
         why: String,
     },
     /// No fault hit a server while one of the system's own tests was using it.
@@ -71,12 +71,13 @@ pub enum Reason {
     },
     /// The history ends early, or the run was interrupted.
     CutShort {
-        /// How it ended.
+        /// How the history ended.
         why: String,
     },
-    /// Something leaves the whole run open: the system did not recover, a change of members did not finish, or the history is ambiguous.
+    /// Something leaves the whole run open: the system did not recover, a change of members did not finish, or the
+    /// history is ambiguous.
     Unresolved {
-        /// What it is.
+        /// What is unresolved.
         why: String,
     },
     /// The history can't decide a property, for any other cause. It may hide a violation.

@@ -1,13 +1,13 @@
-//! How gossip spreads: whether more messages missed a node than chance explains.
+//! Tests whether more gossip messages missed a node than chance explains.
 //!
-//! Gossip does not promise that every node gets a message. It promises this: the sender, and every node on first receipt,
-//! forwards the message to `fanout` other nodes, chosen uniformly at random. This fixes how many messages should miss a node. So
-//! we judge the agreement of gossip statistically, with a one-sided test against the exact distribution for this number of nodes
-//! and this fanout. It is violated if chance would produce such a run with a probability below 10^-9. (Demers et al. 1987; the
-//! lectures, "Broadcast algorithms", third attempt.)
+//! Gossip does not promise that every node gets a message. It promises this: the sender, and every node on first
+//! receipt, forwards the message to `fanout` other nodes, chosen uniformly at random. This fixes how many messages
+//! should miss a node. So we judge the agreement of gossip statistically, with a one-sided test against the exact
+//! distribution for this number of nodes and this fanout. It is violated if chance would produce such a run with a
+//! probability below 10^-9. (Demers et al. 1987; the lectures, "Broadcast algorithms", third attempt.)
 //!
-//! Only messages that met no crash and no link fault count ([`crate::ledger::calm`]). All arithmetic uses integers and rounds
-//! probabilities up, so that rounding never blames a correct system.
+//! Only messages that no crash and no link fault affected count ([`crate::ledger::fault_free`]). All arithmetic uses
+//! integers and rounds probabilities up, so that rounding never blames a correct system.
 
 use crate::ledger::messages::Id;
 use crate::property::{Close, Ending};
@@ -43,7 +43,7 @@ pub fn spread(end: &Ending<'_>, fanout: u32) -> Spread {
         return Spread::Disturbed("the members changed, and the chances hold only for a fixed group".to_owned());
     }
     let (messages, missed) = counts(end);
-    if messages < MESSAGES_MIN && !end.ledger.faults.calm.is_unbroken() {
+    if messages < MESSAGES_MIN && !end.ledger.faults.fault_free.is_unbroken() {
         let needed = format!("it takes {MESSAGES_MIN} messages that met no fault to tell a mistake from bad luck");
         return Spread::Disturbed(format!("{needed}, and this run has {messages}"));
     }
@@ -62,10 +62,11 @@ pub fn spread(end: &Ending<'_>, fanout: u32) -> Spread {
     Spread::Implausible(missed, sentence)
 }
 
-/// How many messages met no fault, and how many of them missed a node.
+/// How many messages no fault affected, and how many of them missed a node.
 fn counts(end: &Ending<'_>) -> (u64, u64) {
-    let (mut messages, mut missed) = (0, 0);
-    for at in end.ledger.faults.calm.stretches(end.ledger.messages.len()).into_iter().flatten() {
+    let mut messages = 0;
+    let mut missed = 0;
+    for at in end.ledger.faults.fault_free.undisturbed_messages(end.ledger.messages.len()).into_iter().flatten() {
         let id = Id(at as u32);
         let has = |node| end.ledger.nodes.get(node).ever(id);
         if messages < MESSAGES_MAX && has(end.ledger.messages.get(id).sender) {
@@ -78,8 +79,9 @@ fn counts(end: &Ending<'_>) -> (u64, u64) {
 
 /// The probability that a message misses at least one of `nodes`, in fixed point, rounded up.
 ///
-/// We let the nodes that have the message forward it one after the other, and draw their targets one by one. At each draw, all
-/// other nodes that were not drawn yet are equally likely, so only the number of nodes that still lack the message matters.
+/// We let the nodes that have the message forward it one after the other, and draw their targets one by one. At each
+/// draw, all other nodes that were not drawn yet are equally likely, so only the number of nodes that still lack the
+/// message matters.
 fn chance_to_miss(nodes: usize, fanout: usize) -> u128 {
     let others = nodes.saturating_sub(1);
     // By the number of nodes that lack the message.
@@ -102,7 +104,8 @@ fn chance_to_miss(nodes: usize, fanout: usize) -> u128 {
 /// down.
 fn draw(chances: &mut [u128], left: u128) {
     for lacking in 0..chances.len() {
-        let (stays, comes) = (chances[lacking], chances.get(lacking + 1).copied().unwrap_or(0));
+        let stays = chances[lacking];
+        let comes = chances.get(lacking + 1).copied().unwrap_or(0);
         if stays > 0 || comes > 0 {
             let lacking_before = lacking as u128 + 1;
             chances[lacking] = stays * left.saturating_sub(lacking as u128) / left + comes * lacking_before / left;
@@ -113,11 +116,12 @@ fn draw(chances: &mut [u128], left: u128) {
 /// Whether chance would miss `missed` or more of `messages` at least once in [`ODDS`] runs, if each is missed with
 /// probability `miss`.
 ///
-/// We compute each term of the binomial distribution from its neighbour, relative to the greatest term. Terms that favour the
-/// system are rounded up, the others down.
+/// We compute each term of the binomial distribution from its neighbour, relative to the greatest term. Terms that
+/// favour the system are rounded up, the others down.
 fn is_plausible(messages: u64, missed: u64, miss: u128) -> bool {
     assert!(missed <= messages && messages <= MESSAGES_MAX, "no more are counted");
-    let (n, x) = (u128::from(messages), u128::from(missed));
+    let n = u128::from(messages);
+    let x = u128::from(missed);
     if n * miss >= x * ONE {
         // No more than expected.
         return true;
@@ -143,7 +147,9 @@ fn ratio(n: u128, at: u128, miss: u128) -> u128 {
 
 /// The terms up to and including the greatest one, rounded down.
 fn below(n: u128, mode: u128, miss: u128) -> u128 {
-    let (mut sum, mut term, mut at) = (TOP, TOP, mode);
+    let mut sum = TOP;
+    let mut term = TOP;
+    let mut at = mode;
     while at > 0 && term > 0 {
         at -= 1;
         let ratio = (((at + 1) * (ONE - miss)) << RATIO_BITS) / ((n - at) * miss);
@@ -155,7 +161,9 @@ fn below(n: u128, mode: u128, miss: u128) -> u128 {
 
 /// The terms beyond the greatest one, rounded down.
 fn above(n: u128, mode: u128, miss: u128) -> u128 {
-    let (mut sum, mut term, mut at) = (0, TOP, mode);
+    let mut sum = 0;
+    let mut term = TOP;
+    let mut at = mode;
     while at < n && term > 0 {
         term = (term * ratio(n, at, miss)) >> RATIO_BITS;
         at += 1;
@@ -166,7 +174,9 @@ fn above(n: u128, mode: u128, miss: u128) -> u128 {
 
 /// The terms from `x` on, which is beyond the greatest one, rounded up.
 fn tail(n: u128, x: u128, mode: u128, miss: u128) -> u128 {
-    let (mut sum, mut term, mut at) = (0, TOP, mode);
+    let mut sum = 0;
+    let mut term = TOP;
+    let mut at = mode;
     while at < n && term > 1 {
         if at >= x {
             sum += term;
@@ -221,7 +231,8 @@ mod tests {
         let each = pairs[0].len();
         let all = each.pow(nodes as u32);
         let misses = (0..all).filter(|choice| {
-            let (mut reached, mut waiting) = (vec![false; nodes], vec![0]);
+            let mut reached = vec![false; nodes];
+            let mut waiting = vec![0];
             reached[0] = true;
             while let Some(node) = waiting.pop() {
                 let (a, b) = pairs[node][choice / each.pow(node as u32) % each];

@@ -1,4 +1,4 @@
-//! What a verdict says of latencies, losses and availability.
+//! A verdict's statistics on latencies, losses and availability.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Typed steps: what the steps of a witness mean, for programs. The sentences of a [`Witness`] are for people, and may change.
+//! Typed steps: what the steps of a witness mean, for programs. The sentences of a [`Witness`] are for people, and may
+//! change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub struct TypedVerdict {
     pub has_changing_nodes: bool,
     /// The nodes that stayed down although they had to be up.
     pub down: DownNodes,
-    /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this too.
+    /// Why a promise is unknown, if its checker failed or could not read a reply. A run with a violation can have this
+    /// too.
     pub checker_error: Option<String>,
     pub(crate) order_form: OrderForm,
     /// What the history's demand still waits for, if it has one that has not ended.
@@ -49,9 +51,10 @@ pub(crate) enum OrderForm {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DownNodes {
-    /// For the name of each, the index of the op that began its last life.
+    /// For the name of each, the index of the op that began its last incarnation.
     pub last_starts: BTreeMap<String, u64>,
-    /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed them.
+    /// The broken promises about deliveries, final reads and leaders that would have no violation if a fault had killed
+    /// them.
     pub properties: Vec<String>,
     /// For each node that has restarted and acknowledged a write since its latest crash: the time of that write, in ns.
     pub back_since_ns: BTreeMap<String, u64>,
@@ -65,7 +68,8 @@ pub struct TypedSteps {
     pub(crate) message_ids: BTreeMap<Message, String>,
 }
 
-/// What a witness says about a group of messages, or a test, an assertion or a program that has failed. Empty for all other witnesses.
+/// What a witness says about a group of messages, or a test, an assertion or a program that has failed. Empty for all
+/// other witnesses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Details {
@@ -97,7 +101,7 @@ pub struct TypedStep {
     pub subjects: Vec<Subject>,
 }
 
-/// Who took a step.
+/// The actor of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Actor<'a> {
@@ -126,7 +130,7 @@ pub enum Action {
     Other,
 }
 
-/// Something that a witness speaks of.
+/// Something that a witness mentions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subject {
@@ -153,7 +157,7 @@ impl TypedVerdict {
         self.verdict.properties.iter().flat_map(|property| &property.witnesses).zip(&self.steps)
     }
 
-    /// The typed steps of one of its witnesses.
+    /// The typed steps of one of the verdict's witnesses.
     pub fn steps_of(&self, witness: &Witness) -> Option<&TypedSteps> {
         // The witness itself is the quickest to find, and no other can be mistaken for it.
         if let Some((_, steps)) = self.witnesses().find(|(known, _)| std::ptr::eq(*known, witness)) {
@@ -207,7 +211,7 @@ impl FromIterator<TypedStep> for TypedSteps {
 }
 
 impl TypedStep {
-    /// What an op says by itself.
+    /// The typed step for an op, from the op alone.
     pub fn of(op: &Op) -> Self {
         let (action, subject) = match (op.process, &op.event) {
             (_, Event::Broadcast(message)) => (Action::Broadcasts(*message), None),
@@ -230,7 +234,7 @@ impl TypedStep {
 }
 
 impl Step {
-    /// Its process.
+    /// The client, node or nemesis that acted.
     pub fn actor(&self) -> Actor<'_> {
         match (self.process.as_str(), self.process.strip_prefix("client ").map(str::parse)) {
             ("nemesis", _) => Actor::Nemesis,

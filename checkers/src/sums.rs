@@ -1,7 +1,8 @@
 //! Subset sums: which sums a selection of numbers can have.
 //!
-//! For small numbers, each sum is one bit, and adding a number shifts the bits. If that takes too long, we accept every multiple
-//! of the common divisor between the least and the greatest sum. This may accept too many sums, but never too few.
+//! For small numbers, each sum is one bit, and adding a number shifts the bits. If that takes too long, we accept every
+//! multiple of the common divisor between the least and the greatest sum. This may accept too many sums, but never too
+//! few.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,9 @@ impl Sums {
         // Starting from the least sum, leaving out a negative number is the same as adding its absolute value.
         let steps: Vec<u128> = each()
             .filter(|(number, _)| *number != 0)
-            .flat_map(|(number, count)| halves(count.unsigned_abs()).map(move |half| half * number.unsigned_abs()))
+            .flat_map(|(number, count)| {
+                binary_parts(count.unsigned_abs()).map(move |half| half * number.unsigned_abs())
+            })
             .map(|step| step / divisor.unsigned_abs())
             .collect();
         let words = steps.iter().sum::<u128>() / 64 + 1;
@@ -63,7 +66,7 @@ impl Sums {
 }
 
 /// Numbers whose subset sums are exactly 0 to `count`: 1, 2, 4, ..., and the rest.
-fn halves(count: u128) -> impl Iterator<Item = u128> {
+fn binary_parts(count: u128) -> impl Iterator<Item = u128> {
     let mut left = count;
     let mut next = 1;
     std::iter::from_fn(move || {
@@ -76,7 +79,8 @@ fn halves(count: u128) -> impl Iterator<Item = u128> {
 
 /// Adds an optional `step` to every sum.
 fn add(bits: &mut [u64], step: usize) {
-    let (words, rest) = (step / 64, step % 64);
+    let words = step / 64;
+    let rest = step % 64;
     for at in (words..bits.len()).rev() {
         let low = if rest > 0 && at > words { bits[at - words - 1] >> (64 - rest) } else { 0 };
         bits[at] |= bits[at - words] << rest | low;

@@ -1,6 +1,6 @@
 //! The table of checkers: every property, in the order of the reports.
 //!
-//! To add one: a file in `properties/`, and a line in `table/`.
+//! To add one: a file in `properties/`, and a row in `table/`.
 
 mod feed;
 mod of_clients;
@@ -18,11 +18,11 @@ pub use crate::compat::Kind;
 /// The property that only a history in virtual time can show.
 pub const COMMIT_ON_QUORUM: &str = "commit-on-quorum";
 
-/// One line of the table.
+/// A property's entry in the table.
 pub struct Checker {
     /// The property's name in files.
     pub name: &'static str,
-    /// What can break it.
+    /// What can violate the property.
     pub kind: PropertyKind,
     /// The definition, in words.
     pub definition: &'static str,
@@ -30,19 +30,20 @@ pub struct Checker {
     pub source: &'static str,
     /// What `exercised` counts: the occasions on which the property could have failed.
     pub exercise: &'static str,
-    /// The events without which it can't hold.
+    /// The events without which the property can't hold.
     pub(crate) feed: Feed,
     /// Starts a checker on a new history, for this form of FIFO order.
     pub(crate) start: fn(FifoGaps) -> Box<dyn Property>,
 }
 
 impl Checker {
-    /// The report of nodes that feeds it, such as `deliver` or `leader`; `None` if other events do.
+    /// The `f` of the nodes' report that the checker needs, such as `deliver` or `leader`; `None` if it needs other
+    /// events.
     pub fn report(&self) -> Option<&'static str> {
         self.feed.report()
     }
 
-    /// The events that feed it, in words.
+    /// Describes the events that the checker needs.
     pub fn events(&self) -> String {
         self.feed.events()
     }
@@ -53,19 +54,19 @@ pub fn find(name: &str) -> Option<&'static Checker> {
     CHECKERS.iter().find(|checker| checker.name == name)
 }
 
-/// What can break a property.
+/// What can violate a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PropertyKind {
-    /// A bad event breaks it. That is a proof, whatever comes later.
+    /// A bad event violates the property. That is a proof, whatever comes later.
     Safety,
-    /// A missing good event breaks it. Judged at the `drained` line.
+    /// A missing good event violates the property. It is checked after the drain.
     Liveness,
-    /// Either.
+    /// Either can violate the property.
     Both,
 }
 
 impl PropertyKind {
-    /// The word for it.
+    /// The name of this kind.
     pub fn name(self) -> &'static str {
         match self {
             PropertyKind::Safety => "safety",
@@ -80,8 +81,8 @@ pub const CHECKERS: &[Checker] = &{
     let mut all = [const { Checker { ..OF_NODES[0] } }; OF_NODES.len() + OF_CLIENTS.len()];
     let mut at = 0;
     while at < all.len() {
-        let line = if at < OF_NODES.len() { &OF_NODES[at] } else { &OF_CLIENTS[at - OF_NODES.len()] };
-        all[at] = Checker { ..*line };
+        let row = if at < OF_NODES.len() { &OF_NODES[at] } else { &OF_CLIENTS[at - OF_NODES.len()] };
+        all[at] = Checker { ..*row };
         at += 1;
     }
     all

@@ -1,7 +1,7 @@
-//! The violations of one property: counts all and keeps a few.
+//! Counts the violations of one property, and keeps a few of them.
 //!
-//! They are kept by the sender of their message, because a promise may hold only for senders that never crashed, which is
-//! known only at the end. Consequences of earlier violations never displace first ones.
+//! Violations are kept by the sender of their message, because a promise may hold only for senders that never crashed,
+//! which is known only at the end. Consequences of earlier violations never displace independent ones.
 
 use crate::ledger::executions::SHAPES;
 use crate::op::Node;
@@ -9,41 +9,41 @@ use crate::proof::Proof;
 
 /// How many violations per property become witnesses.
 pub const KEPT: usize = 10;
-/// Among how many first violations of each sender different causes are looked for.
+/// How many independent violations of each sender are kept, to choose different causes from.
 const CANDIDATES: usize = 200;
 
 const _: () = assert!(SHAPES <= CANDIDATES);
 
-/// Whether a violation is a first one.
+/// Whether a violation is independent of earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rank {
-    /// It is.
+    /// No earlier violation explains this one.
     First,
-    /// It follows from an earlier one.
+    /// This violation follows from an earlier one.
     Consequence,
 }
 
 /// The violations of one property.
 pub struct Tally<V> {
     /// By sender: 0 means none, n + 1 is node n.
-    shelves: Vec<Shelf<V>>,
-    /// Whether its checker has chosen the witnesses itself.
+    by_sender: Vec<SenderViolations<V>>,
+    /// Whether the checker has chosen the witnesses itself.
     keeps_all: bool,
 }
 
-struct Shelf<V> {
+struct SenderViolations<V> {
     count: u64,
-    firsts: Vec<(u64, V)>,
-    rest: Vec<(u64, V)>,
+    independent: Vec<(u64, V)>,
+    consequences: Vec<(u64, V)>,
 }
 
 impl<V> Tally<V> {
-    /// No violations.
+    /// Creates an empty tally.
     pub fn new() -> Tally<V> {
-        Tally { shelves: Vec::new(), keeps_all: false }
+        Tally { by_sender: Vec::new(), keeps_all: false }
     }
 
-    /// The same, for up to [`SHAPES`] violations that all become witnesses.
+    /// Creates an empty tally for up to [`SHAPES`] violations that all become witnesses.
     pub fn keeping_all() -> Tally<V> {
         Tally { keeps_all: true, ..Tally::new() }
     }
@@ -51,27 +51,27 @@ impl<V> Tally<V> {
     /// Counts a violation about a message of `sender`, and keeps it if it is among the first few by `order`.
     pub fn add(&mut self, sender: Option<Node>, rank: Rank, order: u64, violation: impl FnOnce() -> V) {
         let at = sender.map_or(0, |node| node.at() + 1);
-        if at >= self.shelves.len() {
-            self.shelves.resize_with(at + 1, Shelf::new);
+        if at >= self.by_sender.len() {
+            self.by_sender.resize_with(at + 1, SenderViolations::new);
         }
-        let shelf = &mut self.shelves[at];
-        shelf.count += 1;
-        let (kept, most) = match rank {
-            Rank::First => (&mut shelf.firsts, CANDIDATES),
-            Rank::Consequence => (&mut shelf.rest, KEPT),
+        let violations = &mut self.by_sender[at];
+        violations.count += 1;
+        let (kept, limit) = match rank {
+            Rank::First => (&mut violations.independent, CANDIDATES),
+            Rank::Consequence => (&mut violations.consequences, KEPT),
         };
-        if kept.len() < most || kept.last().is_some_and(|(last, _)| order < *last) {
+        if kept.len() < limit || kept.last().is_some_and(|(last, _)| order < *last) {
             let at = kept.partition_point(|(earlier, _)| *earlier <= order);
             kept.insert(at, (order, violation()));
-            kept.truncate(most);
+            kept.truncate(limit);
         }
     }
 
     /// Adds all violations of another tally.
     pub fn merge(&mut self, other: Tally<V>) {
-        for (at, shelf) in other.shelves.into_iter().enumerate().filter(|(_, shelf)| shelf.count > 0) {
-            let unkept = shelf.count - (shelf.firsts.len() + shelf.rest.len()) as u64;
-            for (rank, kept) in [(Rank::First, shelf.firsts), (Rank::Consequence, shelf.rest)] {
+        for (at, violations) in other.by_sender.into_iter().enumerate().filter(|(_, violations)| violations.count > 0) {
+            let unkept = violations.count - (violations.independent.len() + violations.consequences.len()) as u64;
+            for (rank, kept) in [(Rank::First, violations.independent), (Rank::Consequence, violations.consequences)] {
                 for (order, violation) in kept {
                     self.add(sender(at), rank, order, || violation);
                 }
@@ -82,27 +82,36 @@ impl<V> Tally<V> {
 
     /// Counts more violations like one that has been added.
     pub fn count_more(&mut self, sender: Option<Node>, more: u64) {
-        self.shelves[sender.map_or(0, |node| node.at() + 1)].count += more;
+        self.by_sender[sender.map_or(0, |node| node.at() + 1)].count += more;
     }
 
     /// The kept violations about messages of this sender, mutable.
     pub fn kept_mut(&mut self, sender: Node) -> impl Iterator<Item = &mut V> {
-        let shelf = self.shelves.get_mut(sender.at() + 1);
-        shelf.into_iter().flat_map(|s| s.firsts.iter_mut().chain(&mut s.rest)).map(|(_, v)| v)
+        let violations = self.by_sender.get_mut(sender.at() + 1);
+        violations
+            .into_iter()
+            .flat_map(|kept| kept.independent.iter_mut().chain(&mut kept.consequences))
+            .map(|(_, v)| v)
     }
 
     /// Converts every kept violation.
-    pub fn map<W>(self, mut turn: impl FnMut(V) -> W) -> Tally<W> {
-        let mut each = |kept: Vec<(u64, V)>| kept.into_iter().map(|(order, v)| (order, turn(v))).collect();
-        let shelves = self.shelves.into_iter();
-        let shelves = shelves.map(|s| Shelf { count: s.count, firsts: each(s.firsts), rest: each(s.rest) }).collect();
-        Tally { shelves, keeps_all: self.keeps_all }
+    pub fn map<W>(self, mut convert: impl FnMut(V) -> W) -> Tally<W> {
+        let mut each = |kept: Vec<(u64, V)>| kept.into_iter().map(|(order, v)| (order, convert(v))).collect();
+        let by_sender = self.by_sender.into_iter();
+        let by_sender = by_sender
+            .map(|old| SenderViolations {
+                count: old.count,
+                independent: each(old.independent),
+                consequences: each(old.consequences),
+            })
+            .collect();
+        Tally { by_sender, keeps_all: self.keeps_all }
     }
 
     /// The number of violations about messages of senders for which `counts` returns true.
     pub fn count(&self, counts: impl Fn(Option<Node>) -> bool) -> u64 {
-        let shelves = self.shelves.iter().enumerate();
-        shelves.filter(|(at, _)| counts(sender(*at))).map(|(_, shelf)| shelf.count).sum()
+        let by_sender = self.by_sender.iter().enumerate();
+        by_sender.filter(|(at, _)| counts(sender(*at))).map(|(_, violations)| violations.count).sum()
     }
 
     /// The first few violations about messages of these senders, in order, each with its sender. If there is not enough
@@ -110,45 +119,47 @@ impl<V> Tally<V> {
     fn into_chosen(
         self,
         counts: impl Fn(Option<Node>) -> bool,
-        choose: impl Fn(&mut Listed<V>, &mut Listed<V>),
+        choose: impl Fn(&mut Ranked<V>, &mut Ranked<V>),
     ) -> Vec<(Option<Node>, V)> {
-        let (is_crowded, most) =
+        let (is_crowded, limit) =
             if self.keeps_all { (false, SHAPES) } else { (self.count(&counts) > KEPT as u64, KEPT) };
-        let shelves = self.shelves.into_iter().enumerate().map(|(at, shelf)| (sender(at), shelf));
-        let (mut kept, mut rest) = (Vec::new(), Vec::new());
-        for (sender, shelf) in shelves.filter(|(sender, _)| counts(*sender)) {
-            kept.extend(shelf.firsts.into_iter().map(|(order, v)| (order, (sender, v))));
-            rest.extend(shelf.rest.into_iter().map(|(order, v)| (order, (sender, v))));
+        let by_sender = self.by_sender.into_iter().enumerate().map(|(at, violations)| (sender(at), violations));
+        let mut kept = Vec::new();
+        let mut consequences = Vec::new();
+        for (sender, violations) in by_sender.filter(|(sender, _)| counts(*sender)) {
+            kept.extend(violations.independent.into_iter().map(|(order, v)| (order, (sender, v))));
+            consequences.extend(violations.consequences.into_iter().map(|(order, v)| (order, (sender, v))));
         }
         kept.sort_by_key(|(order, _)| *order);
-        rest.sort_by_key(|(order, _)| *order);
+        consequences.sort_by_key(|(order, _)| *order);
         if is_crowded {
-            choose(&mut kept, &mut rest);
+            choose(&mut kept, &mut consequences);
         }
-        kept.truncate(most);
-        rest.truncate(most - kept.len());
-        kept.extend(rest);
+        kept.truncate(limit);
+        consequences.truncate(limit - kept.len());
+        kept.extend(consequences);
         kept.sort_by_key(|(order, _)| *order);
         kept.into_iter().map(|(_, violation)| violation).collect()
     }
 }
 
 /// Violations with their order and their senders.
-type Listed<V> = Vec<(u64, (Option<Node>, V))>;
+type Ranked<V> = Vec<(u64, (Option<Node>, V))>;
 
 impl Tally<Proof> {
-    /// The first few, chosen so that a frequent cause hides no other. If there is no room for all, each cause is kept once, and each
-    /// shape comes before the second cause of any.
+    /// The first few violations, chosen so that a frequent cause hides no other. If there is no room for all, each
+    /// cause is kept once, and each shape comes before the second cause of any.
     pub(crate) fn into_causes(self, counts: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, Proof)> {
-        self.into_chosen(counts, |firsts, rest| {
-            let (mut causes, mut shapes) = (Vec::new(), Vec::new());
-            let have_room = firsts.len() <= KEPT;
-            firsts.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()) || have_room);
-            rest.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
-            let (mut leading, mut others): (Listed<Proof>, _) =
-                std::mem::take(firsts).into_iter().partition(|(_, (_, proof))| is_new(&mut shapes, proof.shape));
+        self.into_chosen(counts, |independent, consequences| {
+            let mut causes = Vec::new();
+            let mut shapes = Vec::new();
+            let have_room = independent.len() <= KEPT;
+            independent.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()) || have_room);
+            consequences.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
+            let (mut leading, mut others): (Ranked<Proof>, _) =
+                std::mem::take(independent).into_iter().partition(|(_, (_, proof))| is_new(&mut shapes, proof.shape));
             leading.append(&mut others);
-            *firsts = leading;
+            *independent = leading;
         })
     }
 }
@@ -160,14 +171,15 @@ fn is_new<T: PartialEq>(known: &mut Vec<T>, value: T) -> bool {
     is_new
 }
 
-impl<V> Shelf<V> {
-    fn new() -> Shelf<V> {
-        Shelf { count: 0, firsts: Vec::new(), rest: Vec::new() }
+impl<V> SenderViolations<V> {
+    fn new() -> SenderViolations<V> {
+        SenderViolations { count: 0, independent: Vec::new(), consequences: Vec::new() }
     }
 }
 
-fn sender(shelf: usize) -> Option<Node> {
-    shelf.checked_sub(1).map(|at| Node(at as u16))
+/// The sender whose violations are at this index of `by_sender`.
+fn sender(index: usize) -> Option<Node> {
+    index.checked_sub(1).map(|at| Node(at as u16))
 }
 
 #[cfg(test)]

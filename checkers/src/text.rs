@@ -1,4 +1,4 @@
-//! Values and texts of a history, shortened for a sentence.
+//! Shortens and quotes the values and texts of a history for a sentence.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -54,7 +54,7 @@ pub fn seconds(ns: u64) -> String {
     format!("{:.1} s", ns as f64 / 1e9)
 }
 
-/// A text of a history as the shape of a violation. A system has few of them, and they live as long as the process does.
+/// Interns a text of a history, for use as the shape of a violation. A system has few shapes, so they are never freed.
 pub fn interned(text: &str) -> &'static str {
     static KNOWN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let text: String = text.chars().take(200).collect();

@@ -1,6 +1,6 @@
 //! Why a checker can't decide its property. `judge/outcome.rs` turns this into a reason for the whole run.
 
-/// The answer of a checker that can't decide.
+/// Why a checker can't decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
     pub kind: UnknownKind,
@@ -8,7 +8,7 @@ pub struct Unknown {
     pub why: String,
 }
 
-/// The causes that commands tell apart. The first five may only mean that the run tested too little.
+/// The causes that commands distinguish. The first five may only mean that the run tested too little.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnknownKind {
     /// No client sent the kind of request that the property is about.
@@ -34,7 +34,7 @@ impl Unknown {
 }
 
 impl UnknownKind {
-    /// An answer of this kind.
+    /// An [`Unknown`] of this kind.
     pub fn because(self, why: impl Into<String>) -> Unknown {
         Unknown { kind: self, why: why.into() }
     }

@@ -8,15 +8,15 @@ use crate::statistics::Statistics;
 /// The format version of `verdict.json`.
 pub const FORMAT: u32 = 1;
 
-/// Three-valued, worst last.
+/// Whether a property held. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Judgement {
-    /// It held.
+    /// The property held.
     Valid,
-    /// The history cannot decide it; the reason is beside it.
+    /// The history can't decide the property. The verdict has the reason.
     Unknown,
-    /// It was violated; the witnesses prove it.
+    /// The property was violated, as the witnesses prove.
     Invalid,
 }
 
@@ -26,7 +26,8 @@ pub enum Judgement {
 pub enum Standing {
     /// Promised, and its condition held: a violation is a bug.
     Promised,
-    /// Promised, but not in force in this run; the string says why (`n2, the sender of m4, crashed`; `outside the model: ...`).
+    /// Promised, but not in force in this run; the string says why (`n2, the sender of m4, crashed`; `outside the
+    /// model: ...`).
     NotInForce(String),
     /// Not promised: classified only.
     NotPromised,
@@ -39,7 +40,7 @@ pub struct PropertyVerdict {
     pub property: String,
     /// The promised condition, if it was promised or required.
     pub promised: Option<Condition>,
-    /// Whether it counts for the run's outcome.
+    /// Whether the property counts for the run's outcome.
     pub standing: Standing,
     /// The judgement. It counts for the run if the standing is `Promised`.
     pub judgement: Judgement,
@@ -49,7 +50,7 @@ pub struct PropertyVerdict {
     pub exercised: u64,
     /// The total number of violations.
     pub violations: u64,
-    /// The first few of them, in the order of the history.
+    /// The first few violations, in the order of the history.
     pub witnesses: Vec<Witness>,
 }
 
@@ -80,7 +81,7 @@ pub struct Bar {
     pub client: u32,
     /// The name of the node.
     pub node: String,
-    /// What it did: `write 3`, `read 2`, `cas 3 to 4`.
+    /// What the operation did: `write 3`, `read 2`, `cas 3 to 4`.
     pub what: String,
     /// When the request was sent, ns since the run began.
     pub begin_ns: u64,
@@ -101,9 +102,9 @@ pub struct Step {
     pub time: u64,
     /// The process: `n1`, `client 3`, `nemesis`.
     pub process: String,
-    /// What it did: `broadcasts m17`, `delivers m17`, `exits`.
+    /// What the process did: `broadcasts m17`, `delivers m17`, `exits`.
     pub what: String,
-    /// Why it matters here: `n3 has not delivered m17 yet`.
+    /// Why the op matters here: `n3 has not delivered m17 yet`.
     pub fact: String,
 }
 
@@ -131,7 +132,8 @@ pub struct Verdict {
     pub system: String,
     /// The outcome.
     pub outcome: Outcome,
-    /// The strongest isolation levels that this history is consistent with; without transactions, the strongest broadcast models.
+    /// The strongest isolation levels that this history is consistent with; without transactions, the strongest
+    /// broadcast models.
     pub classification: Vec<String>,
     /// Every property, in the order of the table of checkers.
     pub properties: Vec<PropertyVerdict>,
@@ -170,8 +172,8 @@ impl Verdict {
     }
 }
 
-/// How long the service took to recover from a kind of fault: until a request from after the fault had completed at all running
-/// nodes, or was acknowledged if that says as much.
+/// How long the service took to recover from a kind of fault: until a request from after the fault had completed at all
+/// running nodes, or was acknowledged if that says as much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recoveries {
     /// Faults with a recovery.

@@ -1,4 +1,4 @@
-//! Describes a client's request to an object, and its reply, for a step of a witness.
+//! Describes an op for a step of a witness: a client's request, its reply, or a node's part in an election.
 
 use serde_json::Value;
 
@@ -111,7 +111,7 @@ fn request(Other { f, value }: &Other, node: &str, json: impl Fn(&str) -> String
     })
 }
 
-/// A request without words of its own: `asks n1: transfer amount 3, from 0, to 1`.
+/// Describes a request that has no wording of its own: `asks n1: transfer amount 3, from 0, to 1`.
 pub fn of_any_request(kind: Kind, Other { f, value }: &Other) -> String {
     let node = value.get("node").and_then(Value::as_str).unwrap_or("a node");
     let fields =

@@ -1,7 +1,8 @@
-//! Recovers the typed reasons of a plain [`Verdict`] from its sentences, for stored files and for the predicates of earlier releases.
+//! Recovers the typed reasons of a plain [`Verdict`] from its sentences, for stored files and for the predicates of
+//! earlier releases.
 //!
-//! The phrases are copies on purpose: they have to keep matching what earlier releases wrote. If a sentence is reworded, add its new
-//! form here.
+//! The phrases are copies on purpose: they have to keep matching what earlier releases wrote. If a sentence is
+//! reworded, add its new form here.
 
 use crate::reason::Reason;
 use crate::verdict::{Outcome, Verdict};
@@ -18,7 +19,6 @@ impl Verdict {
     /// The reasons of a verdict that was read from a file, recovered from its sentences. For a history at hand, use
     /// [`TypedVerdict::reasons`](crate::steps::TypedVerdict::reasons).
     pub fn parse_reasons(&self) -> Vec<Reason> {
-        // `bites` counts the faults that had an effect.
         let has_faults = !self.counts.bites.is_empty();
         match &self.outcome {
             Outcome::Clean | Outcome::Violation => Vec::new(),
@@ -29,7 +29,8 @@ impl Verdict {
         }
     }
 
-    /// Whether the run is inconclusive only because too few requests were answered, or because none of its faults had an effect.
+    /// Whether the run is inconclusive only because too few requests were answered, or because none of its faults had
+    /// an effect.
     #[deprecated(note = "use `TypedVerdict::reasons`")]
     pub fn is_hardly_tested(&self) -> bool {
         self.is_inconclusive_only_by(is_hardly_tested)
@@ -63,8 +64,8 @@ impl Verdict {
         })
     }
 
-    /// Whether the run is inconclusive only because it tested too little: it lacks answers, effects of faults, or a kind of
-    /// request that a property needs.
+    /// Whether the run is inconclusive only because it tested too little: it lacks answers, effects of faults, or a
+    /// kind of request that a property needs.
     #[deprecated(note = "use `TypedVerdict::reasons`")]
     pub fn only_lacks_coverage(&self) -> bool {
         self.is_inconclusive_only_by(|reason| {

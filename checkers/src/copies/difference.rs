@@ -1,4 +1,4 @@
-//! Finds the first place in which two long values differ, so that a witness does not cut both before it.
+//! Finds the first position at which two long values differ, so that a witness does not cut both before it.
 
 use std::fmt;
 
@@ -7,9 +7,9 @@ use serde_json::Value;
 use crate::text::shortened;
 
 /// How many equal characters are shown before the first one that differs.
-const CONTEXT: usize = 6;
+const CONTEXT_CHARS: usize = 6;
 
-/// The way from a value to one place within it. It is displayed as `.users[17].name`.
+/// The path from a value to a position within it. It is displayed as `.users[17].name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DifferencePath {
@@ -25,7 +25,7 @@ enum Step {
 }
 
 impl DifferencePath {
-    /// The first place in which two values differ.
+    /// The path to the first position at which two values differ.
     pub fn between(mut one: &Value, mut other: &Value) -> Self {
         let mut path = Self::default();
         while let Some(step) = Step::first_differing(one, other) {
@@ -38,12 +38,12 @@ impl DifferencePath {
 
         if let (Value::String(one), Value::String(other)) = (one, other) {
             let equal = one.chars().zip(other.chars()).take_while(|(left, right)| left == right).count();
-            path.skipped = if equal > 2 * CONTEXT { equal - CONTEXT } else { 0 };
+            path.skipped = if equal > 2 * CONTEXT_CHARS { equal - CONTEXT_CHARS } else { 0 };
         }
         path
     }
 
-    /// What a value has in this place; `None` if it has no such place.
+    /// What a value has at this path; `None` if the path does not exist in it.
     pub fn follow(&self, value: &Value) -> Option<Value> {
         Some(match self.steps.iter().try_fold(value, |value, step| step.take(value))? {
             Value::String(text) if self.skipped > 0 => {

@@ -1,12 +1,8 @@
 //! Decides when replicas that differ are a violation of `replicas-agree`, and when one may merely be lagging.
 //!
-//! In each *round*, every node reports its *copy* of each *part* (such as a shard) that it holds: the *state*, the
-//! *members* that should hold the part, and optionally its *position* in the part's log. A node is *excused* if a disk
-//! fault allows it to stop working.
-//!
-//! The rules look at a *window*: the latest rounds, which cover the time to agree. Two nodes must have disagreed about
-//! a part in all of them, and neither may have shown any sign of catching up, in any part. A replica may restore one
-//! part after the other, or apply its log in bursts, or long after it has received it.
+//! The rules look at a window of the latest [`Round`]s, which cover the time to agree. Two nodes must have disagreed
+//! about a part in all of them, and neither may have shown any sign of catching up, in any part. A replica may restore
+//! one part after the other, or apply its log in bursts, or long after it has received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +34,7 @@ pub(crate) struct Disagreement {
 }
 
 /// One node's copies of a part in the rounds of the window, as far as they differ from those of another node.
-struct Track<'a> {
+struct CopySeries<'a> {
     /// For each round, the members and the differing fields; `None` without the part.
     contents: Vec<Option<Content<'a>>>,
     positions: Vec<&'a Value>,
@@ -64,21 +60,21 @@ pub(super) fn disagreements(window: &[Round], parts: &[&str]) -> Vec<Disagreemen
     }
 
     let nodes = always_answering(window);
-    let idle = Vec::from_iter(nodes.iter().copied().filter(|node| !is_catching_up(window, &nodes, node)));
+    let not_catching_up = Vec::from_iter(nodes.iter().copied().filter(|node| !is_catching_up(window, &nodes, node)));
 
     // Of all pairs that disagree about a part, report the one whose shape is declared first.
-    let mut found = Vec::new();
+    let mut violations = Vec::new();
     for part in parts {
-        let pairs = idle.iter().flat_map(|one| idle.iter().map(move |other| [*one, *other]));
+        let pairs = not_catching_up.iter().flat_map(|one| not_catching_up.iter().map(move |other| [*one, *other]));
         let shapes =
             pairs.filter(|[one, other]| one != other).filter_map(|pair| Some((shape(window, part, pair)?, pair)));
-        found.extend(shapes.min().map(|(shape, pair)| Disagreement {
+        violations.extend(shapes.min().map(|(shape, pair)| Disagreement {
             part: (*part).to_owned(),
             shape,
             nodes: pair.map(str::to_owned),
         }));
     }
-    found
+    violations
 }
 
 /// Whether no node is catching up.
@@ -87,15 +83,15 @@ pub(super) fn is_quiet(window: &[Round]) -> bool {
     !nodes.iter().any(|node| is_catching_up(window, &nodes, node))
 }
 
-/// Why a part does not agree in the last round, in words.
-pub(super) fn objection(window: &[Round], part: &str) -> String {
+/// Describes why a part does not agree in the last round.
+pub(super) fn describe_difference(window: &[Round], part: &str) -> String {
     let last = window.last().expect("there has been a round");
     // The holders are the nodes with a copy, except excused ones whose position no other node shares.
     let holders = last.holders(part);
     let name = shortened(part);
     let Some((first_node, first)) = holders.first() else { return format!("no node holds {name}") };
 
-    // Waiting would not explain these two, so they get no remark about catching up.
+    // Waiting would not explain these two cases, so they get no note about catching up.
     if let Some((node, copy)) = holders.iter().find(|(node, copy)| !copy.members.contains(*node)) {
         let members = listed(copy.members.iter().map(|member| shortened(member)).collect());
         return format!("{node} holds {name}, but is not among its members ({members})");
@@ -169,21 +165,21 @@ fn shape(window: &[Round], part: &str, [one, other]: [&str; 2]) -> Option<Shape>
     }
 
     let copies = Vec::from_iter(window.iter().filter_map(|round| round.copy(one, part).zip(round.copy(other, part))));
-    if copies.iter().all(|(own, theirs)| own.members != theirs.members) {
+    if copies.iter().all(|(ours, theirs)| ours.members != theirs.members) {
         return are_correct.then_some(Shape::Members);
     }
-    if copies.iter().any(|(own, theirs)| own.state == theirs.state) {
+    if copies.iter().any(|(ours, theirs)| ours.state == theirs.state) {
         return None;
     }
 
     // The states differed in every round. They have diverged if lag can't explain that.
-    let [own, theirs] = Track::pair(window, part, [one, other]);
-    let diverges_at_rest = own.has_constant_content() && theirs.has_constant_content() && own.has_met(&theirs);
-    if diverges_at_rest || own.diverges_while_changing(&theirs) {
+    let [ours, theirs] = CopySeries::pair(window, part, [one, other]);
+    let diverges_at_rest = ours.has_constant_content() && theirs.has_constant_content() && ours.neither_lags(&theirs);
+    if diverges_at_rest || ours.diverges_while_changing(&theirs) {
         return Some(Shape::Diverged);
     }
 
-    let is_stuck = theirs.has_constant_content() && !theirs.has_changed_position() && !theirs.is_ahead_of(&own);
+    let is_stuck = theirs.has_constant_content() && !theirs.has_changed_position() && !theirs.is_ahead_of(&ours);
     (are_correct && is_stuck).then_some(Shape::Stuck)
 }
 
@@ -200,14 +196,14 @@ fn is_catching_up(window: &[Round], nodes: &[&str], node: &str) -> bool {
         .filter(|part| window.iter().any(|round| round.copy(node, part) != window[0].copy(node, part)));
     changed.any(|part| {
         nodes.iter().filter(|other| **other != node).any(|other| {
-            let [own, theirs] = Track::pair(window, part, [node, other]);
-            own.approaches(&theirs)
+            let [ours, theirs] = CopySeries::pair(window, part, [node, other]);
+            ours.approaches(&theirs)
         })
     })
 }
 
-impl<'a> Track<'a> {
-    /// The tracks of two nodes. Fields that are equal in each round are left out, so a clock in the state is no sign of
+impl<'a> CopySeries<'a> {
+    /// The series of two nodes. Fields that are equal in each round are left out, so a clock in the state is no sign of
     /// progress.
     fn pair(window: &'a [Round], part: &str, nodes: [&str; 2]) -> [Self; 2] {
         let mut names = BTreeSet::new();
@@ -242,14 +238,14 @@ impl<'a> Track<'a> {
     }
 
     fn is_ahead_of(&self, other: &Self) -> bool {
-        self.last_integer_position().zip(other.last_integer_position()).is_some_and(|(own, theirs)| own > theirs)
+        self.last_integer_position().zip(other.last_integer_position()).is_some_and(|(ours, theirs)| ours > theirs)
     }
 
     /// The rounds in which both had the same position.
-    fn rounds_level_with(&self, other: &Self) -> impl Iterator<Item = usize> {
-        let is_level =
+    fn rounds_at_same_position(&self, other: &Self) -> impl Iterator<Item = usize> {
+        let is_same_position =
             |round: &usize| !self.positions[*round].is_null() && self.positions[*round] == other.positions[*round];
-        (0..self.positions.len()).filter(is_level)
+        (0..self.positions.len()).filter(is_same_position)
     }
 
     /// Whether this node had, by the middle of the window, reached the position at which the other one began.
@@ -257,13 +253,13 @@ impl<'a> Track<'a> {
     /// twice.
     fn has_reached(&self, other: &Self) -> bool {
         match self.integer_position(self.positions.len() / 2).zip(other.integer_position(0)) {
-            Some((own, theirs)) => own >= theirs,
-            None => self.rounds_level_with(other).count() >= 2,
+            Some((ours, theirs)) => ours >= theirs,
+            None => self.rounds_at_same_position(other).count() >= 2,
         }
     }
 
     /// Whether each node has reached the other's first position, so that neither lags.
-    fn has_met(&self, other: &Self) -> bool {
+    fn neither_lags(&self, other: &Self) -> bool {
         self.has_reached(other) && other.has_reached(self)
     }
 
@@ -271,9 +267,9 @@ impl<'a> Track<'a> {
     /// applying its log.
     fn diverges_while_changing(&self, other: &Self) -> bool {
         // Content that the other node had in any round suggests lag, so there must be none.
-        let level = Vec::from_iter(self.rounds_level_with(other).map(|round| self.positions[round]));
-        [self, other].into_iter().all(|track| !track.has_constant_content() && track.changes_only_with_position())
-            && level.iter().any(|position| *position != level[0])
+        let shared_positions = Vec::from_iter(self.rounds_at_same_position(other).map(|round| self.positions[round]));
+        [self, other].into_iter().all(|series| !series.has_constant_content() && series.changes_only_with_position())
+            && shared_positions.iter().any(|position| *position != shared_positions[0])
             && self.contents.iter().all(|content| !other.contents.contains(content))
     }
 

@@ -1,14 +1,11 @@
 //! Parses the EDN and JSON forms that contain no others: words, numbers, strings and characters. Jepsen's histories are
 //! imported this way, with every form mapped to a JSON value.
-//!
-//! `Parser::at` is the cursor, and `rest()` the input from there on. `classes` has flags for each byte; `ENDS` marks
-//! those that end a word in the dialect being parsed.
 
 use std::borrow::Cow;
 
 use serde_json::{Number, Value};
 
-use super::{Dialect, ENDS, Parser};
+use super::{Dialect, ENDS_WORD, Parser};
 use crate::excerpt::excerpt;
 use crate::ledger::reads::whole;
 
@@ -27,7 +24,8 @@ impl<'a> Parser<'a> {
     #[inline(always)]
     pub(super) fn word_bytes(&mut self) -> &'a [u8] {
         let rest = self.rest();
-        let length = rest.iter().position(|byte| self.classes[usize::from(*byte)] & ENDS != 0).unwrap_or(rest.len());
+        let length =
+            rest.iter().position(|byte| self.classes[usize::from(*byte)] & ENDS_WORD != 0).unwrap_or(rest.len());
         self.at += length;
         &rest[..length]
     }
@@ -40,7 +38,7 @@ impl<'a> Parser<'a> {
         for (length, byte) in rest.iter().take(19).enumerate() {
             match byte.wrapping_sub(b'0') {
                 digit @ 0..=9 => number = number * 10 + u64::from(digit),
-                _ if length == 0 || self.classes[usize::from(*byte)] & ENDS == 0 => break,
+                _ if length == 0 || self.classes[usize::from(*byte)] & ENDS_WORD == 0 => break,
                 _ => {
                     self.at += length;
                     return Some(number);
@@ -221,6 +219,6 @@ fn number(word: &str) -> Option<Value> {
         return Some(Value::from(word));
     }
     // Databases return whole numbers as decimals too: `100M`.
-    let whole = decimal.and_then(|decimal| decimal.parse::<i64>().ok()).map(Number::from);
-    whole.or_else(|| Number::from_f64(decimal.unwrap_or(word).parse().ok()?)).map(Value::Number)
+    let integer = decimal.and_then(|decimal| decimal.parse::<i64>().ok()).map(Number::from);
+    integer.or_else(|| Number::from_f64(decimal.unwrap_or(word).parse().ok()?)).map(Value::Number)
 }

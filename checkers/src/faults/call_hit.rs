@@ -15,7 +15,7 @@ pub struct CallHit<N = String> {
     pub to: N,
     /// The server's port.
     pub port: u16,
-    /// The name under which the fault met the call.
+    /// The name under which the fault matched the call.
     pub name: String,
     /// The call's full name, if that differs.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,11 +1,13 @@
-//! How long a fault of its disk lets a node stop or crash. The checker and the conductor both follow this rule.
+//! Decides for how long a fault of its disk lets a node stop or crash. The checker and the conductor both follow this
+//! rule.
 //!
 //! ```text
 //! Healthy --a call fails--> Failed --a start after the last error has ended--> Restarted --it serves--> Served
 //! Served --its files are intact--> Healthy
 //! ```
 //!
-//! A process that got an error may be in any state. A new process only inherits the files, so it has no excuse if they are intact.
+//! A process that got an error may be in any state. A new process only inherits the files, so it has no excuse if they
+//! are intact.
 
 /// The op with which a disk reports that its failed calls have left no file incomplete.
 pub const FILES_INTACT: &str = "files-intact";

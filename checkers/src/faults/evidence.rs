@@ -1,4 +1,5 @@
-//! What the completion of a fault adds to its op: one struct for each family. Fields are written in their order here.
+//! The evidence that the completion of a fault adds to its op: one struct for each family. Fields are written in their
+//! order here.
 //!
 //! A disk or a clock describes its own evidence, so that stays JSON.
 
@@ -74,7 +75,7 @@ pub struct CrashEvidence {
 #[serde(default)]
 #[non_exhaustive]
 pub struct RestartEvidence {
-    /// The number of the node's new life.
+    /// The number of the node's new incarnation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<u32>,
     /// How long the node took to get ready.
@@ -93,10 +94,10 @@ pub struct LinkEvidence {
     /// The messages that a cut blocked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked: Option<PerLink<u64>>,
-    /// The messages that any other fault affected.
+    /// The hits: how many messages any other fault affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bites: Option<PerLink<u64>>,
-    /// How long the affected messages were held.
+    /// The queueing delay of the affected messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residence: Option<PerLink<Delays>>,
     /// When a flap cut its links, since the run began.

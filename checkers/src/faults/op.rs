@@ -60,7 +60,7 @@ pub struct FaultOp {
     pub on: Option<String>,
 }
 
-/// The ops of the nemesis that readers tell apart.
+/// The ops of the nemesis that readers distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultKind {
@@ -92,7 +92,7 @@ pub enum FaultKind {
     VersionChange,
     /// The step of a fault that starts a node again.
     Restart,
-    /// All faults have been lifted.
+    /// All faults have been healed.
     Heal,
     /// The nodes that the heal left out come back.
     Return,
@@ -162,7 +162,8 @@ impl FaultOp {
         Value::Object(fields)
     }
 
-    /// The kind of this op. Other tools use `join` or `upgrade` for faults of their own, so changes need their class too.
+    /// The kind of this op. Other tools use `join` or `upgrade` for faults of their own, so changes need their class
+    /// too.
     pub fn kind(&self) -> FaultKind {
         match (self.f.as_str(), self.class.as_deref()) {
             ("kill", _) => FaultKind::Kill,
@@ -198,12 +199,12 @@ impl FaultOp {
 }
 
 impl FaultKind {
-    /// Whether such an op is a fault, as opposed to the end of one or a line about the run.
+    /// Whether an op of this kind is a fault, as opposed to the end of one or a line about the run.
     pub fn is_fault(self) -> bool {
         !matches!(self, Self::Resume | Self::Restart | Self::Heal | Self::Return | Self::Run)
     }
 
-    /// Whether such a fault changes the members or a version. The result outlasts the fault.
+    /// Whether a fault of this kind changes the members or a version. The result outlasts the fault.
     pub fn is_change(self) -> bool {
         matches!(self, Self::Leave | Self::Join | Self::Replace | Self::VersionChange)
     }

@@ -1,8 +1,10 @@
-//! When each fault of a history was in force, and whether it had an effect.
+//! Tracks when each fault of a history was in force, and whether it had an effect.
 //!
-//! A fault begins with its `invoke`. It ends with its completion, or at the latest with the `heal`. There are two exceptions:
+//! A fault begins with its `invoke`. It ends with its completion, or at the latest with the `heal`. There are two
+//! exceptions:
 //!
-//! - The completion of a pause only says whether the node stopped. The pause ends with its `resume`, or with the node's life.
+//! - The completion of a pause only says whether the node stopped. The pause ends with its `resume`, or with the node's
+//!   incarnation.
 //! - The partition around the nodes that the heal leaves out has no completion. It ends when they `return`.
 //!
 //! Being in force excuses a system, but only an effect earns it an OK. So the two are reported separately.
@@ -41,17 +43,17 @@ pub struct Moment {
 pub struct FaultInterval {
     /// The id of the fault.
     pub id: u64,
-    /// The `f` of its `invoke`.
+    /// The `f` of the fault's `invoke`.
     pub f: String,
-    /// The kind of its `invoke`.
+    /// The kind of the fault's `invoke`.
     pub kind: FaultKind,
-    /// Its node, if it hits a single one.
+    /// The fault's node, if it hits a single one.
     pub node: Option<String>,
     /// The name of an action.
     pub action: Option<String>,
-    /// Its aim.
+    /// The fault's aim.
     pub on: Option<String>,
-    /// The line of its `invoke`.
+    /// The line of the fault's `invoke`.
     pub began: Moment,
     /// The line at which a paused node was sent SIGCONT.
     pub resumed: Option<Moment>,
@@ -94,11 +96,11 @@ pub enum FaultChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EndedBy {
-    /// Its own completion.
+    /// The fault's own completion.
     Completion,
     /// The completion of a `resume`.
     Resume,
-    /// The end of a paused node's life.
+    /// The end of a paused node's incarnation.
     Exit,
     /// The `heal`, or the `return` of the nodes that it left out.
     Heal,

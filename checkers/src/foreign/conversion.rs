@@ -1,4 +1,4 @@
-//! The second reading of a foreign history: writes it in temblor's format, and counts what is skipped.
+//! The second pass over a foreign history: writes it in temblor's format, and counts the skipped requests.
 //!
 //! A request is translated when it completes, so the ops after its invocation wait until then.
 
@@ -7,10 +7,10 @@ use std::io::{Read, Write};
 
 use serde_json::{Map, Value, json};
 
+use super::first_pass::{Candidate, FirstPass};
 use super::models::Setup;
 use super::op::JepsenOp;
-use super::requests::{NAMED, Paired, Request};
-use super::survey::{Candidate, Survey};
+use super::requests::{FIRST_NAMED_CLIENT, Paired, Request};
 use super::syntax::Ops;
 use super::translation::{Line, Translation, put};
 use super::{ImportError, Imported, Reading, Skipped};
@@ -19,8 +19,8 @@ use crate::op::Kind;
 use crate::property::listed;
 use crate::text::shortened;
 
-/// Where there are no times, ns between two ops.
-const STEP: u64 = 1_000_000;
+/// The time between two ops, if the file has no times.
+const OP_INTERVAL_NS: u64 = 1_000_000;
 /// A first time above this is a date, not the time since the test began.
 const DATE_MIN: u64 = 1_000_000_000_000;
 /// How many kinds of skipped requests to name.
@@ -40,16 +40,16 @@ const HOUSEKEEPING: [&str; 11] = [
     "list_committed_offsets",
 ];
 
-/// A history on its way.
+/// The state of the second pass.
 struct Conversion<'a, W> {
-    survey: Survey,
-    chosen: Candidate,
+    first_pass: FirstPass,
+    candidate: Candidate,
     setup: Setup,
     out: &'a mut W,
-    /// Room for one line.
+    /// A reusable buffer for one output line.
     buffer: Vec<u8>,
     /// The ops from position `written` on.
-    waiting: VecDeque<Slot>,
+    waiting: VecDeque<PendingOp>,
     written: u64,
     time: u64,
     /// Whether an invocation has an earlier time than an op before it.
@@ -60,25 +60,25 @@ struct Conversion<'a, W> {
     skipped: BTreeMap<(bool, String), u64>,
 }
 
-/// The place of one op of the file.
-struct Slot {
+/// An op of the file that is waiting to be written.
+struct PendingOp {
     line: u64,
     time: u64,
-    /// `None` while its request is open.
+    /// The op's translation; `None` while its request is open.
     lines: Option<Vec<Line>>,
 }
 
 /// Writes the ops to `out`.
 pub fn convert(
     mut ops: Ops<impl Read>,
-    survey: Survey,
-    (chosen, setup): (Candidate, Setup),
+    first_pass: FirstPass,
+    (candidate, setup): (Candidate, Setup),
     out: &mut impl Write,
 ) -> Result<Imported, ImportError> {
     let (buffer, waiting, lines, skipped) = Default::default();
     let mut conversion = Conversion {
-        survey,
-        chosen,
+        first_pass,
+        candidate,
         setup,
         out,
         buffer,
@@ -90,12 +90,12 @@ pub fn convert(
         skipped,
     };
     conversion.write(1, 0, &[conversion.header()])?;
-    let mut last = 1;
+    let mut last_line = 1;
     while let Some(mut op) = ops.next()? {
-        last = op.line;
-        conversion.take(&mut op)?;
+        last_line = op.line;
+        conversion.convert_op(&mut op)?;
     }
-    conversion.finish(last)
+    conversion.finish(last_line)
 }
 
 impl<W: Write> Conversion<'_, W> {
@@ -103,37 +103,41 @@ impl<W: Write> Conversion<'_, W> {
         let Setup { subject, nodes, promises, initially, observes_refusals, .. } = &self.setup;
         let promises: Map<String, Value> = promises.iter().map(|name| ((*name).to_owned(), "always".into())).collect();
         let value = json!({
-            "format": FORMAT, "system": format!("{subject}, from {}", self.survey.source()), "nodes": nodes,
+            "format": FORMAT, "system": format!("{subject}, from {}", self.first_pass.source()), "nodes": nodes,
             "crashes": "stop", "faulty_max": 0, "ok": "taken", "promises": promises, "initially": initially,
             "refusals": if *observes_refusals { "observe" } else { "ignore" },
         });
         Line::of_nemesis(Kind::Info, "run", &value)
     }
 
-    fn take(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
-        let origin = self.survey.first_time.filter(|first| *first > DATE_MIN).unwrap_or(0);
+    /// Translates an op, and writes all ops that no longer wait for an open request.
+    fn convert_op(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
+        let origin = self.first_pass.first_time.filter(|first| *first > DATE_MIN).unwrap_or(0);
         let is_early = op.kind == Kind::Invoke && op.time.is_some_and(|time| time.saturating_sub(origin) < self.time);
         self.is_unsorted |= is_early;
-        self.time = match (op.time, self.survey.first_time) {
-            (_, None) => self.time + STEP,
+        self.time = match (op.time, self.first_pass.first_time) {
+            (_, None) => self.time + OP_INTERVAL_NS,
             (time, _) => self.time.max(time.unwrap_or(0).saturating_sub(origin)),
         };
-        let (at, line) = (self.written + self.waiting.len() as u64, op.line);
+
+        let position = self.written + self.waiting.len() as u64;
+        let line = op.line;
         let lines = if op.is_of_nemesis() {
-            Some(self.survey.nemesis.translate(op, &self.setup.nodes))
+            Some(self.first_pass.nemesis.translate(op, &self.setup.nodes))
         } else {
-            match self.survey.pairing.take(op, at)? {
+            match self.first_pass.pairing.pair(op, position)? {
                 Paired::Begins => None,
-                Paired::Ends(request) => Some(self.request(&request, at)?),
+                Paired::Ends(request) => Some(self.complete_request(&request, position)?),
                 Paired::Stray => {
                     self.skip(false, "`fail` or `info` without a request".to_owned());
                     Some(Vec::new())
                 }
             }
         };
-        self.waiting.push_back(Slot { line, time: self.time, lines });
+
+        self.waiting.push_back(PendingOp { line, time: self.time, lines });
         while self.waiting.front().is_some_and(|slot| slot.lines.is_some()) {
-            let Slot { line, time, lines } = self.waiting.pop_front().expect("there is a first one");
+            let PendingOp { line, time, lines } = self.waiting.pop_front().expect("there is a first one");
             self.written += 1;
             self.write(line, time, &lines.unwrap_or_default())?;
         }
@@ -141,26 +145,28 @@ impl<W: Write> Conversion<'_, W> {
     }
 
     /// Translates a request whose last op is at this position. Returns the lines for that op.
-    fn request(&mut self, request: &Request, at: u64) -> Result<Vec<Line>, ImportError> {
-        let Translation { mut opening, closing, skipped } = self.translated(request)?;
+    fn complete_request(&mut self, request: &Request, position: u64) -> Result<Vec<Line>, ImportError> {
+        let Translation { mut invocation, completion, skipped } = self.translate_or_skip(request)?;
         if let Some(why) = skipped {
             self.skip(false, format!("`{}` {why}", request.f));
         }
-        if request.begin < at {
-            self.waiting[(request.begin - self.written) as usize].lines = Some(opening);
-            return Ok(closing);
+        if request.begin < position {
+            self.waiting[(request.begin - self.written) as usize].lines = Some(invocation);
+            return Ok(completion);
         }
-        if request.end == at {
-            opening.extend(closing);
+        if request.end == position {
+            invocation.extend(completion);
         }
-        Ok(opening)
+        Ok(invocation)
     }
 
-    fn translated(&mut self, request: &Request) -> Result<Translation, ImportError> {
-        let is_known = self.chosen.row.has(&request.f);
+    /// Asks the model to translate a request, or skips the request if the model can't.
+    fn translate_or_skip(&mut self, request: &Request) -> Result<Translation, ImportError> {
+        let is_known = self.candidate.row.has(&request.f);
         if is_known && !request.is_abridged {
-            return self.chosen.model.translate(request).map_err(|why| ImportError::at(request.line, why));
+            return self.candidate.model.translate(request).map_err(|why| ImportError::at(request.line, why));
         }
+
         let (matters, why) = match request.outcome {
             _ if HOUSEKEEPING.contains(&request.f.as_str()) => (false, "that changes no data"),
             Kind::Fail => (false, "that failed"),
@@ -182,12 +188,13 @@ impl<W: Write> Conversion<'_, W> {
 
     fn write(&mut self, line: u64, time: u64, lines: &[Line]) -> Result<(), ImportError> {
         for Line { client, text } in lines {
-            let (mut out, index) = (std::mem::take(&mut self.buffer), self.lines.len() as u64);
+            let index = self.lines.len() as u64;
+            let mut out = std::mem::take(&mut self.buffer);
             out.clear();
             put(&mut out, "{\"index\":", &index);
             put(&mut out, ",\"time\":", &time);
             match client {
-                Some(client) => put(&mut out, ",\"process\":", &self.number(*client)),
+                Some(client) => put(&mut out, ",\"process\":", &self.client_number(*client)),
                 None => out.extend_from_slice(b",\"process\":\"nemesis\""),
             }
             [b",", &text[..], b"}\n"].into_iter().for_each(|part| out.extend_from_slice(part));
@@ -199,48 +206,59 @@ impl<W: Write> Conversion<'_, W> {
     }
 
     /// The number of a client in the output. Those without a number follow the others.
-    fn number(&self, client: u32) -> u32 {
-        client.checked_sub(NAMED).map_or(client, |nth| (self.survey.highest_client + 1).saturating_add(nth))
+    fn client_number(&self, client: u32) -> u32 {
+        client
+            .checked_sub(FIRST_NAMED_CLIENT)
+            .map_or(client, |nth| (self.first_pass.highest_client + 1).saturating_add(nth))
     }
 
-    fn finish(mut self, last: u64) -> Result<Imported, ImportError> {
+    /// Ends the open faults, and writes the model's last lines and the `drained` op.
+    fn finish(mut self, last_line: u64) -> Result<Imported, ImportError> {
         if !self.waiting.is_empty() {
             return Err(ImportError::of_file("the file changed while it was read".to_owned()));
         }
-        if let Some(structures) = self.chosen.model.structures().filter(|_| self.setup.is_guessed) {
+        if self.setup.is_guessed
+            && let Some(structures) = self.candidate.model.structures()
+        {
             structures.check(self.setup.model)?;
         }
-        let healed = self.survey.nemesis.finish();
-        self.write(last, self.time, &healed)?;
-        if let Some((line, lines)) = self.chosen.model.finish() {
+
+        let healed = self.first_pass.nemesis.finish();
+        self.write(last_line, self.time, &healed)?;
+        if let Some((line, lines)) = self.candidate.model.finish() {
             self.write(line, self.time, &lines)?;
         }
+
         let reading = self.reading();
         let skipped = reading.skipped.iter().filter(|skipped| skipped.matters).map(ToString::to_string);
         let skipped = Some(listed(skipped.collect())).filter(|skipped| !skipped.is_empty());
         let doubt = skipped.map(|skipped| format!("temblor skipped {skipped}"));
-        let guess = self.setup.guess.take().or_else(|| self.chosen.model.doubt());
-        let value = json!({ "doubt": doubt, "unsettled": self.setup.unsettled, "guess": guess });
-        if !self.survey.facts.is_torn {
-            self.write(last, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
+        let guess = self.setup.guess.take().or_else(|| self.candidate.model.doubt());
+        let value = json!({ "doubt": doubt, "unsettled": self.setup.why_no_final_reads, "guess": guess });
+        if !self.first_pass.facts.is_torn {
+            self.write(last_line, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
         }
-        Ok(Imported { reading: Some(reading), lines: self.lines, has_times: self.survey.first_time.is_some() })
+        Ok(Imported { reading: Some(reading), lines: self.lines, has_times: self.first_pass.first_time.is_some() })
     }
 
+    /// Collects the assumptions and the skipped requests.
     fn reading(&mut self) -> Reading {
         let mut assumed = std::mem::take(&mut self.setup.assumed);
-        let names = self.survey.pairing.names.iter();
+        let names = self.first_pass.pairing.names.iter();
         let names: Vec<String> =
-            names.map(|(name, n)| format!("{} is client {}", shortened(name), self.number(*n))).collect();
-        assumed.extend((!names.is_empty()).then(|| format!("process {}", listed(names))));
-        if self.is_unsorted && !self.survey.facts.is_log {
+            names.map(|(name, n)| format!("{} is client {}", shortened(name), self.client_number(*n))).collect();
+        if !names.is_empty() {
+            assumed.push(format!("process {}", listed(names)));
+        }
+        if self.is_unsorted && !self.first_pass.facts.is_log {
             assumed.push("the ops happened in the order of their lines, though some of their times differ".to_owned());
         }
-        if !self.survey.pairing.has_invocations && self.lines.len() > 2 {
+        if !self.first_pass.pairing.has_invocations && self.lines.len() > 2 {
             assumed.push("the file has no invocations, so each request begins in the line of its reply".to_owned());
         }
-        if !self.survey.facts.is_log && self.survey.ops > 0 && self.survey.facts.others > 0 {
-            self.skipped.insert((false, "a line without an op".to_owned()), self.survey.facts.others);
+
+        if !self.first_pass.facts.is_log && self.first_pass.ops > 0 && self.first_pass.facts.other_lines > 0 {
+            self.skipped.insert((false, "a line without an op".to_owned()), self.first_pass.facts.other_lines);
         }
         let skipped = std::mem::take(&mut self.skipped).into_iter().rev();
         let skipped = skipped.map(|((matters, what), count)| Skipped { count, what, matters }).collect();

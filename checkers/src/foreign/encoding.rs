@@ -1,17 +1,17 @@
-//! Text as editors and shells save it: with a byte order mark, or in UTF-16.
+//! Decodes text that an editor or a shell has saved with a byte order mark, or in UTF-16.
 
 use std::io::{self, Read};
 
 /// The number of bytes to decode at a time.
-const PIECE: u64 = 1 << 16;
+const CHUNK_BYTES: u64 = 1 << 16;
 
 /// A text in UTF-8 without a byte order mark, whatever it was saved as.
 pub struct Utf8<R> {
     input: R,
     encoding: Option<Encoding>,
     /// Bytes of the input that belong to an incomplete character.
-    raw: Vec<u8>,
-    ready: io::Cursor<Vec<u8>>,
+    undecoded: Vec<u8>,
+    decoded: io::Cursor<Vec<u8>>,
 }
 
 #[derive(Clone, Copy)]
@@ -23,12 +23,13 @@ enum Encoding {
 impl<R: Read> Utf8<R> {
     /// The text of `input`. Its first bytes show the encoding.
     pub fn new(input: R) -> Self {
-        Self { input, encoding: None, raw: Vec::new(), ready: io::Cursor::default() }
+        Self { input, encoding: None, undecoded: Vec::new(), decoded: io::Cursor::default() }
     }
 
-    fn begin(&mut self) -> io::Result<Encoding> {
-        self.input.by_ref().take(4).read_to_end(&mut self.raw)?;
-        let (encoding, mark) = match self.raw[..] {
+    /// Detects the encoding from the first bytes, and skips any byte order mark.
+    fn detect_encoding(&mut self) -> io::Result<Encoding> {
+        self.input.by_ref().take(4).read_to_end(&mut self.undecoded)?;
+        let (encoding, mark) = match self.undecoded[..] {
             [0xFF, 0xFE, 0, 0] | [0, 0, 0xFE, 0xFF] => return Err(invalid("the file is in UTF-32; save it as UTF-8")),
             [0xEF, 0xBB, 0xBF, ..] => (Encoding::Utf8, 3),
             [0xFF, 0xFE, ..] => (Encoding::Utf16(u16::from_le_bytes), 2),
@@ -37,22 +38,24 @@ impl<R: Read> Utf8<R> {
             [0, 1..0x80, 0, 1..0x80] => (Encoding::Utf16(u16::from_be_bytes), 0),
             _ => (Encoding::Utf8, 0),
         };
-        self.raw.drain(..mark);
+        self.undecoded.drain(..mark);
         if let Encoding::Utf8 = encoding {
-            self.ready = io::Cursor::new(std::mem::take(&mut self.raw));
+            self.decoded = io::Cursor::new(std::mem::take(&mut self.undecoded));
         }
         Ok(*self.encoding.insert(encoding))
     }
 
     fn decode(&mut self, unit: fn([u8; 2]) -> u16) -> io::Result<()> {
-        let is_last = self.input.by_ref().take(PIECE).read_to_end(&mut self.raw)? < PIECE as usize;
-        let mut units: Vec<u16> = self.raw.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
-        // The second half of a surrogate pair is in the next piece.
+        let is_last = self.input.by_ref().take(CHUNK_BYTES).read_to_end(&mut self.undecoded)? < CHUNK_BYTES as usize;
+        let mut units: Vec<u16> = self.undecoded.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
+        // The second half of a surrogate pair is in the next chunk.
         units.pop_if(|last| !is_last && (0xD800..0xDC00).contains(last));
-        self.raw.drain(..2 * units.len());
-        let text = String::from_utf16(&units).ok().filter(|_| !is_last || self.raw.is_empty());
+        self.undecoded.drain(..2 * units.len());
+
+        let has_odd_byte = is_last && !self.undecoded.is_empty();
+        let text = if has_odd_byte { None } else { String::from_utf16(&units).ok() };
         let text = text.ok_or_else(|| invalid("the file looks like UTF-16, but contains an incomplete character"))?;
-        self.ready = io::Cursor::new(text.into_bytes());
+        self.decoded = io::Cursor::new(text.into_bytes());
         Ok(())
     }
 }
@@ -61,13 +64,13 @@ impl<R: Read> Read for Utf8<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let encoding = match self.encoding {
             Some(encoding) => encoding,
-            None => self.begin()?,
+            None => self.detect_encoding()?,
         };
-        match (self.ready.read(buffer)?, encoding) {
+        match (self.decoded.read(buffer)?, encoding) {
             (0, Encoding::Utf8) => self.input.read(buffer),
             (0, Encoding::Utf16(unit)) if !buffer.is_empty() => {
                 self.decode(unit)?;
-                self.ready.read(buffer)
+                self.decoded.read(buffer)
             }
             (count, _) => Ok(count),
         }

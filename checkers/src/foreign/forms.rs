@@ -1,4 +1,5 @@
-//! The top-level forms of a file in EDN or JSON, one at a time, each with its line. If the file is a list of ops, its items.
+//! Reads the top-level forms of an EDN or JSON file, one at a time, each with its line number. If the file is one list
+//! of ops, it reads the items of that list.
 
 use std::io::Read;
 
@@ -8,9 +9,9 @@ use crate::edn::{Dialect, Parser};
 /// The longest op, in bytes. The final read of a set may have a million elements.
 pub const FORM_MAX: usize = 16 << 20;
 /// The least number of bytes to read at a time.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// A file of forms.
+/// A reader of top-level forms.
 pub struct Forms<R> {
     input: R,
     dialect: Dialect,
@@ -20,22 +21,31 @@ pub struct Forms<R> {
     /// The line at `used`, from 1.
     line: u64,
     /// The bracket that ends the list of ops, inside such a list.
-    closing: Option<u8>,
+    closing_bracket: Option<u8>,
     /// Whether the ops so far were inside a list.
     pub is_list: bool,
 }
 
 /// What comes next in a file.
-enum Step<T> {
+enum Token<T> {
     Form(T),
-    Opens(u8),
-    Closes,
+    ListStart(u8),
+    ListEnd,
     End,
 }
 
 impl<R: Read> Forms<R> {
     pub fn new(input: R, dialect: Dialect) -> Self {
-        Self { input, dialect, buffer: Vec::new(), used: 0, is_ended: false, line: 1, closing: None, is_list: false }
+        Self {
+            input,
+            dialect,
+            buffer: Vec::new(),
+            used: 0,
+            is_ended: false,
+            line: 1,
+            closing_bracket: None,
+            is_list: false,
+        }
     }
 
     /// The next form as `parse` reads it, and its first line; `None` at the end.
@@ -48,21 +58,26 @@ impl<R: Read> Forms<R> {
             let mut parser = Parser::new(text, self.dialect);
             let skipped = parser.peek_form(0);
             let begin = parser.at;
-            let step = skipped.and_then(|next| step(&mut parser, next, self.closing, &parse));
-            let (end, lines) = (parser.at, |text: &[u8]| memchr::memchr_iter(b'\n', text).count() as u64);
-            let line = self.line + lines(&text[..begin]);
+            let token = skipped.and_then(|next_byte| next_token(&mut parser, next_byte, self.closing_bracket, &parse));
+            let end = parser.at;
+            let line = self.line + count_newlines(&text[..begin]);
+
             // Whatever touches the end of the buffer may go on after it.
             if end + 1 >= text.len() && !self.is_ended {
                 self.fill(line)?;
                 continue;
             }
-            self.line = line + lines(&text[begin..end]);
+
+            self.line = line + count_newlines(&text[begin..end]);
             self.used += end;
-            match step.map_err(|why| self.malformed(line, &why))? {
-                Step::Form(form) => return Ok(Some((line, form))),
-                Step::Opens(closing) => (self.closing, self.is_list) = (Some(closing), true),
-                Step::Closes => self.closing = None,
-                Step::End => return Ok(None),
+            match token.map_err(|why| self.malformed(line, &why))? {
+                Token::Form(form) => return Ok(Some((line, form))),
+                Token::ListStart(closing_bracket) => {
+                    self.closing_bracket = Some(closing_bracket);
+                    self.is_list = true;
+                }
+                Token::ListEnd => self.closing_bracket = None,
+                Token::End => return Ok(None),
             }
         }
     }
@@ -74,7 +89,7 @@ impl<R: Read> Forms<R> {
         if self.buffer.len() > FORM_MAX {
             return Err(ImportError::at(line, format!("no op ends within {FORM_MAX} bytes")));
         }
-        let wanted = self.buffer.len().min(FORM_MAX - self.buffer.len()).max(PIECE);
+        let wanted = self.buffer.len().min(FORM_MAX - self.buffer.len()).max(CHUNK_BYTES);
         self.is_ended = self.input.by_ref().take(wanted as u64).read_to_end(&mut self.buffer)? < wanted;
         Ok(())
     }
@@ -86,29 +101,33 @@ impl<R: Read> Forms<R> {
     }
 }
 
-fn step<T>(
+fn count_newlines(text: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', text).count() as u64
+}
+
+fn next_token<T>(
     parser: &mut Parser<'_>,
     next: Option<u8>,
-    closing: Option<u8>,
+    closing_bracket: Option<u8>,
     parse: impl Fn(&mut Parser<'_>) -> Result<T, String>,
-) -> Result<Step<T>, String> {
-    match (next, closing) {
-        (None, None) => return Ok(Step::End),
+) -> Result<Token<T>, String> {
+    match (next, closing_bracket) {
+        (None, None) => return Ok(Token::End),
         (None, Some(_)) => return Err("the list of ops is not closed".to_owned()),
-        _ if next == closing => {
+        _ if next == closing_bracket => {
             parser.at += 1;
-            return Ok(Step::Closes);
+            return Ok(Token::ListEnd);
         }
         (Some(bracket @ (b'[' | b'(')), None) => {
             let before = parser.at;
             parser.at += 1;
             // Otherwise the list is an op itself: `[3 :invoke :write 4]`.
             if matches!(parser.peek(), None | Some(b'{' | b'[' | b'(' | b'#' | b']' | b')')) {
-                return Ok(Step::Opens(if bracket == b'[' { b']' } else { b')' }));
+                return Ok(Token::ListStart(if bracket == b'[' { b']' } else { b')' }));
             }
             parser.at = before;
         }
         _ => {}
     }
-    parse(parser).map(Step::Form)
+    parse(parser).map(Token::Form)
 }

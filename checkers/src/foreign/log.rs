@@ -28,7 +28,7 @@ pub const PREAMBLE_MAX: usize = 1 << 20;
 /// The most bytes from one op to the next.
 const GAP_MAX: usize = 256 << 20;
 
-/// A log or a table.
+/// A reader of the ops in a log or a table.
 pub struct Log<R> {
     input: BufReader<R>,
     /// The current line.
@@ -52,7 +52,7 @@ pub struct LogFacts {
     /// Whether the log says that the final reads began (`Waiting for recovery`), or that the run ended.
     pub is_finished: bool,
     /// The number of lines that are neither blank nor ops.
-    pub others: u64,
+    pub other_lines: u64,
     /// Whether the file ends in the middle of an op.
     pub is_torn: bool,
 }
@@ -114,10 +114,10 @@ impl<R: Read> Log<R> {
 
         // In a log, ignore ops without a prefix: the analysis at its end repeats them that way.
         let Some(row) = Row::find(&text).filter(|row| !facts.is_log || !row.prefix.is_empty()) else {
-            return facts.other_line(&text, self.has_ops).map(|()| None);
+            return facts.record_other_line(&text, self.has_ops).map(|()| None);
         };
         facts.is_log |= !row.prefix.is_empty();
-        facts.is_porcupine |= !self.has_ops && facts.others == 0 && row.prefix == PORCUPINE;
+        facts.is_porcupine |= !self.has_ops && facts.other_lines == 0 && row.prefix == PORCUPINE;
 
         // A malformed last line without a newline was torn off, which is no error.
         let op = row.op();
@@ -128,7 +128,7 @@ impl<R: Read> Log<R> {
 
 impl LogFacts {
     /// Notes what a line without an op shows. In a table, a line that only begins like an op is an error.
-    fn other_line(&mut self, text: &str, has_ops: bool) -> Result<(), String> {
+    fn record_other_line(&mut self, text: &str, has_ops: bool) -> Result<(), String> {
         let mut words = text.split_whitespace();
         let is_row = words.next().is_some_and(|word| word.parse::<u32>().is_ok())
             && words.next().is_some_and(|word| word.starts_with(':'));
@@ -139,7 +139,7 @@ impl LogFacts {
         }
 
         if !text.trim().is_empty() {
-            self.others += 1;
+            self.other_lines += 1;
         }
         if !has_ops && self.preamble.len() < PREAMBLE_MAX {
             self.preamble.push_str(text);

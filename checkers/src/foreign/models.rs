@@ -1,6 +1,7 @@
-//! The table of models: what the requests of a foreign history may mean.
+//! The table of models. A model, such as a register or a set, says what the requests of a foreign history mean and how
+//! they translate into temblor's ops.
 //!
-//! To add one: a file in `models/`, a line here, and a row in `harness/docs/jepsen.md`.
+//! To add one: a file in `models/`, a row here, and a row in `harness/docs/jepsen.md`.
 
 mod bank;
 mod counter;
@@ -18,39 +19,43 @@ use serde_json::Value;
 
 use super::options::TestOptions;
 use super::requests::Request;
-use super::translation::{Line, NODE, Translation};
+use super::translation::{DEFAULT_NODE, Line, Translation};
 use super::{ImportError, Settings};
 use register::{Layout, Registers};
 use structures::Structures;
 use transactions::Transactions;
 
-/// A model at work on one history. It only gets requests with its functions.
+/// An interpretation of one history. It only receives the requests whose functions its [`ModelRow`] lists.
+///
+/// The importer calls `scan` for each request in the first pass, then `configure` once, and then `translate` for each
+/// request in the second pass.
 pub trait Model {
-    /// Takes a request of the first reading. Returns whether its values have the model's shapes.
-    fn survey(&mut self, request: &Request) -> bool;
+    /// Collects evidence from a request in the first pass. Returns whether its values have the shapes that the model
+    /// expects.
+    fn scan(&mut self, request: &Request) -> bool;
 
-    /// Whether the requests so far make sense together. Decides between models that fit equally many.
+    /// Whether the requests so far make sense together. This breaks a tie between models that fit equally many.
     fn is_plausible(&self) -> bool {
         true
     }
 
-    /// Decides how to read and judge the history, after the first reading.
-    fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError>;
+    /// Decides how to interpret and check the history, after the first pass.
+    fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError>;
 
-    /// Translates a request of the second reading. An error says what its value should be.
+    /// Translates a request in the second pass. An error says what its value should be.
     fn translate(&mut self, request: &Request) -> Result<Translation, String>;
 
-    /// Why a guess of the model may have hidden a violation, after the second reading.
+    /// Why a guess of the model may have hidden a violation. Called after the second pass.
     fn doubt(&self) -> Option<String> {
         None
     }
 
-    /// What was written and what was read, after the second reading, if the model leaves its values open.
+    /// The structures of the written and the read values, if the model accepts any value. Called after the second pass.
     fn structures(&self) -> Option<&Structures> {
         None
     }
 
-    /// Lines after all others, and the line of the file that they stand for.
+    /// Returns the lines to append to the history, and the line of the file that they stand for.
     fn finish(&mut self) -> Option<(u64, Vec<Line>)> {
         None
     }
@@ -60,17 +65,17 @@ pub trait Model {
 pub struct Context<'a> {
     pub settings: &'a Settings,
     pub test: TestOptions,
-    /// Whether its syntax can show `:final?`. Tables and logs can't.
-    pub has_marks: bool,
+    /// Whether the file's syntax can show `:final?`. Tables and logs can't.
+    pub can_mark_final: bool,
     pub has_invocations: bool,
-    /// Whether it is a log of Maelstrom that ends before the final reads.
+    /// Whether the file is a Maelstrom log that ends before the final reads.
     pub is_unfinished: bool,
-    /// Whether it is written like Knossos's examples: one list of ops without times.
+    /// Whether the file is written like Knossos's examples: one list of ops without times.
     pub is_knossos: bool,
     pub is_porcupine: bool,
 }
 
-/// How a history is judged.
+/// How to check a history, as its model has decided.
 pub struct Setup {
     pub model: &'static str,
     /// What was tested, for the title of the verdict.
@@ -80,30 +85,30 @@ pub struct Setup {
     pub initially: Value,
     pub observes_refusals: bool,
     pub assumed: Vec<String>,
-    /// Why its last reads prove nothing, if they don't.
-    pub unsettled: Option<String>,
-    /// Why it proves nothing if it has no violation: its first value is a guess.
+    /// Why the last reads can't count as final reads, if they can't.
+    pub why_no_final_reads: Option<String>,
+    /// Why a pass would prove nothing, if the initial value is a guess.
     pub guess: Option<String>,
-    /// Whether only the shapes of its requests speak for the model.
+    /// Whether the model was inferred from the shapes of the requests alone.
     pub is_guessed: bool,
     /// The verdict of the test's own checker.
     pub was_valid: Option<bool>,
 }
 
-/// One line of the table.
+/// A model's entry in [`MODELS`].
 pub struct ModelRow {
     pub name: &'static str,
-    /// Its names in Maelstrom and elle-cli.
+    /// The model's names in Maelstrom and elle-cli.
     pub aliases: &'static [&'static str],
     pub about: &'static str,
     functions: &'static [&'static str],
-    /// Its requests, for an error.
+    /// Examples of the model's requests, for an error message.
     pub shapes: &'static str,
-    /// Whether it has one object, so that a `:key` beside the values would be overlooked.
+    /// Whether the model has one object, so that a `:key` beside the values would be overlooked.
     pub is_one_object: bool,
     promises: &'static [&'static str],
-    /// Whether it competes for a history if no model is named. The others are variants.
-    pub is_guessed: bool,
+    /// Whether the model is a candidate when the user names none. The others are variants.
+    pub is_auto_detected: bool,
     pub has_initial: bool,
     pub start: fn() -> Box<dyn Model>,
 }
@@ -116,11 +121,11 @@ const REGISTER: ModelRow = ModelRow {
     shapes: "`write 3` and `read 3`, or with a key `write [7 3]`",
     is_one_object: false,
     promises: &["linearizable"],
-    is_guessed: true,
+    is_auto_detected: true,
     has_initial: true,
     start: || Box::<Registers>::default(),
 };
-const VARIANT: ModelRow = ModelRow { aliases: &[], is_guessed: false, ..REGISTER };
+const VARIANT: ModelRow = ModelRow { aliases: &[], is_auto_detected: false, ..REGISTER };
 const OTHER: ModelRow = ModelRow { aliases: &[], has_initial: false, ..REGISTER };
 const SET: ModelRow = ModelRow {
     name: "set",
@@ -192,7 +197,7 @@ pub const MODELS: &[ModelRow] = &[
     ModelRow {
         name: "pn-counter",
         aliases: &["g-counter"],
-        is_guessed: false,
+        is_auto_detected: false,
         start: || Box::new(counter::Counter::eventual()),
         ..COUNTER
     },
@@ -223,8 +228,8 @@ pub const MODELS: &[ModelRow] = &[
         ..OTHER
     },
     TRANSACTIONS,
-    ModelRow { name: "rw-register", aliases: &["txn-rw-register"], is_guessed: false, ..TRANSACTIONS },
-    ModelRow { name: "long-fork", aliases: &[], is_guessed: false, ..TRANSACTIONS },
+    ModelRow { name: "rw-register", aliases: &["txn-rw-register"], is_auto_detected: false, ..TRANSACTIONS },
+    ModelRow { name: "long-fork", aliases: &[], is_auto_detected: false, ..TRANSACTIONS },
     ModelRow {
         name: "bank",
         about: "a bank",
@@ -260,28 +265,29 @@ impl ModelRow {
 }
 
 impl Setup {
-    /// What the table says. The model adds the rest.
+    /// The defaults from a model's row, which [`Model::configure`] then adjusts.
     pub fn of(row: &ModelRow, context: &Context<'_>) -> Setup {
         Setup {
             model: row.name,
             subject: row.about,
             promises: row.promises.to_vec(),
-            nodes: vec![NODE.to_owned()],
+            nodes: vec![DEFAULT_NODE.to_owned()],
             initially: Value::Null,
             observes_refusals: false,
             assumed: Vec::new(),
-            unsettled: None,
+            why_no_final_reads: None,
             guess: None,
             is_guessed: context.settings.model.is_none() && !context.test.is_maelstrom,
             was_valid: context.test.was_valid,
         }
     }
 
+    /// Records an assumption, to be shown to the user.
     fn assume(&mut self, clause: impl Into<String>) {
         self.assumed.push(clause.into());
     }
 
-    /// Notes that only the history itself suggests its first value, unless the test's own checker has accepted that.
+    /// Records that the initial value is a guess, unless the test's own checker accepted the history.
     fn guess_initial(&mut self, what: &str, value: &Value) {
         let flag = if value.is_string() { format!("'{value}'") } else { value.to_string() };
         let why = format!("that {what} {value} is a guess, which may hide a violation (--initial {flag} confirms it)");
@@ -304,7 +310,7 @@ fn has_only_key(value: &Value) -> bool {
 }
 
 /// The error for a value of another shape.
-fn expected(request: &Request, shape: &str, found: &Value) -> String {
+fn shape_error(request: &Request, shape: &str, found: &Value) -> String {
     let f = if request.f.is_empty() { "txn" } else { &request.f };
     format!("`{f}` needs {shape}; found {}", crate::text::excerpt(found))
 }

@@ -1,4 +1,5 @@
-//! Histories with temblor's own ops in another layout: EDN, an array, pretty-printed JSON, or ops without index and time.
+//! Converts a history that has temblor's own ops in another layout: EDN, an array, pretty-printed JSON, or ops without
+//! index and time.
 
 use std::io::{Read, Write};
 
@@ -10,29 +11,32 @@ use super::{ImportError, Imported};
 use crate::edn::{Dialect, SET};
 use crate::op::Kind;
 
-/// What only nodes report.
-const OF_NODES: [&str; 6] = ["broadcast", "deliver", "start", "exit", "leader", "follows"];
-/// Where there are no times, ns between two ops.
-const STEP: u64 = 1_000_000;
+/// The functions of ops that only nodes report.
+const NODE_FUNCTIONS: [&str; 6] = ["broadcast", "deliver", "start", "exit", "leader", "follows"];
+/// The time between two ops, if the file has no times.
+const OP_INTERVAL_NS: u64 = 1_000_000;
 
 /// Whether only temblor's format has such an op.
 pub fn is_native(op: &JepsenOp) -> bool {
     match &op.process {
         _ if op.is_of_nemesis() => op.f == "run" && op.value.is_object() || op.f == "drained",
-        Value::String(_) => op.kind == Kind::Info && OF_NODES.contains(&op.f.as_str()) && op.error.is_null(),
+        Value::String(_) => op.kind == Kind::Info && NODE_FUNCTIONS.contains(&op.f.as_str()) && op.error.is_null(),
         _ => op.kind == Kind::Invoke && op.value.get("node").is_some_and(Value::is_string),
     }
 }
 
 /// Writes the ops as JSON lines.
 pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Result<Imported, ImportError> {
-    let (mut forms, mut lines, mut time) = (Forms::new(input, dialect), Vec::new(), 0);
+    let mut forms = Forms::new(input, dialect);
+    let mut lines = Vec::new();
+    let mut time = 0;
     let mut has_times = false;
+
     while let Some((line, mut form)) = forms.next(|parser| parser.form(0))? {
         sets_to_lists(&mut form);
         if let Value::Object(fields) = form {
             has_times |= fields.contains_key("time");
-            time = fields.get("time").and_then(Value::as_u64).unwrap_or(STEP.saturating_add(time));
+            time = fields.get("time").and_then(Value::as_u64).unwrap_or(OP_INTERVAL_NS.saturating_add(time));
             let mut op = Map::from_iter([("index".to_owned(), lines.len().into()), ("time".to_owned(), time.into())]);
             op.extend(fields);
             form = Value::Object(op);
@@ -43,7 +47,7 @@ pub fn convert(input: impl Read, dialect: Dialect, out: &mut impl Write) -> Resu
     Ok(Imported { reading: None, lines, has_times })
 }
 
-/// JSON has no sets.
+/// Replaces each EDN set by a list, since JSON has no sets.
 pub fn sets_to_lists(value: &mut Value) {
     if let Some(items) = value.get_mut(SET) {
         *value = items.take();

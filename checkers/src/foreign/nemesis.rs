@@ -1,6 +1,8 @@
-//! Turns the ops of Jepsen's nemesis into faults with a beginning and an end. They are drawn, and never affect a verdict.
+//! Turns the ops of Jepsen's nemesis into faults with a beginning and an end. These appear in diagrams, and never
+//! affect a verdict.
 //!
-//! Jepsen records each action twice, before and after it. Only the name of an action says whether it begins or ends a fault.
+//! Jepsen records each action twice, before and after it. Only the name of an action says whether it begins or ends a
+//! fault.
 
 use serde_json::json;
 
@@ -9,9 +11,9 @@ use super::translation::Line;
 use crate::op::Kind;
 
 /// The first words of actions that begin a lasting fault, and of those that end one.
-const LASTING: [&str; 7] = ["kill", "crash", "pause", "partition", "isolate", "disconnect", "split"];
-const ENDING: [&str; 8] = ["stop", "heal", "resume", "restart", "recover", "reset", "connect", "fix"];
-/// These mean something else in temblor's histories.
+const LASTING_FAULT_WORDS: [&str; 7] = ["kill", "crash", "pause", "partition", "isolate", "disconnect", "split"];
+const HEAL_WORDS: [&str; 8] = ["stop", "heal", "resume", "restart", "recover", "reset", "connect", "fix"];
+/// Names that mean something else in temblor's histories.
 const RESERVED: [&str; 12] = [
     "run",
     "drained",
@@ -44,46 +46,51 @@ pub struct Nemesis {
 struct Fault {
     id: u64,
     name: String,
-    /// Whether it lasts until another action ends it.
+    /// Whether the fault lasts until another action ends it.
     is_lasting: bool,
 }
 
 impl Nemesis {
-    /// Takes an op of the first reading.
-    pub fn survey(&mut self, op: &JepsenOp) {
-        let says = |word: &str| op.value[0] == word || op.value.as_str().is_some_and(|text| text.starts_with(word));
-        self.starts_partitions |= op.f == "start" && (says("isolated") || says("Cut off"));
+    /// Records in the first pass whether `start` means a partition.
+    pub fn scan(&mut self, op: &JepsenOp) {
+        let value_starts_with =
+            |word: &str| op.value[0] == word || op.value.as_str().is_some_and(|text| text.starts_with(word));
+        self.starts_partitions |= op.f == "start" && (value_starts_with("isolated") || value_starts_with("Cut off"));
     }
 
-    /// The lines for an op of the second reading. The faults hit all `nodes`, since the file does not say which client uses which.
+    /// Translates an op in the second pass. A fault targets all `nodes`, since the file does not say which client uses
+    /// which.
     pub fn translate(&mut self, op: &JepsenOp, nodes: &[String]) -> Vec<Line> {
         let mut lines = self.end(|fault| !fault.is_lasting);
         if self.pending.take().is_some_and(|f| f == op.f) && op.kind != Kind::Invoke {
             return lines;
         }
         self.pending = Some(op.f.clone());
+
         let words: Vec<&str> = op.f.split(['-', '_']).collect();
         let others = words.iter().filter(|word| !["start", "stop"].contains(word));
         let subject = others.copied().collect::<Vec<_>>().join("-");
+
         // Jepsen's `start` begins a partition if it has no value, and restarts nodes if it names some.
         let is_down = self.open.iter().any(|fault| is_kill(&fault.name));
         let is_partition = self.starts_partitions && (op.value.is_null() || op.value[0] == "isolated");
         let restarts =
             (is_down || op.value == "all") && !is_partition && ["", "node", "db"].contains(&subject.as_str());
-        let ended: &dyn Fn(&Fault) -> bool = match (words[0], words[words.len() - 1]) {
+
+        let is_healed: &dyn Fn(&Fault) -> bool = match (words[0], words[words.len() - 1]) {
             ("start", _) if restarts || self.is_open(&format!("kill-{subject}")) => &|fault| is_kill(&fault.name),
             ("restart", _) => &|fault| is_kill(&fault.name),
             ("resume", _) => &|fault| fault.name.starts_with("pause"),
             ("stop", _) | (_, "stop") if !subject.is_empty() => &|fault| fault.name.contains(&subject),
             ("reset", _) => &|fault| fault.name.contains(words[words.len() - 1]),
-            (first, _) if ENDING.contains(&first) => &|_| true,
+            (first, _) if HEAL_WORDS.contains(&first) => &|_| true,
             (first, last) => {
-                let is_lasting = first == "start" || last == "start" || LASTING.contains(&first);
+                let is_lasting = first == "start" || last == "start" || LASTING_FAULT_WORDS.contains(&first);
                 lines.extend(self.begin(&subject, is_lasting, nodes));
                 return lines;
             }
         };
-        lines.extend(self.end(ended));
+        lines.extend(self.end(is_healed));
         lines
     }
 
@@ -108,6 +115,7 @@ impl Nemesis {
         if self.is_open(&name) || self.open.len() == OPEN_MAX {
             return None;
         }
+
         self.count += 1;
         let value = json!({ "id": self.count, "class": name, "nodes": nodes });
         let line = Line::of_nemesis(Kind::Invoke, &name, &value);
@@ -116,7 +124,8 @@ impl Nemesis {
     }
 
     fn end(&mut self, ends: impl Fn(&Fault) -> bool) -> Vec<Line> {
-        let line = |of: Fault| Line::of_nemesis(Kind::Ok, &of.name, &json!({ "id": of.id, "class": of.name }));
+        let line =
+            |fault: Fault| Line::of_nemesis(Kind::Ok, &fault.name, &json!({ "id": fault.id, "class": fault.name }));
         self.open.extract_if(.., |fault| ends(fault)).map(line).collect()
     }
 }

@@ -1,5 +1,4 @@
-//! An op as Jepsen records it, and its parser for EDN or JSON. This is the first step in importing another tool's
-//! history. `Parser::form(depth)` parses any one value, and turns keywords into strings.
+//! An op as Jepsen records it, and its parser for EDN or JSON.
 
 use serde_json::Value;
 
@@ -31,7 +30,7 @@ pub struct JepsenOp {
 }
 
 /// The parts of an op in a list.
-const IN_LIST: [Field; 5] = [Field::Process, Field::Type, Field::F, Field::Value, Field::Error];
+const POSITIONAL_FIELDS: [Field; 5] = [Field::Process, Field::Type, Field::F, Field::Value, Field::Error];
 
 /// The keys that are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,7 +85,7 @@ impl JepsenOp {
                 if is_new { Ok(()) } else { Err(format!("it has `{}` twice", String::from_utf8_lossy(&key))) }
             })?;
         } else if let Value::Array(items) = parser.form(0)? {
-            for (field, item) in IN_LIST.into_iter().zip(items) {
+            for (field, item) in POSITIONAL_FIELDS.into_iter().zip(items) {
                 op.set(field, item, &mut kind);
             }
         }
@@ -103,7 +102,7 @@ impl JepsenOp {
     #[inline(always)]
     fn parse_field(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Result<(), String> {
         let start = parser.at;
-        if self.parse_usual_form(field, parser, kind).is_some() {
+        if self.parse_field_fast(field, parser, kind).is_some() {
             return Ok(());
         }
 
@@ -117,7 +116,7 @@ impl JepsenOp {
 
     /// The fast path for a plain number or keyword, which builds no `Value`. Returns `None` for any other form.
     #[inline(always)]
-    fn parse_usual_form(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Option<()> {
+    fn parse_field_fast(&mut self, field: Field, parser: &mut Parser<'_>, kind: &mut Option<Kind>) -> Option<()> {
         match field {
             Field::Index => {
                 parser.natural()?;

@@ -1,24 +1,24 @@
-//! The options of a Jepsen test, as far as its log and its results show them. The history itself has none.
+//! Extracts the options of a Jepsen test from its log and its results. The history itself has none.
 
 use serde_json::Value;
 
 use crate::edn::{Dialect, Parser, items, key_text};
 
 /// The checkers of a test that don't judge what its clients saw.
-const BYSTANDERS: [&str; 9] =
+const AUXILIARY_CHECKERS: [&str; 9] =
     ["stats", "exceptions", "ex", "perf", "timeline", "clock", "crash", "net", "availability"];
 
 /// What is known about the test that wrote a history.
 #[derive(Clone, Debug, Default)]
 pub struct TestOptions {
     pub is_maelstrom: bool,
-    /// The consistency models that it checked, by Elle's names.
+    /// The consistency models that the test checked, by Elle's names.
     pub consistency_models: Vec<String>,
     /// The total of a bank.
     pub total: Option<i64>,
     /// Whether the balances of a bank may be negative.
     pub allows_overdraft: bool,
-    /// Whether its own checker accepted the history, if that is known.
+    /// Whether the test's own checker accepted the history, if that is known.
     pub was_valid: Option<bool>,
 }
 
@@ -31,6 +31,7 @@ impl TestOptions {
             (Some(models), _) => models.iter().map(key_text).collect(),
             (None, models) => models.into_iter().flat_map(|models| models.split(',')).map(str::to_owned).collect(),
         };
+
         let verdict = Parser::new(results.as_bytes(), Dialect::Edn).form(0).unwrap_or_default();
         TestOptions {
             is_maelstrom: log.contains("maelstrom.") || results.contains(":msgs-per-op"),
@@ -42,22 +43,24 @@ impl TestOptions {
     }
 }
 
-/// The verdict of the workload's checker. That of the whole test may rest on others.
+/// The verdict of the workload's checker. The verdict of the whole test may also depend on auxiliary checkers.
 fn was_valid(results: &Value) -> Option<bool> {
     let verdict = results.get("workload").unwrap_or(results);
     let failed = verdict.as_object()?.iter().filter(|(_, part)| part["valid?"] == false);
-    let (bystanders, others): (Vec<_>, Vec<_>) = failed.partition(|(name, _)| BYSTANDERS.contains(&name.as_str()));
-    verdict["valid?"].as_bool().filter(|_| bystanders.is_empty() || !others.is_empty())
+    let (auxiliary, others): (Vec<_>, Vec<_>) =
+        failed.partition(|(name, _)| AUXILIARY_CHECKERS.contains(&name.as_str()));
+    let only_auxiliary_failed = !auxiliary.is_empty() && others.is_empty();
+    if only_auxiliary_failed { None } else { verdict["valid?"].as_bool() }
 }
 
 /// The value of an option in the test's map, or else in its command line.
 fn option(log: &str, name: &str) -> Option<Value> {
-    let after = |mark: &str| {
-        let word = format!("{mark}{name}");
+    let after = |prefix: &str| {
+        let word = format!("{prefix}{name}");
         let rests = log.match_indices(&word).map(|(at, found)| &log[at + found.len()..]);
         rests.filter_map(|rest| rest.strip_prefix([' ', '\r', '\n', '='])).next()
     };
     let in_map = after(":").and_then(|rest| Parser::new(rest.as_bytes(), Dialect::Edn).form(0).ok());
-    let typed = || Some(Value::from(after("--")?.split_whitespace().next()?.trim_matches(['"', '\''])));
-    in_map.filter(|value| !value.is_null()).or_else(typed)
+    let in_command_line = || Some(Value::from(after("--")?.split_whitespace().next()?.trim_matches(['"', '\''])));
+    in_map.filter(|value| !value.is_null()).or_else(in_command_line)
 }

@@ -1,8 +1,7 @@
-//! Pairs each invocation in an imported Jepsen history with its completion. The *models* (register, set, ...) that
-//! interpret the history see whole requests, because a reply may show what a request meant.
+//! Pairs each invocation in an imported Jepsen history with its completion. Models see whole requests, because a reply
+//! may show what a request meant.
 //!
-//! The file is read twice. The first reading finds the invocations that never complete, so that the second can pass
-//! them on at once.
+//! The first pass finds the invocations that never complete, so that the second can hand them on at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use crate::op::Kind;
 use crate::text::{excerpt, shortened};
 
 /// Clients without a number of their own are numbered from here on.
-pub const NAMED: u32 = 1 << 31;
+pub const FIRST_NAMED_CLIENT: u32 = 1 << 31;
 
 /// A request of a client. Positions count the ops of the file, from 0.
 #[derive(Clone, Debug)]
@@ -30,11 +29,11 @@ pub struct Request {
     pub client: u32,
     pub f: String,
     /// The value of the invocation.
-    pub asked: Value,
+    pub invoke_value: Value,
     /// `info` if it never completed.
     pub outcome: Kind,
     /// The value of the completion.
-    pub answered: Value,
+    pub reply_value: Value,
     /// The op's `:key`, if it has one beside its value; otherwise null.
     pub key: Value,
     pub error: Value,
@@ -60,7 +59,7 @@ pub struct Pairing {
     open: BTreeMap<u32, Box<Request>>,
     /// The numbers given to the clients that the file identifies by name.
     pub names: BTreeMap<String, u32>,
-    /// The positions of invocations without a completion. They are known after one reading.
+    /// The positions of invocations without a completion. They are known after the first pass.
     pub unanswered: BTreeSet<u64>,
     /// Requests whose clients went on without a completion.
     abandoned: Vec<Request>,
@@ -80,9 +79,9 @@ impl Request {
             line: op.line,
             client,
             f: std::mem::take(&mut op.f),
-            asked: op.value.take(),
+            invoke_value: op.value.take(),
             outcome: Kind::Info,
-            answered: Value::Null,
+            reply_value: Value::Null,
             key: op.key.take(),
             error: op.error.take(),
             is_final: op.is_final,
@@ -102,7 +101,7 @@ impl Request {
 
         self.end = end;
         self.outcome = op.kind;
-        self.answered = op.value.take();
+        self.reply_value = op.value.take();
         self.error = op.error.take();
         self
     }
@@ -114,20 +113,20 @@ impl Request {
 
     /// The request's function and values, for an error message.
     pub fn shown(&self) -> String {
-        let asked = format!("`{} {}`", shortened(&self.f), excerpt(&self.asked));
-        let has_result = self.is_ok() && self.answered != self.asked;
-        if has_result { format!("{asked} with the reply {}", excerpt(&self.answered)) } else { asked }
+        let invocation = format!("`{} {}`", shortened(&self.f), excerpt(&self.invoke_value));
+        let has_result = self.is_ok() && self.reply_value != self.invoke_value;
+        if has_result { format!("{invocation} with the reply {}", excerpt(&self.reply_value)) } else { invocation }
     }
 
     /// The request's argument. Some clients choose that themselves, so that only the reply has it.
     pub fn argument(&self) -> &Value {
-        if self.asked.is_null() && self.is_ok() { &self.answered } else { &self.asked }
+        if self.invoke_value.is_null() && self.is_ok() { &self.reply_value } else { &self.invoke_value }
     }
 }
 
 impl Pairing {
     /// Pairs the client's op at position `at`, and moves its values into the request.
-    pub fn take(&mut self, op: &mut JepsenOp, at: u64) -> Result<Paired, ImportError> {
+    pub fn pair(&mut self, op: &mut JepsenOp, at: u64) -> Result<Paired, ImportError> {
         let client = self.client(&op.process);
         let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", shown(&op.process)));
         match (op.kind, self.open.remove(&client)) {
@@ -170,11 +169,12 @@ impl Pairing {
         incomplete
     }
 
-    /// The number of a process: its own if that is below [`NAMED`], or else one that is assigned on first sight.
+    /// The number of a process: its own if that is below [`FIRST_NAMED_CLIENT`], or else one that is assigned on first
+    /// sight.
     fn client(&mut self, process: &Value) -> u32 {
         let number = process.as_u64().or_else(|| process.as_str()?.parse().ok());
-        let next = NAMED.saturating_add(self.names.len() as u32);
-        match number.filter(|number| *number < u64::from(NAMED)) {
+        let next = FIRST_NAMED_CLIENT.saturating_add(self.names.len() as u32);
+        match number.filter(|number| *number < u64::from(FIRST_NAMED_CLIENT)) {
             Some(number) => number as u32,
             None => *self.names.entry(shown(process)).or_insert(next),
         }

@@ -1,4 +1,4 @@
-//! Conversions as readers, for callers that have a stream and no settings.
+//! Wraps the conversions as readers, for callers that have a stream and no settings.
 
 use std::fmt;
 use std::io::{self, Read};
@@ -23,7 +23,8 @@ impl Source {
     }
 }
 
-/// Reads a foreign history as one in our format, in memory; [`import`] needs less. One in our format passes through unchanged.
+/// Reads a foreign history as one in temblor's format, in memory; [`import`] needs less memory. A history that is
+/// already in temblor's format passes through unchanged.
 pub struct Foreign<R> {
     input: Option<R>,
     ready: io::Cursor<Vec<u8>>,
@@ -39,8 +40,9 @@ impl<R: Read> Foreign<R> {
 impl<R: Read> Read for Foreign<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if let Some(mut input) = self.input.take() {
-            let (mut text, mut converted) = (Vec::new(), Vec::new());
+            let mut text = Vec::new();
             input.read_to_end(&mut text)?;
+            let mut converted = Vec::new();
             let imported = import(|| Ok(&text[..]), &Settings::default(), &mut converted).map_err(invalid)?;
             self.ready = io::Cursor::new(if imported.is_some() { converted } else { text });
         }

@@ -11,7 +11,7 @@ use super::op::JepsenOp;
 use crate::edn::{Dialect, Parser};
 
 /// The number of bytes that show the syntax.
-pub const HEAD: u64 = 64 << 10;
+pub const HEAD_BYTES: u64 = 64 << 10;
 
 /// How a history is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,14 +22,15 @@ pub enum Syntax {
     Lines,
 }
 
-/// The ops of a file.
+/// A reader of a file's ops, in either syntax.
 pub enum Ops<R> {
     Forms(Forms<R>),
     Lines(Log<R>),
 }
 
 impl Syntax {
-    /// The syntax of a file that begins like this; `None` if it is for the reader of temblor's own format to accept or refuse.
+    /// The syntax of a file that begins with `head`; `None` if the reader of temblor's own format should accept or
+    /// refuse it.
     pub fn of(head: &[u8]) -> Option<Syntax> {
         let first = head.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
         let has = |text: &[u8], word: &str| memmem::find(text, word.as_bytes()).is_some();
@@ -53,12 +54,14 @@ fn dialect(head: &[u8]) -> Option<Dialect> {
     let mut parser = Parser::new(head, Dialect::Edn);
     let mut bracket = None;
     while let Some(byte @ (b'[' | b'(' | b'{')) = parser.peek_form(0).ok()? {
-        (bracket, parser.at) = (Some(byte), parser.at + 1);
+        bracket = Some(byte);
+        parser.at += 1;
     }
     if bracket.is_some_and(|bracket| bracket != b'{') && parser.peek().is_some_and(|byte| byte.is_ascii_digit()) {
         // A log may begin with `[2026-01-05 ...`.
         parser.form(0).ok().filter(|process| process.is_u64())?;
     }
+
     match (parser.peek(), bracket) {
         (Some(b'#'), _) => (parser.skip_tag().is_ok() && parser.peek() == Some(b'{')).then_some(Dialect::Edn),
         (None | Some(b':' | b']' | b')'), Some(_)) => Some(Dialect::Edn),

@@ -1,4 +1,4 @@
-//! The lines in temblor's format that stand for one foreign request.
+//! Builds the lines in temblor's format that stand for one foreign request.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use super::requests::Request;
 use crate::op::Kind;
 
 /// The node of all requests, since foreign histories name none.
-pub const NODE: &str = "system";
+pub const DEFAULT_NODE: &str = "system";
 
 /// The fields of a value, beside its node.
 pub type Fields<'a> = &'a [(&'a str, &'a Value)];
@@ -24,11 +24,12 @@ pub struct Line {
 /// The lines of one request.
 #[derive(Default)]
 pub struct Translation {
-    /// Those that take the place of its invocation.
-    pub opening: Vec<Line>,
-    /// Those that take the place of its completion.
-    pub closing: Vec<Line>,
-    /// Why it was skipped, as a phrase after its function. The model does not need it.
+    /// The lines that replace the request's invocation.
+    pub invocation: Vec<Line>,
+    /// The lines that replace the request's completion.
+    pub completion: Vec<Line>,
+    /// Why the request was skipped, as a phrase that follows its function: a read "of nil". Only skips that can't
+    /// change the verdict are reported here.
     pub skipped: Option<&'static str>,
 }
 
@@ -45,7 +46,7 @@ impl Line {
         Line::of(client, kind, f, node, fields.iter().copied())
     }
 
-    /// The same with any values.
+    /// An op of a client, whose fields may have any serializable type.
     pub fn of<'a, T: Serialize + 'a>(
         client: u32,
         kind: Kind,
@@ -81,23 +82,24 @@ impl Line {
 }
 
 impl Translation {
-    /// A request with these fields. If it is acknowledged, the fields of the `result` are added or replace others.
+    /// Translates a request at [`DEFAULT_NODE`], as function `f` with the fields `asked`. If it is acknowledged, the
+    /// fields of `result` are added to its completion, or replace others there.
     pub fn of(request: &Request, f: &str, asked: Fields<'_>, result: Fields<'_>) -> Translation {
-        Translation::at(NODE, request, f, asked, result)
+        Translation::at(DEFAULT_NODE, request, f, asked, result)
     }
 
-    /// The same, at another node.
+    /// Like [`Translation::of`], but at the given node.
     pub fn at(node: &str, request: &Request, f: &str, asked: Fields<'_>, result: Fields<'_>) -> Translation {
         let result = if request.is_ok() { result } else { &[] };
-        let kept = asked.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
+        let unchanged = asked.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
         Translation {
-            opening: vec![Line::new(request.client, Kind::Invoke, f, node, asked)],
-            closing: vec![Line::of(request.client, request.outcome, f, node, kept.chain(result).copied())],
+            invocation: vec![Line::new(request.client, Kind::Invoke, f, node, asked)],
+            completion: vec![Line::of(request.client, request.outcome, f, node, unchanged.chain(result).copied())],
             skipped: None,
         }
     }
 
-    /// No lines, for this reason.
+    /// A translation without lines, for a request that is skipped.
     pub fn skipped(why: &'static str) -> Translation {
         Translation { skipped: Some(why), ..Translation::default() }
     }

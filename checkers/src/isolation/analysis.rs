@@ -1,9 +1,7 @@
 //! Decides which isolation levels a history of transactions satisfies.
 //!
-//! A [`Level`] forbids some *direct* anomalies, such as aborted reads, and has a [`Rule`]: the kinds of dependency
-//! [`Cycles`] that it forbids, and the [`Timing`] edges (none, session or real time) that count. [`Versions`] traces
-//! each read to its write and finds the direct anomalies. An [`Account`] is an anomaly in words, and its *shape* is its
-//! name.
+//! A [`Level`] forbids some anomalies that show directly, such as aborted reads, which [`Versions`] finds. It also has
+//! a [`Rule`] that forbids some kinds of dependency cycles.
 //!
 //! Each rule is decided once, and not at all if that follows from another one. The strongest comes first, so that a
 //! correct history usually costs one graph. A violation is explained by the weakest rules that it breaks.
@@ -11,37 +9,36 @@
 use std::rc::Rc;
 
 use super::anomalies::{Anomaly, LOST_UPDATE, severity};
-use super::cycles::{Components, Effort};
+use super::cycles::{Budget, Components};
 use super::graph::Graph;
 use super::levels::{Cycles, LEVELS, Level, Rule, Timing};
-use super::order::{Grounds, Order};
+use super::order::{DynamicOrder, Justification};
 use super::search::{Decision, Refutation, search};
-use super::versions::{Reading, Versions};
+use super::versions::{Interpretation, Versions};
 use super::visibility;
-use super::witness::{self, Account};
+use super::witness::{self, Explanation};
 use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, History};
 use crate::text::shortened;
 
 /// The search budget, in edges visited, for the rule of a level that the system promises: a few seconds.
-const EFFORT_PROMISED: u64 = 300_000_000;
+const BUDGET_PROMISED: u64 = 300_000_000;
 /// The budget for the rule of a common level, which verdicts name even if it is not promised.
-const EFFORT_COMMON: u64 = 10_000_000;
+const BUDGET_COMMON: u64 = 10_000_000;
 /// The budget for any other rule.
-const EFFORT_OTHER: u64 = 500_000;
+const BUDGET_OTHER: u64 = 500_000;
 /// Each read or write of the history adds this much to a budget.
-const EFFORT_PER_OP: u64 = 40;
+const BUDGET_PER_OP: u64 = 40;
 
-/// The rules that are decided first, because each settles many others. `Any` forbids all cycles (serializability),
-/// `Nonadjacent` those without two rw edges in a row (snapshot isolation), and `Flow` those without rw edges (G1c).
-/// `Timing::Free` adds neither session nor real-time edges.
-const FIRST: [(Cycles, Timing); 6] = [
+/// The rules that are decided first, because each decides many others: forms of serializability (`Any`), snapshot
+/// isolation (`Nonadjacent`) and read committed (`Flow`).
+const FIRST_RULES: [(Cycles, Timing); 6] = [
     (Cycles::Any, Timing::RealTime),
     (Cycles::Flow, Timing::RealTime),
     (Cycles::Any, Timing::Session),
     (Cycles::Nonadjacent, Timing::RealTime),
-    (Cycles::Any, Timing::Free),
-    (Cycles::Nonadjacent, Timing::Free),
+    (Cycles::Any, Timing::Unconstrained),
+    (Cycles::Nonadjacent, Timing::Unconstrained),
 ];
 
 /// What a history shows about all levels.
@@ -58,16 +55,16 @@ pub struct Analysis {
 pub enum Status {
     /// The level holds.
     Holds,
-    /// The level is broken: one account for each kind of anomaly, the worst first, with the number of cases.
-    Broken(Vec<(Rc<Account>, u64)>),
+    /// The level is broken: one explanation for each kind of anomaly, the worst first, with the number of cases.
+    Broken(Vec<(Rc<Explanation>, u64)>),
     /// The level can't be decided, for this reason.
     Unknown(String),
 }
 
-/// An account of `count` cases of a direct anomaly, or of the cycles that break a rule.
+/// The explanation of `count` cases of a direct anomaly, or of the cycles that break a rule.
 struct Explained<Cause> {
     cause: Cause,
-    account: Rc<Account>,
+    explanation: Rc<Explanation>,
     count: u64,
 }
 
@@ -75,17 +72,17 @@ struct Explained<Cause> {
 struct Decisions(Vec<(Rule, Decision)>);
 
 impl Analysis {
-    /// Analyses a history, with more effort for the levels that are promised.
+    /// Analyses a history, with a larger search budget for the levels that are promised.
     pub fn of(history: &History, is_promised: &dyn Fn(&Level) -> bool) -> Analysis {
         // First assume nothing where the history is ambiguous, so that every violation is certain.
-        let versions = Versions::of(history, Reading::Cautious);
+        let versions = Versions::of(history, Interpretation::Cautious);
         let mut levels = statuses(&versions, is_promised);
         let doubts: Vec<Option<String>> = LEVELS.iter().map(|level| ambiguity(&versions, level)).collect();
         drop(versions);
 
         // A level that depends on an ambiguity must also hold under the likeliest interpretation.
         if levels.iter().zip(&doubts).any(|(status, doubt)| matches!(status, Status::Holds) && doubt.is_some()) {
-            let likeliest = statuses(&Versions::of(history, Reading::Likeliest), is_promised);
+            let likeliest = statuses(&Versions::of(history, Interpretation::Likeliest), is_promised);
             for ((status, likeliest), doubt) in levels.iter_mut().zip(likeliest).zip(doubts) {
                 if let Some(doubt) = doubt
                     && matches!(status, Status::Holds)
@@ -144,16 +141,16 @@ fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Ve
     let decisions = Decisions::decide_all(versions, is_promised);
     let anomalies = Vec::from_iter(versions.anomalies.0.iter().map(|&(cause, count)| Explained {
         cause,
-        account: Rc::new(witness::of_anomaly(versions, cause)),
+        explanation: Rc::new(witness::of_anomaly(versions, cause)),
         count,
     }));
-    let cycles = decisions.accounts(versions);
+    let cycles = decisions.explain_cycles(versions);
 
     let mut statuses = Vec::new();
     for level in LEVELS.iter() {
-        let found = violations(level, &anomalies, &cycles);
-        statuses.push(if !found.is_empty() {
-            Status::Broken(found)
+        let explanations = violations(level, &anomalies, &cycles);
+        statuses.push(if !explanations.is_empty() {
+            Status::Broken(explanations)
         } else if decisions.holds(level.rule) {
             Status::Holds
         } else {
@@ -166,19 +163,24 @@ fn statuses(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Ve
     statuses
 }
 
-/// The smallest account of each kind of anomaly that breaks a level, the worst kind first, with the number of cases.
-fn violations(level: &Level, anomalies: &[Explained<Anomaly>], cycles: &[Explained<Rule>]) -> Vec<(Rc<Account>, u64)> {
-    let mut found = Vec::new();
+/// The smallest explanation of each kind of anomaly that breaks a level, the worst kind first, with the number of
+/// cases.
+fn violations(
+    level: &Level,
+    anomalies: &[Explained<Anomaly>],
+    cycles: &[Explained<Rule>],
+) -> Vec<(Rc<Explanation>, u64)> {
+    let mut explanations = Vec::new();
     for anomaly in anomalies.iter().filter(|anomaly| anomaly.cause.breaks(level)) {
-        found.push((Rc::clone(&anomaly.account), anomaly.count));
+        explanations.push((Rc::clone(&anomaly.explanation), anomaly.count));
     }
     for cycle in cycles.iter().filter(|cycle| level.rule.implies(cycle.cause)) {
-        found.push((Rc::clone(&cycle.account), cycle.count));
+        explanations.push((Rc::clone(&cycle.explanation), cycle.count));
     }
 
-    // After the sort, `dedup_by` keeps the smallest account of each kind, and drops each `longer` one after it.
-    found.sort_by_key(|(account, _)| (severity(account.shape), account.size()));
-    found.dedup_by(|(longer, count), (kept, kept_count)| {
+    // After the sort, `dedup_by` keeps the smallest explanation of each kind, and drops each `longer` one after it.
+    explanations.sort_by_key(|(explanation, _)| (severity(explanation.shape), explanation.size()));
+    explanations.dedup_by(|(longer, count), (kept, kept_count)| {
         // A lost update is found twice: directly, and as a cycle of the same transactions.
         let is_same = longer.shape == kept.shape || (kept.shape == LOST_UPDATE && longer.involves_the_same(kept));
         if is_same {
@@ -186,22 +188,22 @@ fn violations(level: &Level, anomalies: &[Explained<Anomaly>], cycles: &[Explain
         }
         is_same
     });
-    found
+    explanations
 }
 
 impl Decisions {
     /// Decides each rule, unless a stronger one holds or a weaker one is broken.
     fn decide_all(versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Decisions {
         let mut decisions = Decisions(Vec::new());
-        let first = FIRST.into_iter().map(|(cycles, timing)| Rule { cycles, timing });
+        let first = FIRST_RULES.into_iter().map(|(cycles, timing)| Rule { cycles, timing });
         for rule in first.chain(LEVELS.iter().map(|level| level.rule)) {
             let is_tried = decisions.0.iter().any(|(tried, _)| *tried == rule);
             if is_tried || decisions.holds(rule) || decisions.broken().any(|(weaker, _)| rule.implies(weaker)) {
                 continue;
             }
 
-            let effort = effort_for(rule, versions, is_promised);
-            decisions.0.push((rule, decide(versions, rule, effort)));
+            let budget = budget_for(rule, versions, is_promised);
+            decisions.0.push((rule, decide(versions, rule, budget)));
         }
         decisions
     }
@@ -225,60 +227,69 @@ impl Decisions {
 
     /// Explains the cycles of the weakest broken rules. A stronger rule may have come across a shorter cycle of the
     /// same kind, so that is included too, unless its proof needs further cycles as evidence.
-    fn accounts(&self, versions: &Versions<'_>) -> Vec<Explained<Rule>> {
+    fn explain_cycles(&self, versions: &Versions<'_>) -> Vec<Explained<Rule>> {
         let mut cycles = Vec::new();
         let mut weakest_shapes = Vec::new();
         for (rule, refutation) in self.broken() {
             let is_weakest = self.is_weakest_broken(rule);
-            if !is_weakest && !refutation.grounds.evidence.is_empty() {
+            if !is_weakest && !refutation.justification.evidence.is_empty() {
                 continue;
             }
 
-            let account = Rc::new(witness::of_cycle(versions, rule, refutation));
+            let explanation = Rc::new(witness::of_cycle(versions, rule, refutation));
             if is_weakest {
-                weakest_shapes.push(account.shape);
+                weakest_shapes.push(explanation.shape);
             }
-            cycles.push(Explained { cause: rule, account, count: refutation.count });
+            cycles.push(Explained { cause: rule, explanation, count: refutation.count });
         }
 
-        cycles.retain(|cycle| weakest_shapes.contains(&cycle.account.shape));
+        cycles.retain(|cycle| weakest_shapes.contains(&cycle.explanation.shape));
         cycles
     }
 }
 
 /// The search budget for a rule. Levels that a direct anomaly has already broken don't raise it.
-fn effort_for(rule: Rule, versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Effort {
+fn budget_for(rule: Rule, versions: &Versions<'_>, is_promised: &dyn Fn(&Level) -> bool) -> Budget {
     let mut undecided = LEVELS
         .iter()
         .filter(|level| level.rule == rule && !versions.anomalies.0.iter().any(|(anomaly, _)| anomaly.breaks(level)));
     let base = if undecided.clone().any(is_promised) {
-        EFFORT_PROMISED
+        BUDGET_PROMISED
     } else if undecided.any(|level| level.is_common) {
-        EFFORT_COMMON
+        BUDGET_COMMON
     } else {
-        EFFORT_OTHER
+        BUDGET_OTHER
     };
-    Effort(base + EFFORT_PER_OP * versions.history.ops.len() as u64)
+    Budget(base + BUDGET_PER_OP * versions.history.ops.len() as u64)
 }
 
 /// Decides one rule: first on the dependencies that are certain, then, if need be, by searching for an order of the
 /// writes.
-fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
+fn decide(versions: &Versions<'_>, rule: Rule, budget: Budget) -> Decision {
     let graph = Graph::of(versions, rule);
     // Find the strongly connected components. `cyclic` counts those with a cycle; without any, `order` is topological.
     let components = Components::of(&graph);
     if components.cyclic > 0 {
-        // The effort is fixed, so that a witness does not depend on what is promised. A cycle of certain edges assumes
-        // no order of writes, so it needs no `Grounds`.
-        let cycle = components.shortest_cycle(&graph, Effort(EFFORT_COMMON));
-        return Decision::Broken(Refutation { cycle, grounds: Grounds::default(), count: components.cyclic });
+        // The budget is fixed, so that a witness does not depend on what is promised. A cycle of certain edges assumes
+        // no order of writes, so it needs no `Justification`.
+        let cycle = components.shortest_cycle(&graph, Budget(BUDGET_COMMON));
+        return Decision::Broken(Refutation {
+            cycle,
+            justification: Justification::default(),
+            count: components.cyclic,
+        });
     }
 
-    // An `Order` proposes an order of the writes, starting from the topological one, which a search then revises. A key
-    // is *open* if the reads don't fix the order of its writes.
-    let order = || Order::new(versions, &graph, components.order, effort);
-    let mut open_keys =
-        versions.history.keys.iter().zip(&versions.is_open).filter(|(_, is_open)| **is_open).map(|(key, _)| key);
+    // The search starts from the order of writes that the topological order implies, and revises it. It is only needed
+    // for keys whose reads don't fix that order.
+    let order = || DynamicOrder::new(versions, &graph, components.order, budget);
+    let mut unordered_keys = versions
+        .history
+        .keys
+        .iter()
+        .zip(&versions.has_unknown_order)
+        .filter(|(_, has_unknown_order)| **has_unknown_order)
+        .map(|(key, _)| key);
     match rule.cycles {
         // Without rw edges, any topological order gives the writes a valid order.
         Cycles::Writes | Cycles::Flow => Decision::Holds,
@@ -286,9 +297,9 @@ fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
         Cycles::Vanishing | Cycles::Fractured | Cycles::Causal | Cycles::Single => {
             visibility::decide(&mut order(), rule)
         }
-        // An open register (`is_written`) needs a search. In an open list, only unread appends lack an order. That
-        // matters only to snapshot isolation (`Nonadjacent`), which forbids concurrent writers of a key.
-        _ if open_keys.any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),
+        // A register (`is_written`) with an unknown order needs a search. In a list, only unread appends lack an order.
+        // That matters only to snapshot isolation (`Nonadjacent`), which forbids concurrent writers of a key.
+        _ if unordered_keys.any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),
         _ => Decision::Holds,
     }
 }

@@ -51,7 +51,7 @@ pub enum Phenomenon {
 pub const LOST_UPDATE: &str = "lost-update";
 
 /// By [`Phenomenon`] and [`Timing`].
-const CYCLES: [[&str; 3]; 5] = [
+const CYCLE_NAMES: [[&str; 3]; 5] = [
     ["G0", "G0-process", "G0-realtime"],
     ["G1c", "G1c-process", "G1c-realtime"],
     ["G-single", "G-single-process", "G-single-realtime"],
@@ -60,7 +60,7 @@ const CYCLES: [[&str; 3]; 5] = [
 ];
 
 /// The anomalies that need no order in time, the worst first.
-const UNTIMED: [&str; 14] = [
+const UNTIMED_NAMES: [&str; 14] = [
     "duplicate-elements",
     "G0",
     "G1a",
@@ -78,7 +78,7 @@ const UNTIMED: [&str; 14] = [
 ];
 
 impl Anomaly {
-    /// Its name.
+    /// The anomaly's name.
     pub fn name(self) -> &'static str {
         match self {
             Anomaly::Duplicate { .. } => "duplicate-elements",
@@ -93,7 +93,7 @@ impl Anomaly {
         }
     }
 
-    /// Whether a level forbids it.
+    /// Whether a level forbids this anomaly.
     pub fn breaks(self, level: &Level) -> bool {
         match self {
             Anomaly::Duplicate { .. } | Anomaly::NoList { .. } => true,
@@ -105,7 +105,7 @@ impl Anomaly {
 }
 
 impl Anomalies {
-    /// Counts one, and keeps it if it is the earliest of its kind.
+    /// Counts an anomaly, and keeps it if it is the earliest of its kind.
     pub fn add(&mut self, anomaly: Anomaly) {
         let kind = std::mem::discriminant(&anomaly);
         match self.0.iter_mut().find(|(first, _)| std::mem::discriminant(first) == kind) {
@@ -116,17 +116,17 @@ impl Anomalies {
 }
 
 impl Phenomenon {
-    /// Its name, for a cycle that needs this order in time.
+    /// The phenomenon's name, for a cycle that needs this order in time.
     pub fn name(self, timing: Timing) -> &'static str {
-        CYCLES[self as usize][timing as usize]
+        CYCLE_NAMES[self as usize][timing as usize]
     }
 
     /// What a cycle of this kind and length means, in a few words.
-    pub fn gloss(self, timing: Timing, length: usize) -> &'static str {
+    pub fn description(self, timing: Timing, length: usize) -> &'static str {
         match (self, timing) {
             (Phenomenon::G0, _) => "write cycle",
             (Phenomenon::G1c, _) => "circular information flow",
-            (Phenomenon::Single, Timing::Free) => "a cycle with one missed write",
+            (Phenomenon::Single, Timing::Unconstrained) => "a cycle with one missed write",
             (Phenomenon::Single, _) => "stale read",
             (Phenomenon::Nonadjacent, _) => "a cycle with several missed writes",
             (Phenomenon::G2, _) if length == 2 => "write skew",
@@ -135,14 +135,14 @@ impl Phenomenon {
     }
 }
 
-/// The place of an anomaly among all, by its name. The worst comes first.
+/// The position of the anomaly with this name among all, the worst first.
 pub fn severity(name: &str) -> usize {
-    let timed = |timing: Timing| CYCLES.map(|names| names[timing as usize]);
-    let all = UNTIMED.into_iter().chain(timed(Timing::Session)).chain(timed(Timing::RealTime));
+    let timed = |timing: Timing| CYCLE_NAMES.map(|names| names[timing as usize]);
+    let all = UNTIMED_NAMES.into_iter().chain(timed(Timing::Session)).chain(timed(Timing::RealTime));
     all.take_while(|other| *other != name).count()
 }
 
 /// Whether the anomaly with this name is a cycle.
 pub fn is_cycle(name: &str) -> bool {
-    name == LOST_UPDATE || CYCLES.as_flattened().contains(&name)
+    name == LOST_UPDATE || CYCLE_NAMES.as_flattened().contains(&name)
 }

@@ -1,18 +1,18 @@
 //! Finds cycles in the dependency graph of transactions: its strongly connected components (Tarjan 1972), and a
 //! shortest cycle to show as the witness of an anomaly.
 //!
-//! The [`Graph`] stores the incoming edges ([`Link`]s) of each vertex, so all searches run backwards. A transaction may
-//! have several vertices; the [`Layout`] maps each to its *owner*. A link without a dependency is only plumbing, such
-//! as that from a transaction's start to its commit, and adds nothing to the length of a path.
+//! The [`Graph`] stores the incoming edges of each vertex, so all searches run backwards. A transaction may have
+//! several vertices, which its [`Layout`] maps back to it. An edge without a dependency, such as that from a
+//! transaction's start to its commit, adds nothing to the length of a path.
 
 use std::collections::VecDeque;
 
-use super::graph::{Edge, Graph, Layout, Link};
+use super::graph::{Edge, Graph, InEdge, Layout};
 use crate::ledger::transactions::NONE;
 
 /// How much work a search may still do, in edges.
 #[derive(Debug)]
-pub struct Effort(pub u64);
+pub struct Budget(pub u64);
 
 /// The strongly connected components of a graph.
 pub struct Components {
@@ -29,26 +29,26 @@ pub struct Paths {
     /// The vertices that the last search reached, nearest first.
     pub reached: Vec<u32>,
     /// By vertex: the next vertex on its path and the edge to it, if the last search reached it.
-    next: Vec<Option<(u32, Link)>>,
-    /// The links still to follow, nearest first.
+    next: Vec<Option<(u32, InEdge)>>,
+    /// The edges still to follow, nearest first.
     queue: VecDeque<Candidate>,
 }
 
-/// A link into the vertex `to`, and the length of the path that begins with that link.
+/// An edge into the vertex `to`, and the length of the path that begins with that edge.
 struct Candidate {
     length: u32,
     to: u32,
-    link: Link,
+    in_edge: InEdge,
 }
 
 /// The state of Tarjan's algorithm, with an explicit stack in place of recursion.
 struct Tarjan<'a> {
     graph: &'a Graph,
     /// By vertex: 0 before its visit, [`NONE`] once it has a component, and in between the lowest position in
-    /// `unplaced` that it reaches.
+    /// `stack` that it reaches.
     lowest: Vec<u32>,
     /// The visited vertices that have no component yet. Positions count from 1.
-    unplaced: Vec<u32>,
+    stack: Vec<u32>,
     /// The path of the depth-first search.
     path: Vec<Frame<'a>>,
 }
@@ -56,9 +56,9 @@ struct Tarjan<'a> {
 /// A vertex on the path of the depth-first search.
 struct Frame<'a> {
     vertex: u32,
-    /// The position of the vertex in [`Tarjan::unplaced`].
+    /// The position of the vertex in [`Tarjan::stack`].
     position: u32,
-    remaining_links: &'a [Link],
+    remaining_edges: &'a [InEdge],
 }
 
 /// What a search for paths looks for.
@@ -72,7 +72,7 @@ pub struct Goal {
     pub length_max: u32,
 }
 
-impl Effort {
+impl Budget {
     /// Uses up some of the budget.
     pub fn spend(&mut self, amount: usize) {
         self.0 = self.0.saturating_sub(amount as u64);
@@ -87,16 +87,16 @@ impl Effort {
 impl Components {
     /// The components of a graph.
     pub fn of(graph: &Graph) -> Components {
-        let vertices = graph.links.len();
-        let mut found =
+        let vertices = graph.in_edges.len();
+        let mut components =
             Components { order: Vec::with_capacity(vertices), cyclic: 0, component_of: vec![NONE; vertices] };
-        let mut tarjan = Tarjan { graph, lowest: vec![0; vertices], unplaced: Vec::new(), path: Vec::new() };
+        let mut tarjan = Tarjan { graph, lowest: vec![0; vertices], stack: Vec::new(), path: Vec::new() };
         for root in 0..vertices as u32 {
             if tarjan.lowest[root as usize] == 0 {
-                tarjan.search_from(root, &mut found);
+                tarjan.search_from(root, &mut components);
             }
         }
-        found
+        components
     }
 
     /// Adds a component.
@@ -110,30 +110,30 @@ impl Components {
         }
     }
 
-    /// A shortest cycle, or the shortest that this effort finds. There must be one.
+    /// A shortest cycle, or the shortest that this budget suffices for. There must be one.
     ///
     /// Each cycle is looked for from its first transaction, so a search only visits later ones, and most searches end
     /// at once.
-    pub fn shortest_cycle(&self, graph: &Graph, mut effort: Effort) -> Vec<Edge> {
+    pub fn shortest_cycle(&self, graph: &Graph, mut budget: Budget) -> Vec<Edge> {
         let layout = graph.layout;
         let mut paths = Paths::new(graph);
         let mut shortest = Vec::new();
         for (&component, end) in self.component_of.iter().zip(0..).filter(|(component, _)| **component != NONE) {
-            let is_inside = |link: &Link| {
-                self.component_of[link.from as usize] == component && layout.owner(link.from) >= layout.owner(end)
+            let is_inside = |in_edge: &InEdge| {
+                self.component_of[in_edge.from as usize] == component && layout.owner(in_edge.from) >= layout.owner(end)
             };
-            let links = |vertex| graph.links.get(vertex).iter().copied().filter(is_inside);
+            let in_edges = |vertex| graph.in_edges.get(vertex).iter().copied().filter(is_inside);
 
             // Only a shorter cycle is of interest. Before the first one, the subtraction wraps to "no limit".
             let goal = Goal { end, origin: end, length_max: (shortest.len() as u32).wrapping_sub(1) };
-            if paths.search(goal, links, &mut effort) {
+            if paths.search(goal, in_edges, &mut budget) {
                 shortest = edges(layout, &paths.path(end, end));
                 let first = shortest[0].from;
                 shortest.last_mut().expect("a cycle has edges").to = first;
             }
 
             // No cycle is shorter than two edges.
-            if shortest.len() == 2 || !shortest.is_empty() && effort.is_spent() {
+            if shortest.len() == 2 || !shortest.is_empty() && budget.is_spent() {
                 break;
             }
         }
@@ -144,7 +144,7 @@ impl Components {
 impl Tarjan<'_> {
     /// Adds the components of all unvisited vertices from which `root` can be reached.
     #[inline]
-    fn search_from(&mut self, root: u32, found: &mut Components) {
+    fn search_from(&mut self, root: u32, components: &mut Components) {
         self.enter(root);
         while let Some(frame) = self.path.last_mut() {
             if let Some(next) = frame.next_unvisited(&mut self.lowest) {
@@ -155,12 +155,12 @@ impl Tarjan<'_> {
             // A vertex that reaches nothing below itself forms a component with all vertices above it.
             if self.lowest[frame.vertex as usize] == frame.position {
                 let first = frame.position as usize - 1;
-                let members = &self.unplaced[first..];
+                let members = &self.stack[first..];
                 for member in members {
                     self.lowest[*member as usize] = NONE;
                 }
-                found.add_component(members);
-                self.unplaced.truncate(first);
+                components.add_component(members);
+                self.stack.truncate(first);
             }
             self.path.pop();
         }
@@ -169,42 +169,42 @@ impl Tarjan<'_> {
     /// Begins the visit of a vertex.
     #[inline]
     fn enter(&mut self, vertex: u32) {
-        self.unplaced.push(vertex);
-        let position = self.unplaced.len() as u32;
+        self.stack.push(vertex);
+        let position = self.stack.len() as u32;
         self.lowest[vertex as usize] = position;
-        self.path.push(Frame { vertex, position, remaining_links: self.graph.links.get(vertex) });
+        self.path.push(Frame { vertex, position, remaining_edges: self.graph.in_edges.get(vertex) });
     }
 }
 
 impl Frame<'_> {
-    /// Consumes links up to the first unvisited neighbour, and returns that. Its link remains, so that the next call
+    /// Consumes edges up to the first unvisited neighbour, and returns that. Its edge remains, so that the next call
     /// takes over the neighbour's lowest position.
     #[inline]
     fn next_unvisited(&mut self, lowest: &mut [u32]) -> Option<u32> {
-        while let Some((link, rest)) = self.remaining_links.split_first() {
-            if lowest[link.from as usize] == 0 {
-                return Some(link.from);
+        while let Some((in_edge, rest)) = self.remaining_edges.split_first() {
+            if lowest[in_edge.from as usize] == 0 {
+                return Some(in_edge.from);
             }
-            lowest[self.vertex as usize] = lowest[self.vertex as usize].min(lowest[link.from as usize]);
-            self.remaining_links = rest;
+            lowest[self.vertex as usize] = lowest[self.vertex as usize].min(lowest[in_edge.from as usize]);
+            self.remaining_edges = rest;
         }
         None
     }
 }
 
 impl Paths {
-    /// Room for searches in a graph.
+    /// Allocates the buffers for searches in a graph.
     pub fn new(graph: &Graph) -> Paths {
-        Paths { reached: Vec::new(), next: vec![None; graph.links.len()], queue: VecDeque::new() }
+        Paths { reached: Vec::new(), next: vec![None; graph.in_edges.len()], queue: VecDeque::new() }
     }
 
-    /// Searches backwards along the `links` of each vertex. Returns whether there is a path from the origin. This is a
-    /// 0-1 breadth-first search: links that add no length go to the front of the queue.
-    pub fn search<I: Iterator<Item = Link>>(
+    /// Searches backwards along the `in_edges` of each vertex. Returns whether there is a path from the origin. This is
+    /// a 0-1 breadth-first search: edges that add no length go to the front of the queue.
+    pub fn search<I: Iterator<Item = InEdge>>(
         &mut self,
         goal: Goal,
-        links: impl Fn(u32) -> I,
-        effort: &mut Effort,
+        in_edges: impl Fn(u32) -> I,
+        budget: &mut Budget,
     ) -> bool {
         for vertex in self.reached.drain(..) {
             self.next[vertex as usize] = None;
@@ -214,21 +214,21 @@ impl Paths {
         let mut vertex = goal.end;
         let mut length = 0;
         loop {
-            for link in links(vertex) {
-                effort.spend(1);
-                match link.dependency {
-                    None => self.queue.push_front(Candidate { length, to: vertex, link }),
+            for in_edge in in_edges(vertex) {
+                budget.spend(1);
+                match in_edge.dependency {
+                    None => self.queue.push_front(Candidate { length, to: vertex, in_edge }),
                     Some(_) if length < goal.length_max => {
-                        self.queue.push_back(Candidate { length: length + 1, to: vertex, link })
+                        self.queue.push_back(Candidate { length: length + 1, to: vertex, in_edge })
                     }
                     Some(_) => {}
                 }
             }
 
             let Some(nearest) = self.pop_unreached() else { return false };
-            vertex = nearest.link.from;
+            vertex = nearest.in_edge.from;
             length = nearest.length;
-            self.next[vertex as usize] = Some((nearest.to, nearest.link));
+            self.next[vertex as usize] = Some((nearest.to, nearest.in_edge));
             self.reached.push(vertex);
             if vertex == goal.origin {
                 return true;
@@ -236,12 +236,12 @@ impl Paths {
         }
     }
 
-    /// Takes the nearest link from the queue whose source has no path yet.
+    /// Takes the nearest edge from the queue whose source has no path yet.
     #[inline]
     fn pop_unreached(&mut self) -> Option<Candidate> {
         loop {
             let candidate = self.queue.pop_front()?;
-            if !self.has_reached(candidate.link.from) {
+            if !self.has_reached(candidate.in_edge.from) {
                 return Some(candidate);
             }
         }
@@ -253,11 +253,11 @@ impl Paths {
     }
 
     /// The path that the last search found from a vertex to its end: each edge with its target.
-    pub fn path(&self, from: u32, end: u32) -> Vec<(u32, Link)> {
+    pub fn path(&self, from: u32, end: u32) -> Vec<(u32, InEdge)> {
         let mut path = Vec::new();
         let mut vertex = from;
-        while let Some((to, link)) = self.next[vertex as usize] {
-            path.push((to, link));
+        while let Some((to, in_edge)) = self.next[vertex as usize] {
+            path.push((to, in_edge));
             if to == end {
                 break;
             }
@@ -267,13 +267,13 @@ impl Paths {
     }
 }
 
-/// Converts a path into edges between transactions. A link without a dependency only extends the previous edge.
-pub fn edges(layout: Layout, path: &[(u32, Link)]) -> Vec<Edge> {
+/// Converts a path into edges between transactions. An edge without a dependency only extends the previous edge.
+pub fn edges(layout: Layout, path: &[(u32, InEdge)]) -> Vec<Edge> {
     let mut edges: Vec<Edge> = Vec::new();
-    for (to, link) in path {
-        let from = layout.owner(link.from);
+    for (to, in_edge) in path {
+        let from = layout.owner(in_edge.from);
         let to = layout.owner(*to);
-        match (link.dependency, edges.last_mut()) {
+        match (in_edge.dependency, edges.last_mut()) {
             (Some(dependency), _) => edges.push(Edge { from, to, dependency, ops: None, is_inferred: false }),
             (None, Some(last)) => last.to = to,
             (None, None) => {}

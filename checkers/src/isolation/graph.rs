@@ -8,23 +8,17 @@
 //! Helper vertices keep the graph linear in the history. One after each transaction stands for "this and all earlier
 //! ones have returned", and one for a version with many readers stands for all of them.
 //!
-//! Transactions are numbered in the order in which they ended, and their reads and writes (*micro-operations*) in one
-//! sequence. A *version* is a committed write or a key's initial state. [`Versions`] gives the *base* of a
-//! micro-operation: the version that a read returned, or that a write follows.
-//!
 //! A rule's [`Cycles`] selects the edges: ww only (`Writes`), also wr (all others), and also rw (see [`counts_rw`]).
-//! `Nonadjacent` is snapshot isolation, and `Prefix` is the same without its ban on concurrent writes to a key.
-//! A rule's `Timing` adds the edges of each client's order (`Session`), those of real time (`RealTime`), or neither
-//! (`Free`).
+//! Its [`Timing`] adds the edges of each client's order, those of real time, or neither.
 
-use super::groups::Groups;
+use super::flat_lists::FlatLists;
 use super::levels::{Cycles, Rule, Timing};
-use super::versions::{Reading, Versions};
+use super::versions::{Interpretation, Versions};
 use crate::ledger::transactions::NONE;
 use crate::linearizability::hashing::NumberMap;
 use crate::op::Kind;
 
-/// Up to so many readers of a version get an edge each.
+/// Up to this many readers of a version get an edge each.
 const FEW_READERS: usize = 4;
 
 /// Why one transaction comes before another one.
@@ -47,19 +41,19 @@ pub enum Dependency {
 pub struct Edge {
     /// The earlier transaction.
     pub from: u32,
-    /// The later one.
+    /// The later transaction.
     pub to: u32,
     /// The reason.
     pub dependency: Dependency,
-    /// A micro-operation of each that shows it, if they are known already.
+    /// The micro-operation of each transaction that shows the dependency, if they are known already.
     pub ops: Option<(u32, u32)>,
-    /// Whether it depends on an order of writes that no read shows.
+    /// Whether the edge assumes an order of writes that no read shows.
     pub is_inferred: bool,
 }
 
-/// An edge between vertices, as its target has it.
+/// An edge between vertices, as stored at its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Link {
+pub struct InEdge {
     /// The source.
     pub from: u32,
     /// `None` out of a helper vertex, and from a start to its commit.
@@ -75,27 +69,27 @@ pub struct Layout {
     transactions: u32,
 }
 
-/// The dependency graph for one rule. A `Groups` is a list of lists, indexed by number.
+/// The dependency graph for one rule.
 pub struct Graph {
     /// How transactions map to vertices.
     pub layout: Layout,
     /// By vertex: the edges that lead to it.
-    pub links: Groups<Link>,
+    pub in_edges: FlatLists<InEdge>,
     /// By version: the reads whose rw edges count.
-    pub readers: Groups<u32>,
+    pub readers: FlatLists<u32>,
 }
 
-/// A graph in the making. Vertices are built strictly in order: `link` adds an edge into the current vertex, and
-/// `close_vertex` moves on to the next.
+/// A graph under construction. Vertices are built strictly in order: `add_edge` adds an edge into the current vertex,
+/// and `close_vertex` moves on to the next.
 struct Builder<'a> {
     versions: &'a Versions<'a>,
     graph: Graph,
-    /// Room for the edges to the start of a transaction, which come after those to its commit.
-    to_start: Vec<Link>,
+    /// A buffer for the edges to the start of a transaction, which come after those to its commit.
+    to_start: Vec<InEdge>,
     /// By client: its latest transaction so far.
     last_of_client: NumberMap<u32>,
     /// The versions that have a helper vertex, in the order of those vertices.
-    helped: Vec<u32>,
+    versions_with_helper: Vec<u32>,
     /// By version: its helper vertex.
     helpers: NumberMap<u32>,
     /// By version with many readers: the first of them that overwrote it.
@@ -152,20 +146,20 @@ impl Graph {
         if layout.has_snapshots() {
             layout.width += 1;
         }
-        if rule.timing != Timing::Free {
+        if rule.timing != Timing::Unconstrained {
             layout.width += 1;
         }
 
         let reads =
             (0..history.ops.len() as u32).filter(|op| !history.op(*op).is_write() && counts_rw(rule, versions, *op));
-        let readers = Groups::sorted(versions.len(), reads.filter_map(|read| Some((versions.base(read)?, read))));
+        let readers = FlatLists::sorted(versions.len(), reads.filter_map(|read| Some((versions.base(read)?, read))));
 
         let mut builder = Builder {
             versions,
-            graph: Graph { layout, links: Groups::new(), readers },
+            graph: Graph { layout, in_edges: FlatLists::new(), readers },
             to_start: Vec::new(),
             last_of_client: NumberMap::default(),
-            helped: Vec::new(),
+            versions_with_helper: Vec::new(),
             helpers: NumberMap::default(),
             updaters: NumberMap::default(),
         };
@@ -174,15 +168,15 @@ impl Graph {
         }
 
         // The helpers of versions come after the vertices of all transactions.
-        for version in std::mem::take(&mut builder.helped) {
-            builder.link_readers(version, NONE);
+        for version in std::mem::take(&mut builder.versions_with_helper) {
+            builder.add_reader_edges(version, NONE);
             builder.close_vertex();
         }
         builder.graph
     }
 }
 
-/// Whether a rule counts the rw edges of a read. A *cursor* read is one whose transaction goes on to write the key.
+/// Whether a rule counts the rw edges of a read.
 #[inline]
 fn counts_rw(rule: Rule, versions: &Versions<'_>, read: u32) -> bool {
     match rule.cycles {
@@ -206,40 +200,40 @@ impl Builder<'_> {
             let Some(base) = versions.base(op) else { continue };
             let is_write = versions.history.op(op).is_write();
             if is_write {
-                self.link_rw(base, transaction);
+                self.add_rw_edges(base, transaction);
             }
 
             let Some(writer) = versions.writer(base).filter(|writer| *writer != transaction) else { continue };
             let from = layout.commit(writer);
             if is_write && cycles == Cycles::Prefix {
                 // Writers may overlap under this rule, so ww only orders their commits.
-                self.link(from, Some(Dependency::Ww));
+                self.add_edge(from, Some(Dependency::Ww));
             } else if is_write {
-                to_start.push(Link { from, dependency: Some(Dependency::Ww) });
+                to_start.push(InEdge { from, dependency: Some(Dependency::Ww) });
             } else if cycles != Cycles::Writes {
-                to_start.push(Link { from, dependency: Some(Dependency::Wr) });
+                to_start.push(InEdge { from, dependency: Some(Dependency::Wr) });
             }
         }
 
         // Without snapshots, the start is the same vertex as the commit.
         if layout.has_snapshots() {
-            self.link(layout.start(transaction), None);
+            self.add_edge(layout.start(transaction), None);
             self.close_vertex();
         }
-        for link in to_start.drain(..) {
-            self.graph.links.push(link);
+        for in_edge in to_start.drain(..) {
+            self.graph.in_edges.push(in_edge);
         }
         self.to_start = to_start;
 
-        if timing != Timing::Free {
-            self.link_in_time(transaction);
+        if timing != Timing::Unconstrained {
+            self.add_timing_edges(transaction);
         }
         self.close_vertex();
     }
 
     /// Adds the session or real-time edge into a transaction's start, closes that vertex, and adds the edges into its
     /// helper.
-    fn link_in_time(&mut self, number: u32) {
+    fn add_timing_edges(&mut self, number: u32) {
         let transaction = self.versions.history.transaction(number);
         let layout = self.graph.layout;
         let is_session = layout.rule.timing == Timing::Session;
@@ -256,9 +250,9 @@ impl Builder<'_> {
             previous_of_client
         } else if is_untimed {
             // The analysis either assumes nothing, or guesses that transactions ran in the order of their ends.
-            match self.versions.reading {
-                Reading::Cautious => previous_of_client,
-                Reading::Likeliest => number.checked_sub(1),
+            match self.versions.interpretation {
+                Interpretation::Cautious => previous_of_client,
+                Interpretation::Likeliest => number.checked_sub(1),
             }
         } else {
             transaction.sent_after.checked_sub(1)
@@ -266,27 +260,30 @@ impl Builder<'_> {
         if let Some(earlier) = predecessor
             && self.versions.is_committed(number)
         {
-            self.link(layout.helper(earlier), None);
+            self.add_edge(layout.helper(earlier), None);
         }
         self.close_vertex();
 
         // Helpers form a chain. A transaction joins it only if it was acknowledged; otherwise it may take effect later.
         let previous_in_chain = if is_session { previous_of_client } else { number.checked_sub(1) };
         if let Some(earlier) = previous_in_chain {
-            self.link(layout.helper(earlier), None);
+            self.add_edge(layout.helper(earlier), None);
         }
         if has_returned {
-            self.link(layout.commit(number), Some(if is_session { Dependency::Session } else { Dependency::RealTime }));
+            self.add_edge(
+                layout.commit(number),
+                Some(if is_session { Dependency::Session } else { Dependency::RealTime }),
+            );
         }
     }
 
     /// Adds the rw edges from the readers of a version to a transaction that overwrites it.
-    fn link_rw(&mut self, version: u32, writer: u32) {
+    fn add_rw_edges(&mut self, version: u32, writer: u32) {
         let history = self.versions.history;
         let layout = self.graph.layout;
         let readers = self.graph.readers.get(version);
         if readers.len() <= FEW_READERS {
-            return self.link_readers(version, writer);
+            return self.add_reader_edges(version, writer);
         }
 
         // A writer that is one of the readers gets direct edges, because through the helper it would come before
@@ -295,36 +292,36 @@ impl Builder<'_> {
             && readers.binary_search_by_key(&writer, |read| history.op(*read).transaction).is_ok()
         {
             return match *self.updaters.entry(version).or_insert(writer) {
-                first if first == writer => self.link_readers(version, writer),
+                first if first == writer => self.add_reader_edges(version, writer),
                 // Two readers that both overwrite the version form a cycle, so one edge is enough.
-                first => self.link(layout.start(first), Some(Dependency::Rw)),
+                first => self.add_edge(layout.start(first), Some(Dependency::Rw)),
             };
         }
 
         let helper = *self.helpers.entry(version).or_insert_with(|| {
-            self.helped.push(version);
+            self.versions_with_helper.push(version);
             // Take the next free vertex after those of all transactions. `Graph::of` adds the edges into it.
-            layout.commit(layout.transactions) + self.helped.len() as u32 - 1
+            layout.commit(layout.transactions) + self.versions_with_helper.len() as u32 - 1
         });
-        self.link(helper, None);
+        self.add_edge(helper, None);
     }
 
     /// Adds an rw edge into the current vertex from each transaction that read a version, other than `except`, which
     /// may be `NONE`.
-    fn link_readers(&mut self, version: u32, except: u32) {
-        let Graph { layout, links, readers } = &mut self.graph;
+    fn add_reader_edges(&mut self, version: u32, except: u32) {
+        let Graph { layout, in_edges, readers } = &mut self.graph;
         let readers = readers.get(version).iter().map(|read| self.versions.history.op(*read).transaction);
         for reader in readers.filter(|reader| *reader != except) {
-            links.push(Link { from: layout.start(reader), dependency: Some(Dependency::Rw) });
+            in_edges.push(InEdge { from: layout.start(reader), dependency: Some(Dependency::Rw) });
         }
     }
 
-    fn link(&mut self, from: u32, dependency: Option<Dependency>) {
-        self.graph.links.push(Link { from, dependency });
+    fn add_edge(&mut self, from: u32, dependency: Option<Dependency>) {
+        self.graph.in_edges.push(InEdge { from, dependency });
     }
 
     #[inline]
     fn close_vertex(&mut self) {
-        self.graph.links.close();
+        self.graph.in_edges.close();
     }
 }

@@ -1,19 +1,20 @@
 //! The isolation levels, and which implies which. Names and meanings are those of Elle (Kingsbury and Alvaro 2020).
 //!
-//! A level holds if the writes to each key can be put in an order that leaves no cycle of dependencies that the level forbids.
+//! A level holds if the writes to each key can be put in an order that leaves no cycle of dependencies that the level
+//! forbids.
 
 /// An isolation level.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Level {
-    /// The name of its property.
+    /// The name of the level's property.
     pub name: &'static str,
-    /// Its other names in Elle.
+    /// The level's other names in Elle.
     pub aliases: &'static [&'static str],
-    /// The cycles that it forbids.
+    /// The cycles that the level forbids.
     pub rule: Rule,
     /// Whether each read must agree with the earlier reads and writes of its own transaction.
     pub is_internally_consistent: bool,
-    /// Whether a verdict names it even if nobody asked for it.
+    /// Whether a verdict names the level even if nobody asked for it.
     pub is_common: bool,
     /// The definition, in words.
     pub definition: &'static str,
@@ -24,7 +25,7 @@ pub struct Level {
 /// The cycles that a level forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Their dependencies through data.
+    /// The kinds of cycles, by their data dependencies.
     pub cycles: Cycles,
     /// The order that counts as a dependency too.
     pub timing: Timing,
@@ -33,33 +34,35 @@ pub struct Rule {
 /// Kinds of cycles, by their edges: ww (overwrites), wr (reads from) and rw (misses a write).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cycles {
-    /// Only ww.
+    /// Cycles of ww edges only (G0).
     Writes,
-    /// ww and wr.
+    /// Cycles of ww and wr edges (G1c, circular information flow).
     Flow,
-    /// Also rw from a transaction that goes on to write the key that it read.
+    /// Like `Flow`, plus rw edges from a transaction that goes on to write the key that it read (cursor stability).
     Cursor,
-    /// Also a read that misses a write of a transaction from which an earlier read has read.
+    /// Like `Flow`, plus a read that misses a write of a transaction from which an earlier read has read (monotonic
+    /// atomic view).
     Vanishing,
-    /// Also a read that misses a write of a transaction from which any other read has read.
+    /// Like `Flow`, plus a read that misses a write of a transaction from which any other read has read (read atomic).
     Fractured,
-    /// Also one rw after any number of wr.
+    /// Like `Flow`, plus one rw edge after any number of wr edges.
     Causal,
-    /// Those in which each rw follows a wr.
+    /// Cycles in which each rw edge follows a wr edge. This is snapshot isolation without its ban on concurrent writes
+    /// to a key.
     Prefix,
-    /// Those with at most one rw.
+    /// Cycles with at most one rw edge (G-single).
     Single,
-    /// Those without two rw in a row.
+    /// Cycles without two rw edges in a row (snapshot isolation).
     Nonadjacent,
-    /// All.
+    /// All cycles (serializability).
     Any,
 }
 
 /// An order of transactions in time. Each includes the one before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timing {
-    /// None.
-    Free,
+    /// No order in time counts.
+    Unconstrained,
     /// A transaction follows the earlier ones of its client.
     Session,
     /// A transaction follows all that returned before it was sent.
@@ -79,7 +82,7 @@ impl Level {
 }
 
 impl Rule {
-    /// Whether it forbids all that the other one forbids.
+    /// Whether this rule forbids all that the other one forbids.
     pub fn implies(self, other: Rule) -> bool {
         self.timing >= other.timing && self.cycles.include(other.cycles)
     }
@@ -112,7 +115,7 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "read-uncommitted",
         aliases: &["PL-1"],
-        rule: Rule { cycles: Cycles::Writes, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Writes, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: true,
         definition: "transactions never overwrite each other in a cycle (G0), and no append takes effect twice",
@@ -121,7 +124,7 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "read-committed",
         aliases: &["PL-2"],
-        rule: Rule { cycles: Cycles::Flow, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Flow, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: true,
         definition: "read uncommitted; reads return only final writes of committed transactions (G1a, G1b), and \
@@ -131,16 +134,17 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "cursor-stability",
         aliases: &["PL-CS"],
-        rule: Rule { cycles: Cycles::Cursor, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Cursor, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: false,
-        definition: "read committed, and no write comes between a transaction's read of a key and its write of that key",
+        definition: "read committed, and no write comes between a transaction's read of a key and its write of that \
+                     key",
         source: "Adya 1999, PL-CS",
     },
     Level {
         name: "monotonic-atomic-view",
         aliases: &[],
-        rule: Rule { cycles: Cycles::Vanishing, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Vanishing, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: false,
         definition: "read committed, and once a transaction has read from another one, it misses none of its writes",
@@ -149,27 +153,27 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "read-atomic",
         aliases: &[],
-        rule: Rule { cycles: Cycles::Fractured, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Fractured, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: false,
-        definition: "read committed; a transaction sees its own writes, and all or none of the writes of each other one, \
-                     whichever client ran it",
+        definition: "read committed; a transaction sees its own writes, and all or none of the writes of each other \
+                     one, whichever client ran it",
         source: CERONE,
     },
     Level {
         name: "causal-cerone",
         aliases: &[],
-        rule: Rule { cycles: Cycles::Causal, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Causal, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: false,
-        definition: "read atomic, and a transaction that sees another one also sees all that the other one saw; the order \
-                     of each client is ignored",
+        definition: "read atomic, and a transaction that sees another one also sees all that the other one saw; the \
+                     order of each client is ignored",
         source: CERONE,
     },
     Level {
         name: "prefix",
         aliases: &[],
-        rule: Rule { cycles: Cycles::Prefix, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Prefix, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: false,
         definition: "read atomic, and each transaction sees a prefix of one order of all transactions",
@@ -178,7 +182,7 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "consistent-view",
         aliases: &["PL-2+"],
-        rule: Rule { cycles: Cycles::Single, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Single, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: false,
         definition: "read committed, and no transaction misses a write of one that it depends on (G-single)",
@@ -187,7 +191,7 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "parallel-snapshot-isolation",
         aliases: &[],
-        rule: Rule { cycles: Cycles::Single, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Single, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: false,
         definition: "causal, and of two transactions that write the same key, one sees the other",
@@ -196,7 +200,7 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "snapshot-isolation",
         aliases: &["PL-SI"],
-        rule: Rule { cycles: Cycles::Nonadjacent, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Nonadjacent, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: true,
         definition: "each transaction reads from one snapshot, and of two that write the same key, one sees the other",
@@ -205,16 +209,17 @@ pub const LEVELS: [Level; 22] = [
     Level {
         name: "repeatable-read",
         aliases: &["PL-2.99"],
-        rule: Rule { cycles: Cycles::Any, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Any, timing: Timing::Unconstrained },
         is_internally_consistent: false,
         is_common: false,
-        definition: "read committed, and dependencies form no cycle (G2-item); stronger than most databases' level of that name",
+        definition: "read committed, and dependencies form no cycle (G2-item); stronger than most databases' level of \
+                     that name",
         source: "Adya 1999, PL-2.99",
     },
     Level {
         name: "serializable",
         aliases: &["PL-3", "conflict-serializable", "view-serializable", "1SR"],
-        rule: Rule { cycles: Cycles::Any, timing: Timing::Free },
+        rule: Rule { cycles: Cycles::Any, timing: Timing::Unconstrained },
         is_internally_consistent: true,
         is_common: true,
         definition: "the transactions could have run one after the other, in some order",

@@ -1,14 +1,13 @@
-//! A topological order of a graph that stays valid while edges are added (Marchetti-Spaccamela, Nanni and Rohnert 1996), and a
-//! sweep through it.
+//! Maintains a topological order of a graph while edges are added (Marchetti-Spaccamela, Nanni and Rohnert 1996).
 //!
-//! The order proposes an order of the versions of each key. The sweep visits the transactions in it, so that a search can check the
-//! proposal. If the search adds an edge that moves transactions, the sweep goes back to the first of them.
+//! The order implies an order of the versions of each key. A search checks that by a sweep, which visits the
+//! transactions in order. If the search adds an edge that moves transactions, the sweep goes back to the first of them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::cycles::{Effort, Goal, Paths, edges};
-use super::graph::{Dependency, Edge, Graph, Link};
+use super::cycles::{Budget, Goal, Paths, edges};
+use super::graph::{Dependency, Edge, Graph, InEdge};
 use super::versions::Versions;
 use crate::ledger::transactions::NONE;
 use crate::linearizability::hashing::NumberMap;
@@ -16,23 +15,23 @@ use crate::linearizability::hashing::NumberMap;
 /// How many cycles are kept as the evidence for an assumption.
 pub const EVIDENCE_MAX: usize = 32;
 
-/// An order of the vertices of a graph without cycles.
-pub struct Order<'a> {
-    /// The versions.
+/// A topological order of a graph's vertices, and the position of a sweep through it.
+pub struct DynamicOrder<'a> {
+    /// The versions of all keys.
     pub versions: &'a Versions<'a>,
     /// The edges that are certain.
     pub graph: &'a Graph,
-    /// What is left for the search.
-    pub effort: Effort,
+    /// The remaining budget of the search.
+    pub budget: Budget,
     /// The result of the last search for paths.
     pub paths: Paths,
     vertices: Vec<u32>,
     positions: Vec<u32>,
     /// By vertex: the added edges that lead to it, with their assumptions.
-    added: NumberMap<Vec<(Link, Edge, u32)>>,
-    /// The assumptions in force, by number: their edges and grounds.
-    assumptions: BTreeMap<u32, (Vec<Edge>, Grounds)>,
-    numbered: u32,
+    added: NumberMap<Vec<(InEdge, Edge, u32)>>,
+    /// The assumptions in force, by number: their edges and justification.
+    assumptions: BTreeMap<u32, (Vec<Edge>, Justification)>,
+    assumption_count: u32,
     /// How many vertices the sweep has passed.
     swept: u32,
     /// By key: its last version so far.
@@ -43,15 +42,15 @@ pub struct Order<'a> {
     overwritten: Vec<u32>,
 }
 
-/// Why something must be so.
+/// The guesses and cycles from which an edge follows.
 #[derive(Clone, Debug, Default)]
-pub struct Grounds {
-    /// The assumptions that it rests on and that were only guessed, sorted.
+pub struct Justification {
+    /// The numbers of the guessed assumptions that the edge rests on, sorted.
     pub guesses: Vec<u32>,
     /// The cycles that rule out anything else.
     pub evidence: Vec<Rc<[Edge]>>,
-    /// Whether there were more of them than are kept.
-    pub is_cut: bool,
+    /// Whether there were more such cycles than are kept.
+    pub is_truncated: bool,
 }
 
 /// A cycle that an assumption would close.
@@ -59,17 +58,17 @@ pub struct Grounds {
 pub struct Conflict {
     /// The cycle, beginning with the edge of the assumption.
     pub cycle: Vec<Edge>,
-    /// The grounds of its other edges.
-    pub grounds: Grounds,
+    /// The justification of the cycle's other edges.
+    pub justification: Justification,
 }
 
-impl Grounds {
-    /// Adds other grounds.
-    pub fn join(&mut self, other: &Grounds) {
+impl Justification {
+    /// Merges another justification into this one.
+    pub fn join(&mut self, other: &Justification) {
         self.guesses.extend(&other.guesses);
         self.guesses.sort_unstable();
         self.guesses.dedup();
-        self.is_cut |= other.is_cut;
+        self.is_truncated |= other.is_truncated;
         other.evidence.iter().for_each(|cycle| self.keep(Rc::clone(cycle)));
     }
 
@@ -82,33 +81,33 @@ impl Grounds {
 
     fn keep(&mut self, cycle: Rc<[Edge]>) {
         let is_full = self.evidence.len() == EVIDENCE_MAX;
-        if is_full && self.is_cut || self.evidence.iter().any(|known| is_same(known, &cycle)) {
+        if is_full && self.is_truncated || self.evidence.iter().any(|kept| is_same_cycle(kept, &cycle)) {
             return;
         }
-        if is_full { self.is_cut = true } else { self.evidence.push(cycle) }
+        if is_full { self.is_truncated = true } else { self.evidence.push(cycle) }
     }
 }
 
 /// Whether two cycles have the same edges.
-pub fn is_same(one: &[Edge], other: &[Edge]) -> bool {
+pub fn is_same_cycle(one: &[Edge], other: &[Edge]) -> bool {
     one.len() == other.len() && one.iter().all(|edge| other.contains(edge))
 }
 
-impl<'a> Order<'a> {
+impl<'a> DynamicOrder<'a> {
     /// Begins with these vertices, which must be in a topological order.
-    pub fn new(versions: &'a Versions<'a>, graph: &'a Graph, vertices: Vec<u32>, effort: Effort) -> Order<'a> {
+    pub fn new(versions: &'a Versions<'a>, graph: &'a Graph, vertices: Vec<u32>, budget: Budget) -> DynamicOrder<'a> {
         let mut positions = vec![0; vertices.len()];
         vertices.iter().zip(0..).for_each(|(vertex, position)| positions[*vertex as usize] = position);
-        Order {
+        DynamicOrder {
             versions,
             graph,
-            effort,
+            budget,
             paths: Paths::new(graph),
             vertices,
             positions,
             added: NumberMap::default(),
             assumptions: BTreeMap::new(),
-            numbered: 0,
+            assumption_count: 0,
             swept: 0,
             current: (0..versions.history.keys.len() as u32).map(|key| versions.initial(key)).collect(),
             passed: Vec::new(),
@@ -126,7 +125,7 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Passes the transaction that commits next.
+    /// Moves the sweep past the transaction that commits next.
     pub fn pass(&mut self, transaction: u32) {
         for version in self.versions.written_by(transaction) {
             let key = self.versions.history.op(version).key;
@@ -134,7 +133,7 @@ impl<'a> Order<'a> {
             self.overwritten[previous as usize] = self.swept;
             self.passed.push((self.swept, key, previous));
         }
-        self.effort.spend(1 + self.versions.history.ops_of(transaction).len());
+        self.budget.spend(1 + self.versions.history.ops_of(transaction).len());
         self.swept += 1;
     }
 
@@ -171,86 +170,95 @@ impl<'a> Order<'a> {
     /// Whether a ww edge leads from one transaction to the other one.
     pub fn overwrites(&self, from: u32, to: u32) -> bool {
         let (from, to) = self.graph.layout.ends(from, to, Dependency::Ww);
-        let link = Link { from, dependency: Some(Dependency::Ww) };
-        self.graph.links.get(to).contains(&link)
-            || self.added.get(&to).into_iter().flatten().any(|added| added.0 == link)
+        let in_edge = InEdge { from, dependency: Some(Dependency::Ww) };
+        self.graph.in_edges.get(to).contains(&in_edge)
+            || self.added.get(&to).into_iter().flatten().any(|added| added.0 == in_edge)
     }
 
     /// The number that the next assumption gets.
     pub fn next_number(&self) -> u32 {
-        self.numbered
+        self.assumption_count
     }
 
     /// Adds edges, unless they close a cycle. They must all lead to the same transaction.
-    pub fn assume(&mut self, edges: Vec<Edge>, grounds: Grounds) -> Result<(), Conflict> {
-        edges.iter().try_for_each(|edge| self.make_room(edge))?;
+    pub fn assume(&mut self, edges: Vec<Edge>, justification: Justification) -> Result<(), Conflict> {
+        edges.iter().try_for_each(|edge| self.reorder_for(edge))?;
         for edge in &edges {
             let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-            let link = Link { from, dependency: Some(edge.dependency) };
-            self.added.entry(to).or_default().push((link, *edge, self.numbered));
+            let in_edge = InEdge { from, dependency: Some(edge.dependency) };
+            self.added.entry(to).or_default().push((in_edge, *edge, self.assumption_count));
         }
-        self.assumptions.insert(self.numbered, (edges, grounds));
-        self.numbered += 1;
+        self.assumptions.insert(self.assumption_count, (edges, justification));
+        self.assumption_count += 1;
         Ok(())
     }
 
     /// Takes back a guess and all that rests on it. Returns the first edge of the guess.
     pub fn retract(&mut self, guess: u32) -> Edge {
         let first = self.assumptions[&guess].0[0];
-        self.effort.spend((self.numbered - guess) as usize);
-        let resting = self.assumptions.range(guess..).filter(|(_, (_, grounds))| grounds.guesses.contains(&guess));
-        for number in resting.map(|(number, _)| *number).collect::<Vec<_>>() {
+        self.budget.spend((self.assumption_count - guess) as usize);
+        let dependents =
+            self.assumptions.range(guess..).filter(|(_, (_, justification))| justification.guesses.contains(&guess));
+        for number in dependents.map(|(number, _)| *number).collect::<Vec<_>>() {
             for edge in self.assumptions.remove(&number).into_iter().flat_map(|(edges, _)| edges) {
                 let (_, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-                self.added.entry(to).or_default().retain(|(.., of)| *of != number);
+                self.added.entry(to).or_default().retain(|(.., assumption)| *assumption != number);
             }
         }
         first
     }
 
-    /// Searches backwards from a vertex, along the links that it `admits`, as far as a position.
-    pub fn search(&mut self, goal: Goal, earliest: u32, admits: impl Fn(&Link) -> bool) -> bool {
-        let links = |vertex: u32| {
-            let added = self.added.get(&vertex).into_iter().flatten().map(|(link, ..)| link);
-            let all = self.graph.links.get(vertex).iter().chain(added).copied();
-            all.filter(|link| self.positions[link.from as usize] >= earliest && admits(link))
+    /// Searches backwards from a vertex, along the edges that `admits` accepts, as far as a position.
+    pub fn search(&mut self, goal: Goal, earliest: u32, admits: impl Fn(&InEdge) -> bool) -> bool {
+        let in_edges = |vertex: u32| {
+            let added = self.added.get(&vertex).into_iter().flatten().map(|(in_edge, ..)| in_edge);
+            let all = self.graph.in_edges.get(vertex).iter().chain(added).copied();
+            all.filter(|in_edge| self.positions[in_edge.from as usize] >= earliest && admits(in_edge))
         };
-        self.paths.search(goal, links, &mut self.effort)
+        self.paths.search(goal, in_edges, &mut self.budget)
     }
 
-    /// The path that the last search found between two vertices, and the grounds of its edges.
-    pub fn path(&self, from: u32, end: u32) -> (Vec<Edge>, Grounds) {
-        let (path, mut grounds) = (self.paths.path(from, end), Grounds::default());
-        let mut found = edges(self.graph.layout, &path);
-        for (edge, (to, link)) in found.iter_mut().zip(path.iter().filter(|(_, link)| link.dependency.is_some())) {
-            let added = self.added.get(to).into_iter().flatten().find(|(added, ..)| added == link);
-            if let Some((_, added, number)) = added.filter(|_| !self.graph.links.get(*to).contains(link)) {
+    /// The path that the last search found between two vertices, and the justification of its edges.
+    pub fn path(&self, from: u32, end: u32) -> (Vec<Edge>, Justification) {
+        let path = self.paths.path(from, end);
+        let mut justification = Justification::default();
+        let mut path_edges = edges(self.graph.layout, &path);
+        for (edge, (to, in_edge)) in
+            path_edges.iter_mut().zip(path.iter().filter(|(_, in_edge)| in_edge.dependency.is_some()))
+        {
+            let added = self.added.get(to).into_iter().flatten().find(|(added, ..)| added == in_edge);
+            if let Some((_, added, number)) = added
+                && !self.graph.in_edges.get(*to).contains(in_edge)
+            {
                 *edge = *added;
-                grounds.join(&self.assumptions[number].1);
+                justification.join(&self.assumptions[number].1);
             }
         }
-        (found, grounds)
+        (path_edges, justification)
     }
 
     /// Moves the source of an edge, and all that must come before it, in front of its target.
-    fn make_room(&mut self, edge: &Edge) -> Result<(), Conflict> {
+    fn reorder_for(&mut self, edge: &Edge) -> Result<(), Conflict> {
         let (from, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-        let (first, last) = (self.positions[to as usize], self.positions[from as usize]);
+        let first = self.positions[to as usize];
+        let last = self.positions[from as usize];
         if last < first {
             return Ok(());
         }
         if self.search(Goal { end: from, origin: to, length_max: NONE }, first, |_| true) {
-            let (mut cycle, grounds) = self.path(to, from);
+            let (mut cycle, justification) = self.path(to, from);
             cycle.insert(0, *edge);
-            return Err(Conflict { cycle, grounds });
+            return Err(Conflict { cycle, justification });
         }
+
         let window = &mut self.vertices[first as usize..=last as usize];
         let (moved, others): (Vec<u32>, Vec<u32>) =
             window.iter().partition(|vertex| **vertex == from || self.paths.has_reached(**vertex));
         for ((slot, vertex), position) in window.iter_mut().zip(moved.into_iter().chain(others)).zip(first..) {
-            (*slot, self.positions[vertex as usize]) = (vertex, position);
+            *slot = vertex;
+            self.positions[vertex as usize] = position;
         }
-        self.effort.spend((last - first) as usize / 4);
+        self.budget.spend((last - first) as usize / 4);
         self.rewind(first);
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! The search for an order of the writes that no read shows: blind writes to registers, and appends that nobody read.
 //!
-//! The problem is NP-complete (Papadimitriou 1979), but the order in which transactions ended is nearly right. So the search sweeps
-//! through that order, and repairs it where a version is overwritten before all its readers have read it. If one order of two
-//! writes closes a cycle, the other one is forced; otherwise it is a guess. If both close a cycle, the search reverses the last
-//! guess that they rest on and keeps all others (dynamic backtracking, Ginsberg 1993).
+//! The problem is NP-complete (Papadimitriou 1979), but the order in which transactions ended is nearly right. So the
+//! search sweeps through that order, and repairs it where a version is overwritten before all its readers have read it.
+//! If one order of two writes closes a cycle, the other one is forced; otherwise it is a guess. If both close a cycle,
+//! the search reverses the last guess that they rest on and keeps all others (dynamic backtracking, Ginsberg 1993).
 
 use super::graph::{Dependency, Edge};
-use super::order::{Grounds, Order};
+use super::order::{DynamicOrder, Justification};
 
 /// Whether a rule holds.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub enum Decision {
     Holds,
     /// There is none.
     Broken(Refutation),
-    /// The effort was not enough.
+    /// The budget was not enough.
     Unknown,
 }
 
@@ -24,24 +24,25 @@ pub enum Decision {
 pub struct Refutation {
     /// A forbidden cycle.
     pub cycle: Vec<Edge>,
-    /// What its inferred edges rest on. Without guesses, every order of the writes has this cycle or one of the evidence.
-    pub grounds: Grounds,
+    /// What the cycle's inferred edges rest on. Without guesses, every order of the writes has this cycle or one of the
+    /// evidence.
+    pub justification: Justification,
     /// How many such violations there are, at least.
     pub count: u64,
 }
 
 /// Looks for an order of the versions in which the graph has no cycle.
-pub fn search(order: &mut Order<'_>) -> Decision {
+pub fn search(order: &mut DynamicOrder<'_>) -> Decision {
     order.rewind(0);
     while let Some(transaction) = order.next() {
-        if order.effort.is_spent() {
+        if order.budget.is_spent() {
             return Decision::Unknown;
         }
-        match misplaced(order, transaction) {
+        match find_misplaced_write(order, transaction) {
             None => order.pass(transaction),
             Some((earlier, later)) => {
-                if let Err(end) = settle(order, earlier, later) {
-                    return end;
+                if let Err(decision) = guess_write_order(order, earlier, later) {
+                    return decision;
                 }
             }
         }
@@ -50,23 +51,24 @@ pub fn search(order: &mut Order<'_>) -> Decision {
 }
 
 /// A version and the one by which this transaction overwrites it, if the order breaks an edge that follows from that.
-pub fn misplaced(order: &mut Order<'_>, transaction: u32) -> Option<(u32, u32)> {
+pub fn find_misplaced_write(order: &mut DynamicOrder<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
         let earlier = order.current(key);
         // The graph has the edges of the initial state.
-        versions.writer(earlier).filter(|writer| *writer != transaction && versions.is_open[key as usize])?;
-        order.effort.spend(1 + order.graph.readers.get(earlier).len());
-        consequences(order, earlier, later).any(|edge| !order.keeps(&edge)).then_some((earlier, later))
+        versions.writer(earlier).filter(|writer| *writer != transaction && versions.has_unknown_order[key as usize])?;
+        order.budget.spend(1 + order.graph.readers.get(earlier).len());
+        implied_edges(order, earlier, later).any(|edge| !order.keeps(&edge)).then_some((earlier, later))
     })
 }
 
 /// The edges that follow if one version comes before another one, beginning with ww.
-pub fn consequences<'a>(order: &Order<'a>, earlier: u32, later: u32) -> impl Iterator<Item = Edge> + use<'a> {
+pub fn implied_edges<'a>(order: &DynamicOrder<'a>, earlier: u32, later: u32) -> impl Iterator<Item = Edge> + use<'a> {
     let history = order.versions.history;
     let edge = move |op: u32, dependency| {
-        let (from, to) = (history.op(op).transaction, history.op(later).transaction);
+        let from = history.op(op).transaction;
+        let to = history.op(later).transaction;
         Edge { from, to, dependency, ops: Some((op, later)), is_inferred: true }
     };
     let missed = order.graph.readers.get(earlier).iter().map(move |read| edge(*read, Dependency::Rw));
@@ -74,33 +76,37 @@ pub fn consequences<'a>(order: &Order<'a>, earlier: u32, later: u32) -> impl Ite
 }
 
 /// Fixes the order of two versions, as given if that is possible. An error ends the search.
-pub fn settle(order: &mut Order<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
-    let guess = Grounds { guesses: vec![order.next_number()], ..Grounds::default() };
-    let Err(conflict) = order.assume(consequences(order, earlier, later).collect(), guess) else { return Ok(()) };
-    let mut grounds = conflict.grounds;
-    grounds.cite(&conflict.cycle);
-    reverse(order, (earlier, later), grounds)
+pub fn guess_write_order(order: &mut DynamicOrder<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
+    let guess = Justification { guesses: vec![order.next_number()], ..Justification::default() };
+    let Err(conflict) = order.assume(implied_edges(order, earlier, later).collect(), guess) else { return Ok(()) };
+    let mut justification = conflict.justification;
+    justification.cite(&conflict.cycle);
+    reverse(order, (earlier, later), justification)
 }
 
 /// Reverses the last guess that a cycle rests on. If there is none, the rule is broken.
-pub fn backtrack(order: &mut Order<'_>, mut found: Refutation) -> Result<(), Decision> {
-    let Some(guess) = found.grounds.guesses.pop() else { return Err(Decision::Broken(found)) };
-    found.grounds.cite(&found.cycle);
+pub fn backtrack(order: &mut DynamicOrder<'_>, mut refutation: Refutation) -> Result<(), Decision> {
+    let Some(guess) = refutation.justification.guesses.pop() else { return Err(Decision::Broken(refutation)) };
+    refutation.justification.cite(&refutation.cycle);
     let versions = order.retract(guess).ops.expect("an inferred edge names its versions");
-    reverse(order, versions, found.grounds)
+    reverse(order, versions, refutation.justification)
 }
 
-/// Puts two versions in the other order, since these grounds rule out the given one.
-fn reverse(order: &mut Order<'_>, (mut earlier, mut later): (u32, u32), mut grounds: Grounds) -> Result<(), Decision> {
-    while !order.effort.is_spent() {
-        let Err(conflict) = order.assume(consequences(order, later, earlier).collect(), grounds.clone()) else {
+/// Puts two versions in the other order, since `justification` rules out the given one.
+fn reverse(
+    order: &mut DynamicOrder<'_>,
+    (mut earlier, mut later): (u32, u32),
+    mut justification: Justification,
+) -> Result<(), Decision> {
+    while !order.budget.is_spent() {
+        let Err(conflict) = order.assume(implied_edges(order, later, earlier).collect(), justification.clone()) else {
             return Ok(());
         };
-        grounds.join(&conflict.grounds);
-        let Some(guess) = grounds.guesses.pop() else {
-            return Err(Decision::Broken(Refutation { cycle: conflict.cycle, grounds, count: 1 }));
+        justification.join(&conflict.justification);
+        let Some(guess) = justification.guesses.pop() else {
+            return Err(Decision::Broken(Refutation { cycle: conflict.cycle, justification, count: 1 }));
         };
-        grounds.cite(&conflict.cycle);
+        justification.cite(&conflict.cycle);
         (earlier, later) = order.retract(guess).ops.expect("an inferred edge names its versions");
     }
     Err(Decision::Unknown)

@@ -1,10 +1,11 @@
-//! Versions: which write each read returned, which transactions committed, and what is known about the order of the writes.
+//! Works out which write each read returned, which transactions committed, and what is known about the order of the
+//! writes.
 //!
-//! A version is a write of a committed transaction, or the initial state of a key. Each version has a base: another one that it is
-//! known to follow. So the versions of a key form a tree. Where the tree is a chain, their order is certain.
+//! A version is a write of a committed transaction, or the initial state of a key. Each version has a base: another one
+//! that it is known to follow. So the versions of a key form a tree. Where the tree is a chain, their order is certain.
 //!
-//! A transaction with an unknown outcome counts as committed if a read shows one of its writes. Otherwise it is left out: any
-//! order that works with it also works without it.
+//! A transaction with an unknown outcome counts as committed if a read shows one of its writes. Otherwise it is left
+//! out: any order that works with it also works without it.
 
 mod lists;
 mod registers;
@@ -12,17 +13,17 @@ mod registers;
 use std::collections::BTreeMap;
 
 use super::anomalies::{Anomalies, Anomaly};
-use super::groups::Groups;
+use super::flat_lists::FlatLists;
 use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, History, NONE};
 use crate::op::Kind;
 
-/// What to do where a history leaves a fact open: which of two equal writes a read returned, or when a transaction was sent.
+/// What to do where a history is ambiguous: which of two equal writes a read returned, or when a transaction was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum Interpretation {
     /// Assume nothing. A violation is then certain.
     Cautious,
-    /// Take the likeliest case. A level that holds then has been earned.
+    /// Take the likeliest case. A level only counts as held if it holds in that case too.
     Likeliest,
 }
 
@@ -30,56 +31,60 @@ pub enum Reading {
 pub struct Versions<'a> {
     /// The transactions.
     pub history: &'a History,
-    /// What is assumed.
-    pub reading: Reading,
+    /// What is assumed where the history is ambiguous.
+    pub interpretation: Interpretation,
     /// By key: its micro-operations.
-    pub by_key: Groups<u32>,
+    pub by_key: FlatLists<u32>,
     /// The anomalies that show without a search for cycles.
     pub anomalies: Anomalies,
     /// For committed transactions with an unknown outcome: a read that shows one of their writes.
-    pub shown_by: BTreeMap<u32, u32>,
-    /// By key: whether the order of its versions may be open.
-    pub is_open: Vec<bool>,
+    pub observed_by: BTreeMap<u32, u32>,
+    /// By key: whether the reads may leave the order of its versions unknown.
+    pub has_unknown_order: Vec<bool>,
     /// A key and a value that was read from it and written to it more than once, if any.
     pub repeated: Option<(u32, Scalar)>,
     /// By micro-operation: the version that a read returned, or the base of a version.
     bases: Vec<u32>,
     /// By micro-operation: the position of an appended element in the longest read.
-    ranks: Vec<u32>,
+    list_positions: Vec<u32>,
     /// By micro-operation: whether it is the last write of its transaction to the key.
     is_final: Vec<bool>,
-    /// By micro-operation: whether it is its transaction's first use of the key, a read, and a write of the key follows.
+    /// By micro-operation: whether it is its transaction's first use of the key, a read, and a write of the key
+    /// follows.
     is_cursor: Vec<bool>,
 }
 
-/// The writes to one key, sorted by value. Among equal ones, those of failed transactions come last.
+/// The writes to one key as `(value, has failed, micro-operation)`, sorted by value. Among equal ones, those of failed
+/// transactions come last.
 #[derive(Default)]
 struct Writes(Vec<(Scalar, bool, u32)>);
 
 impl<'a> Versions<'a> {
     /// The versions of a history.
-    pub fn of(history: &'a History, reading: Reading) -> Versions<'a> {
-        let (ops, keys) = (history.ops.len(), history.keys.len());
-        let by_key = Groups::sorted(keys, history.ops.iter().zip(0..).map(|(op, number)| (op.key, number)));
+    pub fn of(history: &'a History, interpretation: Interpretation) -> Versions<'a> {
+        let ops = history.ops.len();
+        let keys = history.keys.len();
+        let by_key = FlatLists::sorted(keys, history.ops.iter().zip(0..).map(|(op, number)| (op.key, number)));
         let mut versions = Versions {
             history,
-            reading,
-            by_key: Groups::new(),
+            interpretation,
+            by_key: FlatLists::new(),
             anomalies: Anomalies::default(),
-            shown_by: BTreeMap::new(),
-            is_open: vec![false; keys],
+            observed_by: BTreeMap::new(),
+            has_unknown_order: vec![false; keys],
             repeated: None,
             bases: vec![NONE; ops],
-            ranks: vec![NONE; ops],
+            list_positions: vec![NONE; ops],
             is_final: vec![false; ops],
             is_cursor: vec![false; ops],
         };
         // A key that is both a list and a register has no meaning; the verdict says so.
         let keys = || history.keys.iter().zip(0..).filter(|(key, _)| !(key.is_appended && key.is_written));
-        let (mut writes, mut lists) = (Writes::default(), Vec::new());
+        let mut writes = Writes::default();
+        let mut lists = Vec::new();
         for (key, number) in keys() {
             let ops = by_key.get(number);
-            versions.index(ops, &mut writes);
+            versions.index_writes(ops, &mut writes);
             if key.is_appended || !key.is_written && !key.longest.is_empty() {
                 lists.push(versions.trace_list(number, ops, &writes));
             } else {
@@ -87,7 +92,9 @@ impl<'a> Versions<'a> {
             }
         }
         // Only now is it known which transactions committed.
-        lists.iter().for_each(|list| versions.order_list(list, by_key.get(list.key)));
+        for list in &lists {
+            versions.order_list(list, by_key.get(list.key));
+        }
         for (key, number) in keys() {
             if key.is_written {
                 versions.order_register(number, by_key.get(number));
@@ -112,15 +119,15 @@ impl<'a> Versions<'a> {
         self.history.ops.get(version as usize).map(|op| op.transaction)
     }
 
-    /// The version that a read returned, or that a write follows. `None` for a write that is no version, and for a read that
-    /// orders nothing, such as one of its transaction's own write.
+    /// The version that a read returned, or that a write follows. `None` for a write that is no version, and for a read
+    /// that orders nothing, such as one of its transaction's own write.
     pub fn base(&self, op: u32) -> Option<u32> {
         Some(self.bases[op as usize]).filter(|base| *base != NONE)
     }
 
-    /// The position of an appended element; [`NONE`] if no read shows it.
-    pub fn rank(&self, op: u32) -> u32 {
-        self.ranks[op as usize]
+    /// The position of an appended element in the longest read of its list; [`NONE`] if no read shows it.
+    pub fn list_position(&self, op: u32) -> u32 {
+        self.list_positions[op as usize]
     }
 
     /// Whether a read is its transaction's first use of the key, and a write of the key follows.
@@ -133,7 +140,7 @@ impl<'a> Versions<'a> {
         match self.history.transaction(transaction).outcome {
             Kind::Ok => true,
             Kind::Fail => false,
-            _ => self.shown_by.contains_key(&transaction),
+            _ => self.observed_by.contains_key(&transaction),
         }
     }
 
@@ -149,7 +156,7 @@ impl<'a> Versions<'a> {
     }
 
     /// Sorts the writes of a key, and marks the last one of each transaction.
-    fn index(&mut self, ops: &[u32], writes: &mut Writes) {
+    fn index_writes(&mut self, ops: &[u32], writes: &mut Writes) {
         writes.0.clear();
         let mut later = NONE;
         for &number in ops.iter().rev() {
@@ -161,16 +168,16 @@ impl<'a> Versions<'a> {
         writes.0.sort_unstable();
     }
 
-    /// A read shows a write, so its transaction took effect.
-    fn show(&mut self, write: u32, read: u32) {
+    /// Records that a read shows a write, so that the write's transaction took effect.
+    fn mark_observed(&mut self, write: u32, read: u32) {
         let writer = self.history.op(write).transaction;
         if self.history.transaction(writer).outcome == Kind::Info {
-            self.shown_by.entry(writer).or_insert(read);
+            self.observed_by.entry(writer).or_insert(read);
         }
     }
 
-    /// A read returns a value that no transaction that may have committed wrote.
-    fn unexplained(&mut self, read: u32, value: Scalar, writes: &Writes) {
+    /// Reports a read of a value that no transaction that may have committed wrote.
+    fn report_unwritten_value(&mut self, read: u32, value: Scalar, writes: &Writes) {
         // A transaction that could not be understood may have written it.
         if self.history.malformed.is_none() {
             let failed = writes.of(value).first().map(|(.., write)| Anomaly::Aborted { read, write: *write });
@@ -178,16 +185,19 @@ impl<'a> Versions<'a> {
         }
     }
 
+    /// Finds two transactions that read the same version of a key and then wrote it.
     fn find_lost_updates(&mut self, ops: &[u32]) {
         let history = self.history;
         let mut updates = Vec::new();
-        for own in by_transaction(history, ops).filter(|own| own.len() > 1) {
-            let is_update = !history.op(own[0]).is_write() && own.iter().any(|op| history.op(*op).is_write());
-            if let Some(version) = self.base(own[0]).filter(|_| is_update) {
-                self.is_cursor[own[0] as usize] = true;
-                updates.push((version, own[0]));
+        for transaction_ops in by_transaction(history, ops).filter(|transaction_ops| transaction_ops.len() > 1) {
+            let is_update = !history.op(transaction_ops[0]).is_write()
+                && transaction_ops.iter().any(|op| history.op(*op).is_write());
+            if is_update && let Some(version) = self.base(transaction_ops[0]) {
+                self.is_cursor[transaction_ops[0] as usize] = true;
+                updates.push((version, transaction_ops[0]));
             }
         }
+
         updates.sort_unstable();
         for pair in updates.windows(2).filter(|pair| pair[0].0 == pair[1].0) {
             self.anomalies.add(Anomaly::LostUpdate { read: pair[0].1, other: pair[1].1 });
@@ -205,7 +215,7 @@ impl Writes {
         }
     }
 
-    /// Those that may have taken effect.
+    /// The writes of a value that may have taken effect.
     fn possible(&self, value: Scalar) -> &[(Scalar, bool, u32)] {
         let all = self.of(value);
         &all[..all.partition_point(|(_, has_failed, _)| !has_failed)]

@@ -10,22 +10,17 @@
 //! If a transaction reads one version of a key and has seen the writer of another one, that other one must come first
 //! (Biswas and Enea 2019). The sweep adds these edges where the order disagrees with them; a cycle is a violation.
 //!
-//! An [`Order`] is a topological order of the transactions, which proposes an order of each key's *versions* (its
-//! committed writes). A *sweep* visits the transactions in that order: `next` returns the current one, and `pass` moves
-//! on. An added edge may reorder them, which moves the sweep back. [`Grounds`] are the guesses and cycles that such an
-//! edge rests on. Reads, writes and versions are identified by their numbers in the history.
-//!
-//! `settle` guesses the order of two writes, and `backtrack` reverses the last guess that a cycle rests on. An `Err`
-//! from either is the final decision. `order.effort` is the search budget, and `next_number` counts the assumptions so
-//! far.
+//! The check sweeps through a [`DynamicOrder`] of the transactions. An added edge may reorder them, which moves the
+//! sweep back. Where the order of two writes is unknown, the functions of `search` guess it and backtrack; an `Err`
+//! from them is the final decision.
 
 use std::collections::BTreeSet;
 
 use super::cycles::Goal;
-use super::graph::{Dependency, Edge, Link};
+use super::graph::{Dependency, Edge, InEdge};
 use super::levels::{Cycles, Rule, Timing};
-use super::order::{Grounds, Order};
-use super::search::{Decision, Refutation, backtrack, misplaced, settle};
+use super::order::{DynamicOrder, Justification};
+use super::search::{Decision, Refutation, backtrack, find_misplaced_write, guess_write_order};
 use crate::ledger::transactions::NONE;
 
 /// A read of a version that the order has already overwritten.
@@ -44,16 +39,15 @@ struct Miss {
     write: u32,
     /// How the transaction has seen the writer.
     path: Vec<Edge>,
-    grounds: Grounds,
+    justification: Justification,
 }
 
 /// Decides whether a visibility rule holds. `rule.cycles` says which of the four, and `rule.timing` whether sessions
 /// count.
-pub fn decide(order: &mut Order<'_>, rule: Rule) -> Decision {
+pub fn decide(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
     let decision = sweep(order, rule);
 
-    // A key is open if the reads don't fix the order of its writes.
-    let depends_on_write_order = rule.cycles == Cycles::Single && order.versions.is_open.contains(&true);
+    let depends_on_write_order = rule.cycles == Cycles::Single && order.versions.has_unknown_order.contains(&true);
     if !matches!(decision, Decision::Holds) || !depends_on_write_order {
         return decision;
     }
@@ -62,19 +56,21 @@ pub fn decide(order: &mut Order<'_>, rule: Rule) -> Decision {
 
 /// Searches for an order of all writes that satisfies `Single`. There a writer sees those that it overwrites, so the
 /// rule only holds once all writes have an order. Each pair's order is a guess at first.
-fn order_all_writes(order: &mut Order<'_>, rule: Rule) -> Result<(), Decision> {
+fn order_all_writes(order: &mut DynamicOrder<'_>, rule: Rule) -> Result<(), Decision> {
     loop {
         let assumptions = order.next_number();
         order.rewind(0);
         while let Some(transaction) = order.next() {
-            if order.effort.is_spent() {
+            if order.budget.is_spent() {
                 return Err(Decision::Unknown);
             }
 
             // First fix the order of two writes, if this transaction overwrites a version that others have yet to read,
             // or one that no edge puts before it.
-            if let Some((earlier, later)) = misplaced(order, transaction).or_else(|| unordered(order, transaction)) {
-                settle(order, earlier, later)?;
+            if let Some((earlier, later)) =
+                find_misplaced_write(order, transaction).or_else(|| find_unordered_writes(order, transaction))
+            {
+                guess_write_order(order, earlier, later)?;
                 continue;
             }
 
@@ -82,7 +78,7 @@ fn order_all_writes(order: &mut Order<'_>, rule: Rule) -> Result<(), Decision> {
                 order.pass(transaction);
                 continue;
             };
-            if let Err(refutation) = put_first(order, miss) {
+            if let Err(refutation) = order_missed_write_first(order, miss) {
                 backtrack(order, refutation)?;
             }
         }
@@ -96,11 +92,11 @@ fn order_all_writes(order: &mut Order<'_>, rule: Rule) -> Result<(), Decision> {
 }
 
 /// A version and the one by which this transaction overwrites it in the present order, if no edge says so yet.
-fn unordered(order: &Order<'_>, transaction: u32) -> Option<(u32, u32)> {
+fn find_unordered_writes(order: &DynamicOrder<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
-        if !versions.is_open[key as usize] {
+        if !versions.has_unknown_order[key as usize] {
             return None;
         }
         // This is the key's last version that the sweep has passed.
@@ -111,21 +107,21 @@ fn unordered(order: &Order<'_>, transaction: u32) -> Option<(u32, u32)> {
 }
 
 /// Repairs every miss that reordering writes can repair. The others are violations, of which the shortest is kept.
-fn sweep(order: &mut Order<'_>, rule: Rule) -> Decision {
+fn sweep(order: &mut DynamicOrder<'_>, rule: Rule) -> Decision {
     let mut shortest: Option<Refutation> = None;
     let mut violators = BTreeSet::new();
 
     order.rewind(0);
     while let Some(transaction) = order.next() {
-        if order.effort.is_spent() {
+        if order.budget.is_spent() {
             break;
         }
         if let Some(miss) = find_miss(order, transaction, rule) {
             // After a repair, the order has changed, so look at the current transaction anew.
-            let Err(found) = put_first(order, miss) else { continue };
+            let Err(refutation) = order_missed_write_first(order, miss) else { continue };
             violators.insert(transaction);
-            if shortest.as_ref().is_none_or(|shortest| found.cycle.len() < shortest.cycle.len()) {
-                shortest = Some(found);
+            if shortest.as_ref().is_none_or(|shortest| refutation.cycle.len() < shortest.cycle.len()) {
+                shortest = Some(refutation);
             }
         }
         order.pass(transaction);
@@ -139,7 +135,7 @@ fn sweep(order: &mut Order<'_>, rule: Rule) -> Decision {
 }
 
 /// The nearest write that a transaction misses in the present order.
-fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss> {
+fn find_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule) -> Option<Miss> {
     let versions = order.versions;
     let stale = versions.read_by(transaction).filter_map(|(read, version)| {
         Some(StaleRead { key: versions.history.op(read).key, since: order.overwritten(version)?, read, version })
@@ -149,9 +145,9 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     let earliest = stale.iter().map(|read| read.since).min()?;
 
     if matches!(rule.cycles, Cycles::Vanishing | Cycles::Fractured) {
-        // Without sessions (`Timing::Free`), only the writers that this transaction read from count as seen.
+        // Without sessions (`Timing::Unconstrained`), only the writers that this transaction read from count as seen.
         let direct = find_direct_miss(order, transaction, rule, &stale);
-        if direct.is_some() || rule.timing == Timing::Free {
+        if direct.is_some() || rule.timing == Timing::Unconstrained {
             return direct;
         }
     }
@@ -161,19 +157,19 @@ fn find_miss(order: &mut Order<'_>, transaction: u32, rule: Rule) -> Option<Miss
     let layout = order.graph.layout;
     let end = layout.commit(transaction);
     // With no origin to stop at and no length limit, the search leaves all that it can reach in `paths.reached`.
-    order.search(Goal { end, origin: NONE, length_max: NONE }, earliest, |link| makes_visible(link, rule));
+    order.search(Goal { end, origin: NONE, length_max: NONE }, earliest, |in_edge| makes_visible(in_edge, rule));
     let seen = Vec::from_iter(order.paths.reached.iter().filter_map(|vertex| layout.committing(*vertex)));
-    order.effort.spend(seen.iter().map(|seen| versions.history.ops_of(*seen).len()).sum());
+    order.budget.spend(seen.iter().map(|seen| versions.history.ops_of(*seen).len()).sum());
 
     // Any of the stale reads may miss the write, so start at read 0.
     let (writer, (read, write)) =
         seen.into_iter().find_map(|seen| Some((seen, missed_write(order, &stale, seen, 0)?)))?;
-    let (path, grounds) = order.path(layout.commit(writer), end);
-    Some(Miss { read, write, path, grounds })
+    let (path, justification) = order.path(layout.commit(writer), end);
+    Some(Miss { read, write, path, justification })
 }
 
 /// A missed write of a transaction from which this one has read.
-fn find_direct_miss(order: &mut Order<'_>, transaction: u32, rule: Rule, stale: &[StaleRead]) -> Option<Miss> {
+fn find_direct_miss(order: &mut DynamicOrder<'_>, transaction: u32, rule: Rule, stale: &[StaleRead]) -> Option<Miss> {
     let versions = order.versions;
     let mut tried = BTreeSet::new();
     for (seeing_read, version) in versions.read_by(transaction) {
@@ -181,20 +177,25 @@ fn find_direct_miss(order: &mut Order<'_>, transaction: u32, rule: Rule, stale: 
         if !tried.insert(from) {
             continue;
         }
-        order.effort.spend(versions.history.ops_of(from).len());
+        order.budget.spend(versions.history.ops_of(from).len());
 
         let first_read = if rule.cycles == Cycles::Vanishing { seeing_read } else { 0 };
         if let Some((read, write)) = missed_write(order, stale, from, first_read) {
             let ops = Some((version, seeing_read));
             let path = vec![Edge { from, to: transaction, dependency: Dependency::Wr, ops, is_inferred: false }];
-            return Some(Miss { read, write, path, grounds: Grounds::default() });
+            return Some(Miss { read, write, path, justification: Justification::default() });
         }
     }
     None
 }
 
 /// One of the sorted `stale` reads, from `first_read` on, and the write of `writer` that it misses.
-fn missed_write(order: &Order<'_>, stale: &[StaleRead], writer: u32, first_read: u32) -> Option<(StaleRead, u32)> {
+fn missed_write(
+    order: &DynamicOrder<'_>,
+    stale: &[StaleRead],
+    writer: u32,
+    first_read: u32,
+) -> Option<(StaleRead, u32)> {
     let versions = order.versions;
     versions.written_by(writer).find_map(|write| {
         let key = versions.history.op(write).key;
@@ -207,8 +208,8 @@ fn missed_write(order: &Order<'_>, stale: &[StaleRead], writer: u32, first_read:
 
 /// Whether the target of an edge has seen its source. Edges without a dependency chain a client's transactions.
 /// `Vanishing` never gets here, because it has no form with sessions.
-fn makes_visible(link: &Link, rule: Rule) -> bool {
-    match link.dependency {
+fn makes_visible(in_edge: &InEdge, rule: Rule) -> bool {
+    match in_edge.dependency {
         Some(Dependency::Wr) => rule.cycles != Cycles::Fractured,
         Some(Dependency::Ww) => rule.cycles == Cycles::Single,
         Some(Dependency::Session) | None => rule.timing == Timing::Session,
@@ -217,8 +218,8 @@ fn makes_visible(link: &Link, rule: Rule) -> bool {
 }
 
 /// Puts the missed write before the version that was read. If that is impossible, the rule is broken.
-fn put_first(order: &mut Order<'_>, miss: Miss) -> Result<(), Refutation> {
-    let Miss { read: StaleRead { key, read, version, .. }, write, path: mut cycle, mut grounds } = miss;
+fn order_missed_write_first(order: &mut DynamicOrder<'_>, miss: Miss) -> Result<(), Refutation> {
+    let Miss { read: StaleRead { key, read, version, .. }, write, path: mut cycle, mut justification } = miss;
     let versions = order.versions;
     let history = order.versions.history;
     let reader = history.op(read).transaction;
@@ -231,16 +232,15 @@ fn put_first(order: &mut Order<'_>, miss: Miss) -> Result<(), Refutation> {
     let ops = Some((read, write));
     let is_inferred = movable.is_some();
     cycle.insert(0, Edge { from: reader, to: writer, dependency: Dependency::Rw, ops, is_inferred });
-    let Some(to) = movable else { return Err(Refutation { cycle, grounds, count: 1 }) };
+    let Some(to) = movable else { return Err(Refutation { cycle, justification, count: 1 }) };
 
     // The cycle rules out the present order of the two writes. If the opposite order closes a cycle too, none is left.
     let edge = Edge { from: writer, to, dependency: Dependency::Ww, ops: Some((write, version)), is_inferred };
-    // `cite` adds a cycle to the grounds, and `join` merges grounds. `assume` adds the edge unless it closes a cycle.
-    let mut cited = grounds.clone();
+    let mut cited = justification.clone();
     cited.cite(&cycle);
     order.assume(vec![edge], cited).map_err(|conflict| {
-        grounds.cite(&conflict.cycle);
-        grounds.join(&conflict.grounds);
-        Refutation { cycle, grounds, count: 1 }
+        justification.cite(&conflict.cycle);
+        justification.join(&conflict.justification);
+        Refutation { cycle, justification, count: 1 }
     })
 }

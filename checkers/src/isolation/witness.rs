@@ -1,14 +1,14 @@
-//! Puts an isolation anomaly into words: the few transactions that prove it, each with one sentence (its *fact*).
+//! Explains an isolation anomaly: shows the few transactions that prove it, each with one sentence.
 //!
 //! The transactions of a cycle come first, in its order, each with the edge to the next one. After them come those that
 //! the edges rely on, such as a read that shows the order of two appends.
 //!
-//! The submodules use a [`Narrator`] to build an [`Account`], which then becomes a [`Proof`] for the verdict.
-//! Transactions and their reads and writes (*micro-operations*) are identified by their numbers in the history.
+//! The submodules build an [`Explanation`], which then becomes a [`Proof`] for the verdict.
 
 mod cases;
 mod cycle;
 mod direct;
+mod edge_ops;
 
 pub use cycle::of_cycle;
 pub use direct::of_anomaly;
@@ -29,11 +29,11 @@ const ELEMENTS_SHOWN: usize = 6;
 
 /// An anomaly in words.
 #[derive(Debug)]
-pub struct Account {
+pub struct Explanation {
     /// The name of the anomaly, such as `G1c`.
     pub shape: &'static str,
     sentence: String,
-    parts: Vec<Participant>,
+    participants: Vec<Participant>,
 }
 
 /// A transaction in a witness.
@@ -53,57 +53,58 @@ enum Role {
     /// The transaction is part of the anomaly.
     Involved,
     /// The transaction is part of the anomaly, and it read what it should not have.
-    Misreading,
+    WrongRead,
     /// The transaction only shows something about the others.
     Evidence,
 }
 
-/// Writes an account. Transactions are called T1, T2, ... in the order in which they are added.
-struct Narrator<'a> {
+/// Builds an [`Explanation`]. Transactions are called T1, T2, ... in the order in which they are added.
+struct ExplanationBuilder<'a> {
     versions: &'a Versions<'a>,
-    parts: Vec<Participant>,
+    participants: Vec<Participant>,
     /// The micro-operations that the sentences mention.
     mentioned: Vec<u32>,
 }
 
-impl Account {
+impl Explanation {
     /// How many transactions are involved, and how many are shown in all.
     pub fn size(&self) -> (usize, usize) {
-        (self.involved().count(), self.parts.len())
+        (self.involved().count(), self.participants.len())
     }
 
-    /// Whether the same transactions are involved in another account.
-    pub fn involves_the_same(&self, other: &Account) -> bool {
-        let [own, others] =
-            [self, other].map(|account| BTreeSet::from_iter(account.involved().map(|part| part.number)));
-        own == others
+    /// Whether the same transactions are involved in another explanation.
+    pub fn involves_the_same(&self, other: &Explanation) -> bool {
+        let [ours, theirs] = [self, other]
+            .map(|explanation| BTreeSet::from_iter(explanation.involved().map(|participant| participant.number)));
+        ours == theirs
     }
 
     /// The transactions that are part of the anomaly.
     fn involved(&self) -> impl Iterator<Item = &Participant> {
-        self.parts.iter().filter(|part| part.role != Role::Evidence)
+        self.participants.iter().filter(|participant| participant.role != Role::Evidence)
     }
 
-    /// The account as a proof.
+    /// Converts the explanation into a witness.
     pub fn proof(&self, names: &Names) -> Proof {
         // The node that served a wrong read comes first.
         let mut involved: Vec<&Participant> = self.involved().collect();
-        involved.sort_by_key(|part| part.role != Role::Misreading);
+        involved.sort_by_key(|participant| participant.role != Role::WrongRead);
         let mut nodes: Vec<Node> = Vec::new();
-        for node in involved.iter().map(|part| part.transaction.node) {
+        for node in involved.iter().map(|participant| participant.transaction.node) {
             if node != Node::UNNAMED && !nodes.contains(&node) {
                 nodes.push(node);
             }
         }
 
         let sentence = self.sentence.clone();
-        let points = self.parts.iter().enumerate().map(|(at, part)| part.point(at, names)).collect();
+        let points =
+            self.participants.iter().enumerate().map(|(at, participant)| participant.point(at, names)).collect();
         Proof { sentence, points, nodes, messages: Vec::new(), shape: self.shape, consequence_of: None }
     }
 }
 
 impl Participant {
-    /// The transaction as step number `at` of a proof. Unless it is only evidence, it gets an interval in the diagram.
+    /// The transaction as op number `at` of a witness. Unless it is only evidence, it gets an interval in the diagram.
     fn point(&self, at: usize, names: &Names) -> Point {
         let Transaction { called, ended, client, node, outcome, .. } = self.transaction;
         let point = Point::known(ended, &format!("client {client}"), self.what.clone(), self.fact.clone());
@@ -121,25 +122,25 @@ impl Participant {
             begin_ns: called.time,
             end_ns: (outcome != Kind::Info).then_some(ended.time),
             lines,
-            is_wrong: self.role == Role::Misreading,
+            is_wrong: self.role == Role::WrongRead,
         })
     }
 }
 
-/// The name of the transaction at this place of a witness.
+/// The name of the transaction at this position of a witness.
 pub fn name(at: usize) -> String {
     format!("T{}", at + 1)
 }
 
-impl<'a> Narrator<'a> {
-    fn new(versions: &'a Versions<'a>) -> Narrator<'a> {
-        Narrator { versions, parts: Vec::new(), mentioned: Vec::new() }
+impl<'a> ExplanationBuilder<'a> {
+    fn new(versions: &'a Versions<'a>) -> ExplanationBuilder<'a> {
+        ExplanationBuilder { versions, participants: Vec::new(), mentioned: Vec::new() }
     }
 
     /// Adds a transaction.
     fn add(&mut self, number: u32, role: Role, fact: String) {
         let transaction = *self.versions.history.transaction(number);
-        self.parts.push(Participant { number, transaction, what: String::new(), fact, role });
+        self.participants.push(Participant { number, transaction, what: String::new(), fact, role });
     }
 
     /// Adds the transaction of a micro-operation as evidence, unless it is there already.
@@ -149,19 +150,19 @@ impl<'a> Narrator<'a> {
     }
 
     fn cite_transaction(&mut self, number: u32, fact: &str) {
-        if self.parts.iter().all(|part| part.number != number) {
+        if self.participants.iter().all(|participant| participant.number != number) {
             self.add(number, Role::Evidence, fact.to_owned());
         }
     }
 
     /// The name of a transaction that has been added.
     fn name(&self, number: u32) -> String {
-        let at = self.parts.iter().position(|part| part.number == number);
+        let at = self.participants.iter().position(|participant| participant.number == number);
         name(at.expect("a transaction is added before it is named"))
     }
 
     /// The name of the transaction of a micro-operation.
-    fn who(&self, op: u32) -> String {
+    fn transaction_name(&self, op: u32) -> String {
         self.name(self.versions.history.op(op).transaction)
     }
 
@@ -216,25 +217,25 @@ impl<'a> Narrator<'a> {
     }
 
     /// Describes a read, as in `T1 read key 5 as [1 4]`.
-    fn reading(&self, read: u32) -> String {
-        format!("{} read {} as {}", self.who(read), self.key(read), self.value(read))
+    fn describe_read(&self, read: u32) -> String {
+        format!("{} read {} as {}", self.transaction_name(read), self.key(read), self.value(read))
     }
 
-    /// Ends the account.
-    fn finish(mut self, shape: &'static str, sentence: String) -> Account {
+    /// Completes the explanation.
+    fn finish(mut self, shape: &'static str, sentence: String) -> Explanation {
         // A transaction with an unknown outcome counts only because some read shows it, so cite that read.
-        for at in 0..self.parts.len() {
-            let number = self.parts[at].number;
-            if let Some(read) = self.versions.shown_by.get(&number) {
+        for at in 0..self.participants.len() {
+            let number = self.participants[at].number;
+            if let Some(read) = self.versions.observed_by.get(&number) {
                 self.cite(*read, &format!("this shows that {} took effect", self.name(number)));
             }
         }
 
         // Summaries come last, when all mentioned micro-operations are known.
-        for at in 0..self.parts.len() {
-            self.parts[at].what = self.summary(self.parts[at].number);
+        for at in 0..self.participants.len() {
+            self.participants[at].what = self.summary(self.participants[at].number);
         }
-        Account { shape, sentence, parts: self.parts }
+        Explanation { shape, sentence, participants: self.participants }
     }
 
     /// Summarises a transaction, as in `T1: append 4 2, r 1 [1 4]`. Of a long transaction, the micro-operations that

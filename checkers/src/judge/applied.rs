@@ -1,4 +1,4 @@
-//! The ops of a replicated log with indexes. They wait until the history ends, and then become deliveries.
+//! Handles the ops of a replicated log with indexes. They wait until the history ends, and then become deliveries.
 
 use super::Judge;
 use super::hold_back::{WAITING_MAX, WaitingLine};
@@ -9,7 +9,7 @@ use crate::op::{Node, Other};
 use crate::property::ReportContent;
 
 impl Judge {
-    /// Takes an entry, a snapshot or a hash.
+    /// Records a node's report of an applied entry, a snapshot or a state hash.
     pub(super) fn applied(&mut self, node: Node, Other { f, value }: &Other) {
         self.limits.has_overflowed |= self.ledger.applied.len >= WAITING_MAX;
         if !self.ledger.members.serves(node) || self.limits.has_overflowed {
@@ -19,28 +19,28 @@ impl Judge {
         if !self.ledger.recovery.is_idle()
             && let Some(message) = value["message"].as_u64()
         {
-            self.follow_recovery(node, message);
+            self.time_recovery(node, message);
         }
         if self.ledger.logs.gaps.is_anywhere(node) {
             self.ledger.applied.restart(node, self.last);
         }
-        let steps = self.ledger.applied.take(node, f, value, self.last);
-        self.held.push_applied(node, steps);
+        let reports = self.ledger.applied.record(node, f, value, self.last);
+        self.hold_back.push_applied(node, reports);
     }
 
-    /// A program says that it has started. It has forgotten that it led, and may apply its log again.
+    /// Records a start that a program reports itself. The program no longer leads, and may apply its log again.
     pub(super) fn program_started(&mut self, node: Node) {
         self.ledger.applied.restart(node, self.last);
         self.ledger.logs.record(node, self.last, EventKind::ProgramStart);
         self.ledger.nodes.get_mut(node).program_starts += 1;
         self.ledger.replicas.restarted(node);
-        self.ledger.forget(node, self.last);
+        self.ledger.lose_volatile_state(node, self.last);
         if self.ledger.reported.leaders {
             self.report(node, ReportContent::StepsDown(None));
         }
     }
 
-    /// Compares the logs, and replaces their waiting steps by deliveries.
+    /// Compares the replicated logs, and replaces their waiting reports by deliveries.
     pub(super) fn compare_applied(&mut self) {
         if self.ledger.applied.len == 0 {
             return;
@@ -49,24 +49,24 @@ impl Judge {
         // Without senders, the checkers of broadcasts have nothing to add.
         let has_senders = self.ledger.messages.len() > 0;
         let sent = self.ledger.messages.iter().map(|(_, message)| message.number).collect();
-        for (&node, steps) in &self.ledger.applied.nodes {
+        for (&node, reports) in &self.ledger.applied.nodes {
             let mut deliveries =
                 Deliveries::new(node, &comparison, (!self.ledger.logs.summary.anonymous).then_some(&sent));
             deliveries.is_member = self.ledger.consumers.is_member(node);
             let mut done = 0;
-            for line in self.held.take_all(node) {
+            for line in self.hold_back.take_all(node) {
                 match line {
                     WaitingLine::Applied(until) if has_senders => {
-                        for step in &steps[done..until] {
+                        for step in &reports[done..until] {
                             deliveries
                                 .after(step)
                                 .into_iter()
-                                .for_each(|message| self.held.push(node, WaitingLine::Delivery(message, step.at)));
+                                .for_each(|message| self.hold_back.push(node, WaitingLine::Delivery(message, step.at)));
                         }
                         done = until;
                     }
                     WaitingLine::Applied(_) => {}
-                    other => self.held.push(node, other),
+                    other => self.hold_back.push(node, other),
                 }
             }
         }

@@ -1,12 +1,13 @@
 //! Classification: the strongest broadcast models that a history is consistent with, whatever was promised.
 //!
 //! `none` < `best-effort` < `reliable` < `uniform-reliable`; `reliable` < `fifo` < `causal`; `reliable` < `total`; and
-//! `fifo-total`, which is above `causal` and `total` and needs nothing more. This is the hierarchy of the lectures, with the
-//! definitions of Hadzilacos and Toueg 1994. Total order is gap-free, so FIFO and total order imply causal order.
+//! `fifo-total`, which is above `causal` and `total` and needs nothing more. This is the hierarchy of the lectures,
+//! with the definitions of Hadzilacos and Toueg 1994. Total order is gap-free, so FIFO and total order imply causal
+//! order.
 //!
-//! Best-effort is integrity, validity, and agreement on messages whose senders never crashed. Reliable adds agreement on all
-//! other messages, uniform reliable adds uniform agreement, and FIFO adds FIFO order to reliable. If a property is undecided, the
-//! result is "at least" the strongest model that was decided.
+//! Best-effort is integrity, validity, and agreement on messages whose senders never crashed. Reliable adds agreement
+//! on all other messages, uniform reliable adds uniform agreement, and FIFO adds FIFO order to reliable. If a property
+//! is unknown, the result is "at least" the strongest model that was decided.
 
 use super::outcome::Judged;
 use crate::verdict::Judgement;
@@ -14,33 +15,38 @@ use crate::verdict::Judgement;
 /// One model: its name, the models that it includes, and the properties that it adds.
 struct Model {
     name: &'static str,
-    above: &'static [&'static str],
-    asks: &'static [&'static str],
-    of_living_senders: &'static [&'static str],
+    includes: &'static [&'static str],
+    adds: &'static [&'static str],
+    of_uncrashed_senders: &'static [&'static str],
 }
 
 const MODELS: &[Model] = &[
     Model {
         name: "best-effort",
-        above: &[],
-        asks: &["no-creation", "no-duplication", "validity"],
-        of_living_senders: &["agreement"],
+        includes: &[],
+        adds: &["no-creation", "no-duplication", "validity"],
+        of_uncrashed_senders: &["agreement"],
     },
-    Model { name: "reliable", above: &["best-effort"], asks: &["agreement"], of_living_senders: &[] },
-    Model { name: "uniform-reliable", above: &["reliable"], asks: &["uniform-agreement"], of_living_senders: &[] },
-    Model { name: "fifo", above: &["reliable"], asks: &["fifo-order"], of_living_senders: &[] },
-    Model { name: "causal", above: &["fifo"], asks: &["causal-order"], of_living_senders: &[] },
-    Model { name: "total", above: &["reliable"], asks: &["gap-free-order"], of_living_senders: &[] },
-    Model { name: "fifo-total", above: &["causal", "total"], asks: &[], of_living_senders: &[] },
+    Model { name: "reliable", includes: &["best-effort"], adds: &["agreement"], of_uncrashed_senders: &[] },
+    Model {
+        name: "uniform-reliable",
+        includes: &["reliable"],
+        adds: &["uniform-agreement"],
+        of_uncrashed_senders: &[],
+    },
+    Model { name: "fifo", includes: &["reliable"], adds: &["fifo-order"], of_uncrashed_senders: &[] },
+    Model { name: "causal", includes: &["fifo"], adds: &["causal-order"], of_uncrashed_senders: &[] },
+    Model { name: "total", includes: &["reliable"], adds: &["gap-free-order"], of_uncrashed_senders: &[] },
+    Model { name: "fifo-total", includes: &["causal", "total"], adds: &[], of_uncrashed_senders: &[] },
 ];
 
 /// The strongest models that the history is consistent with.
 pub fn classification(judged: &[Judged]) -> Vec<String> {
     let levels: Vec<(&Model, Judgement)> = MODELS.iter().map(|model| (model, level(model, judged))).collect();
     let holds = |name: &str| levels.iter().any(|(m, j)| m.name == name && *j == Judgement::Valid);
-    let topped = |name: &str| levels.iter().any(|(m, _)| m.above.contains(&name) && holds(m.name));
+    let is_exceeded = |name: &str| levels.iter().any(|(m, _)| m.includes.contains(&name) && holds(m.name));
     let mut strongest: Vec<String> =
-        levels.iter().filter(|(m, _)| holds(m.name) && !topped(m.name)).map(|(m, _)| m.name.to_owned()).collect();
+        levels.iter().filter(|(m, _)| holds(m.name) && !is_exceeded(m.name)).map(|(m, _)| m.name.to_owned()).collect();
     if strongest.is_empty() {
         strongest.push("none".to_owned());
     }
@@ -53,12 +59,12 @@ pub fn classification(judged: &[Judged]) -> Vec<String> {
 fn level(model: &Model, judged: &[Judged]) -> Judgement {
     let find =
         |name: &str| judged.iter().find(|j| j.verdict.property == name).expect("models ask for checked properties");
-    let own = model.asks.iter().map(|name| find(name).overall);
-    let own = own.chain(model.of_living_senders.iter().map(|name| find(name).of_living_senders));
-    let below = MODELS.iter().filter(|below| model.above.contains(&below.name)).map(|below| level(below, judged));
-    let worst = own.chain(below).max().unwrap_or(Judgement::Valid);
+    let added = model.adds.iter().map(|name| find(name).overall);
+    let added = added.chain(model.of_uncrashed_senders.iter().map(|name| find(name).of_uncrashed_senders));
+    let below = MODELS.iter().filter(|below| model.includes.contains(&below.name)).map(|below| level(below, judged));
+    let worst = added.chain(below).max().unwrap_or(Judgement::Valid);
 
     // An excused loss breaks no promise, but neither does it show that every message arrived.
-    let has_excused_loss = model.asks.iter().chain(model.of_living_senders).any(|name| find(name).has_excused_loss);
+    let has_excused_loss = model.adds.iter().chain(model.of_uncrashed_senders).any(|name| find(name).has_excused_loss);
     if has_excused_loss { worst.max(Judgement::Unknown) } else { worst }
 }

@@ -1,33 +1,36 @@
-//! Coverage: whether the clients of a run got enough answers to test anything. A system that refuses everything keeps every safety
-//! promise.
+//! Decides whether the clients of a run got enough answers to test anything. A system that refuses every request keeps
+//! all its safety promises.
 
 use crate::header::Header;
 use crate::ledger::Ledger;
 use crate::ledger::service::{ByKind, Period, Replies, RequestKind, Service};
 use crate::reason::Reason;
 
-/// One request in so many must be answered.
-const ONE_IN: u64 = 20;
-/// A kind of request that was tried so often must have succeeded once.
-const OFTEN: u64 = 10;
-const RELEASES: u64 = 3;
-/// Without faults, so many requests of one kind must have had one answer.
-const WITHOUT_FAULTS: u64 = 4;
-/// Fewer compare-and-sets than this can remain without any reply because of a fault.
-const FEW: usize = 5;
+/// At least one request in this many must be answered.
+const MAX_REQUESTS_PER_ANSWER: u64 = 20;
+/// A kind of request that was tried this often must have succeeded once.
+const MIN_TRIES: u64 = 10;
+
+/// The same limit for releases of locks, which are rarer.
+const MIN_RELEASES: u64 = 3;
+/// In a run without faults, a kind of request that was tried this often must have been answered once.
+const MIN_TRIES_WITHOUT_FAULTS: u64 = 4;
+/// A fault can explain that no compare-and-set got a reply only if there were fewer than this.
+const MIN_UNANSWERED_CAS: usize = 5;
 /// The requests without which a workload still tests something.
 const OPTIONAL: [&str; 3] = ["cas", "commit_offsets", "list_committed_offsets"];
 
 /// Why a run was hardly tested, and what to change; `None` if it tested enough.
 pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reason> {
     let service = &ledger.service;
-    // The requests after the heal are not the plan's, and meet no fault.
+    // The requests after the heal are not part of the plan, and no fault affects them.
     let disturbed = service.of(Period::Faulty);
-    let whole = service.of(Period::Calm).and(&disturbed);
-    // A run that recorded no time to settle did not record what its adapter lacks either.
+    let planned = service.of(Period::Calm).and(&disturbed);
+    // An older run, whose header has no `settle_us`, did not record which requests its adapter lacks either.
     let is_unrecorded = header.is_some_and(|header| header.checksum.is_some() && header.settle_us.is_none());
     let is_refused = |kind: &str| {
-        whole.iter().any(|(name, of)| name.f == kind && of.answered == 0) && ledger.registers.unanswered_cas() < FEW
+        planned.iter().any(|(name, replies)| name.f == kind && replies.answered == 0)
+            && ledger.registers.unanswered_cas() < MIN_UNANSWERED_CAS
     };
     let lacks = |kind: &str| {
         OPTIONAL.contains(&kind)
@@ -35,50 +38,54 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
             && (is_unrecorded || service.unsupported.iter().any(|name| name == kind))
             && is_refused(kind)
     };
-    let (whole, disturbed) = (whole.without(lacks), disturbed.without(lacks));
-    let why = never_succeeded(&whole, ledger)
-        .or_else(|| nothing_polled(&whole.and(&service.of(Period::Healed).without(lacks)), ledger))
+    let planned = planned.without(lacks);
+    let disturbed = disturbed.without(lacks);
+    let why = never_succeeded(&planned, ledger)
+        .or_else(|| nothing_polled(&planned.and(&service.of(Period::Healed).without(lacks)), ledger))
         .or_else(|| nothing_watched(ledger))
-        .or_else(|| rarely_answered(&whole, ""))
+        .or_else(|| rarely_answered(&planned, ""))
         .or_else(|| rarely_answered(&disturbed, " after the first fault"))
         .or_else(|| match (header?.settle_us?, service.of(Period::Faulty).all().asked) {
-            (_, 0) => refused_alone(&whole, WITHOUT_FAULTS, "", service).or_else(|| unanswered(&whole, 1, "")),
-            _ => refused_alone(&disturbed, OFTEN, " after the first fault", service)
-                .or_else(|| unanswered(&whole, 1, ""))
-                .or_else(|| unanswered(&disturbed, OFTEN, " after the first fault")),
+            (_, 0) => {
+                refused_alone(&planned, MIN_TRIES_WITHOUT_FAULTS, "", service).or_else(|| unanswered(&planned, 1, ""))
+            }
+            _ => refused_alone(&disturbed, MIN_TRIES, " after the first fault", service)
+                .or_else(|| unanswered(&planned, 1, ""))
+                .or_else(|| unanswered(&disturbed, MIN_TRIES, " after the first fault")),
         })?;
     Some(Reason::TooFewAnswers { why })
 }
 
 fn never_succeeded(requests: &ByKind, ledger: &Ledger) -> Option<String> {
-    let is_cas_ignored = ledger.registers.unanswered_cas() >= FEW;
+    let is_cas_ignored = ledger.registers.unanswered_cas() >= MIN_UNANSWERED_CAS;
     let (kind, replies) = requests.iter().find(|(kind, replies)| {
         // A lock that is never released is granted only once per lease.
-        let often = if kind.f == "release" { RELEASES } else { OFTEN };
-        replies.succeeded == 0 && (replies.asked >= often || kind.f == "cas" && is_cas_ignored)
+        let min_tries = if kind.f == "release" { MIN_RELEASES } else { MIN_TRIES };
+        replies.succeeded == 0 && (replies.asked >= min_tries || kind.f == "cas" && is_cas_ignored)
     })?;
     let advice = advice(kind, requests, &ledger.service, "check how the nodes handle it");
     let kind = requests.name(kind);
     Some(format!("none of {} {kind} requests succeeded ({advice})", replies.asked))
 }
 
-/// A kind of request without any answer, while as many writes succeeded: that is no outage.
-fn refused_alone(requests: &ByKind, often: u64, when: &str, service: &Service) -> Option<String> {
+/// Describes a kind of request that was never answered although as many writes succeeded, which rules out an outage.
+fn refused_alone(requests: &ByKind, min_tries: u64, when: &str, service: &Service) -> Option<String> {
     let (kind, replies) = requests.iter().find(|(kind, replies)| {
-        let often = if kind.f == "release" { RELEASES } else { often };
-        replies.answered == 0 && replies.asked >= often && requests.writes().succeeded >= often
+        let min_tries = if kind.f == "release" { MIN_RELEASES } else { min_tries };
+        replies.answered == 0 && replies.asked >= min_tries && requests.writes().succeeded >= min_tries
     })?;
     let advice = advice(kind, requests, service, "check how they handle it");
     let kind = requests.name(kind);
     Some(format!("nodes answered none of {} {kind} requests{when} ({advice})", replies.asked))
 }
 
-/// What to do about a kind of request that was always refused, with its first error. `usual` applies unless it was bad luck.
+/// Advice on a kind of request that was always refused, with its first error. `usual` applies unless the requests
+/// merely went to the wrong nodes.
 fn advice(kind: &RequestKind, requests: &ByKind, service: &Service, usual: &str) -> String {
     let Some(position) = service.position(kind) else { return usual.to_owned() };
     let has_answer = requests.iter().any(|(other, replies)| other == kind && replies.answered > 0);
     let is_unlucky =
-        !has_answer && requests.writes().succeeded > 0 && service.refusals.are_only_of_idle_nodes(position);
+        !has_answer && requests.writes().succeeded > 0 && service.refusals.are_only_at_non_writers(position);
     let advice =
         if is_unlucky { "none reached a node that accepts writes, so try a longer --time-limit" } else { usual };
 
@@ -88,13 +95,14 @@ fn advice(kind: &RequestKind, requests: &ByKind, service: &Service, usual: &str)
     }
 }
 
-fn unanswered(requests: &ByKind, often: u64, when: &str) -> Option<String> {
+fn unanswered(requests: &ByKind, min_tries: u64, when: &str) -> Option<String> {
     let Replies { asked, answered, .. } = requests.all();
-    (asked >= often && answered == 0).then(|| format!("nodes answered none of the plan's {asked} requests{when}"))
+    (asked >= min_tries && answered == 0).then(|| format!("nodes answered none of the plan's {asked} requests{when}"))
 }
 
 fn nothing_polled(requests: &ByKind, ledger: &Ledger) -> Option<String> {
-    let (sent, polled) = (ledger.topics.given, ledger.topics.polled);
+    let sent = ledger.topics.given;
+    let polled = ledger.topics.polled;
     let (_, polls) = requests.iter().find(|(kind, _)| kind.f == "poll")?;
     (sent > 0 && polls.asked > 0 && polled == 0).then(|| {
         format!("no poll returned any of the {sent} acknowledged messages (check how the nodes handle `poll`)")
@@ -108,10 +116,13 @@ fn nothing_watched(ledger: &Ledger) -> Option<String> {
     })
 }
 
-/// Reads of a store that takes no writes test nothing, so writes count by themselves too.
+/// Describes a share of answers that is too low. Writes also count separately, because reads of a store that accepts no
+/// writes test nothing.
 fn rarely_answered(requests: &ByKind, when: &str) -> Option<String> {
     let mut shares = [(requests.all(), "requests"), (requests.writes(), "writes")].into_iter();
-    let (replies, what) = shares.find(|(of, _)| of.asked >= ONE_IN && of.answered * ONE_IN < of.asked)?;
+    let (replies, what) = shares.find(|(replies, _)| {
+        replies.asked >= MAX_REQUESTS_PER_ANSWER && replies.answered * MAX_REQUESTS_PER_ANSWER < replies.asked
+    })?;
     let advice = "try a lower --rate, a longer --time-limit or fewer faults";
     Some(format!("nodes answered {} of {} {what}{when} ({advice})", replies.answered, replies.asked))
 }

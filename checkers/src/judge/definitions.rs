@@ -4,7 +4,7 @@ use crate::steps::{OrderForm, TypedVerdict};
 use crate::table::CHECKERS;
 
 impl TypedVerdict {
-    /// The definition of a built-in property. Of one that has several forms, it is the form that was judged.
+    /// The definition of a built-in property. If the property has several forms, this is the form that was judged.
     pub fn definition(&self, property: &str) -> Option<&'static str> {
         Some(match (property, self.order_form) {
             ("fifo-order", OrderForm::Strict) => {

@@ -1,13 +1,11 @@
-//! Holds a system to its promise to work once it has had `settle` without faults.
+//! Checks that a system works again once it has had `settle` without faults.
 //!
-//! A *period* is a stretch without faults, or the time from the heal to the end. A message is *fresh* if it was sent
-//! after the first `settle` of a period, and *overdue* if it is still missing after another. The checkers find the
-//! messages that never arrived. This module adds what they can't see:
-//! - [`overdue`]: messages that a stretch owed, even if a later restart has delivered them;
-//! - [`deafness`]: live subscribers that got no fresh message;
-//! - [`senders`]: senders that sent none, so that the run has not shown that messages arrive.
+//! The checkers only find the messages that never arrived. This module looks at each fault-free [`Period`], and adds:
+//! - [`overdue`]: messages that were owed in the period, even if a later restart has delivered them;
+//! - [`deafness`]: running subscribers that got no fresh message;
+//! - [`senders`]: senders that sent no fresh message, so that the run has not shown that messages arrive.
 //!
-//! While its demand lasts, a run judges previews of its history, and [`owed`] tells it whether to go on waiting.
+//! During the demand, a run repeatedly checks its history so far, and [`owed`] decides whether it goes on waiting.
 
 mod deafness;
 mod overdue;
@@ -22,7 +20,7 @@ use super::outcome::{Judged, outside_the_model};
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::logs::events::EventKind;
-use crate::ledger::logs::watch::Watch;
+use crate::ledger::logs::monitor::LogMonitor;
 use crate::ledger::messages::Id;
 use crate::logs::Owed;
 use crate::messaging::{Messaging, Subscriptions};
@@ -38,22 +36,22 @@ pub(super) const OF_DELIVERIES: [&str; 3] = ["validity", "agreement", "uniform-a
 const OF_LEADERS: [&str; 3] = ["eventual-leadership", "one-leader-in-the-end", "all-follow-the-leader"];
 const FIFO_ORDER: &str = "fifo-order";
 
-/// A time without faults, in ns.
+/// A time without faults: either a long one in the main phase, or the final one from the heal to the end.
 struct Period {
     times: Range<u64>,
-    /// From when on messages are fresh.
+    /// The end of the period's first `settle`, in ns. Later messages are fresh, and have another `settle` to arrive.
     fresh_ns: u64,
-    /// The line that ends it, unless it is the one after the heal.
+    /// The line that ends the period; `None` for the final one.
     last_line: Option<Moment>,
 }
 
 /// The messages of a history, with their times.
 struct Traffic<'a> {
     end: &'a Ending<'a>,
-    watch: &'a Watch,
+    watch: &'a LogMonitor,
     messaging: &'a Messaging,
     /// The messages that count as broadcast.
-    sent: Vec<Sent<'a>>,
+    sent: Vec<SentMessage<'a>>,
     /// By receiver and message: its first delivery.
     deliveries: BTreeMap<Node, Vec<Option<Moment>>>,
     /// By receiver: the time of its very first delivery, in ns.
@@ -61,17 +59,17 @@ struct Traffic<'a> {
 }
 
 #[derive(Clone, Copy)]
-struct Sent<'a> {
+struct SentMessage<'a> {
     id: Id,
     sender: Node,
     group: Option<&'a str>,
-    /// From when on the system has it, in ns.
+    /// From when on the system has the message, in ns.
     time_ns: u64,
-    /// When a crash of its sender released the system from it, in ns.
+    /// When a crash of the sender ended the obligation to deliver the message, in ns.
     released_ns: u64,
 }
 
-/// What the periods show about one property.
+/// What the fault-free periods show about one property.
 struct Shortfall {
     tally: Tally<Proof>,
     absences: Absences,
@@ -79,7 +77,7 @@ struct Shortfall {
     unproven: Option<String>,
 }
 
-/// What the periods show, by promised property. Empty if the run did not watch its deliveries.
+/// Judges the fault-free periods, for each promised property. Empty if the run did not monitor its logs.
 pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> BTreeMap<&'static str, Finding> {
     let end = evidence.end;
     let mut findings = BTreeMap::new();
@@ -104,7 +102,7 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
     findings
 }
 
-/// What the demand still waits for, if the history is a preview.
+/// What the demand still waits for, if the history ends in the middle of it.
 pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
     let ledger = end.ledger;
     let watch = ledger.logs.watch.as_ref()?;
@@ -114,7 +112,7 @@ pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
         else {
             return false;
         };
-        // No wait can mend a swap, or a hole in a session.
+        // Waiting can't repair a swap, or a hole in a session.
         let is_final = property == FIFO_ORDER && proofs.iter().any(|proof| !["missing", "deaf"].contains(&proof.shape));
         verdict.standing == Standing::Promised && verdict.judgement != Judgement::Valid && !is_final
     };
@@ -133,13 +131,13 @@ pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
         until_ns = until_ns.max(demand.began.time.saturating_add(watch.settle_ns));
     }
     if lacks_delivery {
-        let youngest_ns = ledger.awaited_until_ns(watch, demand, &ledger.owed_from());
-        until_ns = until_ns.max(youngest_ns.saturating_add(watch.settle_ns));
+        let latest_ns = ledger.awaited_until_ns(watch, demand, &ledger.owed_from());
+        until_ns = until_ns.max(latest_ns.saturating_add(watch.settle_ns));
     }
     Some(Owed { until_ns, lacks_delivery, lacks_leader })
 }
 
-/// The promises that owe deliveries which come from logs.
+/// The promises that require deliveries, if deliveries are parsed from logs.
 fn delivery_promises(end: &Ending<'_>) -> impl Iterator<Item = &'static str> {
     let guarantees = end.ledger.guarantees.as_ref();
     let has_sessions =
@@ -166,7 +164,9 @@ impl<'a> Traffic<'a> {
                         firsts[id.at()].get_or_insert(event.at);
                         first_deliveries_ns.entry(node).or_insert(event.at.time);
                     }
-                    EventKind::SenderCut | EventKind::Start => crashes.entry(node).or_default().push(event.at.time),
+                    EventKind::BroadcastLogCut | EventKind::Start => {
+                        crashes.entry(node).or_default().push(event.at.time)
+                    }
                     _ => {}
                 }
             }
@@ -179,12 +179,12 @@ impl<'a> Traffic<'a> {
             // A message may reach a receiver after its sender has crashed, and then no later crash is the cause.
             let released_ns = if ledger.is_open(id) { later_crash.unwrap_or(0) } else { u64::MAX };
             let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
-            sent.push(Sent { id, sender, group, time_ns, released_ns });
+            sent.push(SentMessage { id, sender, group, time_ns, released_ns });
         }
         Some(Self { end, watch, messaging, sent, deliveries, first_deliveries_ns })
     }
 
-    /// The periods that can be judged. Stretches can't if members change, or if deliveries are compared by index.
+    /// The periods that can be judged. If members change or deliveries are compared by index, only the final one can.
     fn periods(&self) -> Vec<Period> {
         let ledger = self.end.ledger;
         let mut periods = Vec::new();
@@ -207,7 +207,7 @@ impl<'a> Traffic<'a> {
         each.min_by_key(|at| at.index)
     }
 
-    fn is_subscribed(&self, node: Node, message: &Sent<'_>) -> bool {
+    fn is_subscribed(&self, node: Node, message: &SentMessage<'_>) -> bool {
         let name = self.end.name(node);
         match message.group {
             Some(group) => self.messaging.is_subscribed(name, group),
@@ -215,24 +215,23 @@ impl<'a> Traffic<'a> {
         }
     }
 
-    /// Whether a message that is owed since this time had the whole of `settle` to arrive in a stretch, once the system
-    /// had promised to work.
-    fn is_overdue(&self, since_ns: u64, stretch: &Period) -> bool {
-        since_ns.max(stretch.fresh_ns).saturating_add(self.watch.settle_ns) <= stretch.times.end
+    /// Whether a message that is owed since this time had a full `settle` to arrive, after the period's first `settle`.
+    fn is_overdue(&self, since_ns: u64, period: &Period) -> bool {
+        since_ns.max(period.fresh_ns).saturating_add(self.watch.settle_ns) <= period.times.end
     }
 
-    /// Whether a node has delivered anything by the end of a stretch. A first start may take longer than a recovery.
-    fn has_started(&self, node: Node, stretch: &Period) -> bool {
+    /// Whether a node has delivered anything by the end of a period. A first start may take longer than a recovery.
+    fn has_started(&self, node: Node, period: &Period) -> bool {
         let mut firsts_ns =
             self.end.ledger.consumers.peers(node).filter_map(|peer| self.first_deliveries_ns.get(&peer));
-        firsts_ns.any(|first_ns| *first_ns <= stretch.times.end)
+        firsts_ns.any(|first_ns| *first_ns <= period.times.end)
     }
 
-    /// Whether a busy host may have held the system up in a stretch.
-    fn was_late(&self, stretch: &Period) -> bool {
+    /// Whether a busy host may have delayed the system in a period before the heal.
+    fn was_late(&self, period: &Period) -> bool {
         let late = &self.end.ledger.service.late;
-        !stretch.is_final()
-            && late.iter().any(|&(from_ns, to_ns)| from_ns < stretch.times.end && stretch.times.start < to_ns)
+        !period.is_final()
+            && late.iter().any(|&(from_ns, to_ns)| from_ns < period.times.end && period.times.start < to_ns)
     }
 }
 
@@ -241,12 +240,12 @@ impl Period {
         self.last_line.is_none()
     }
 
-    /// `in 8.0 s without faults`.
+    /// The period as part of a sentence: `in 8.0 s without faults`.
     fn describe(&self) -> String {
         format!("in {} without faults", seconds(self.times.end.saturating_sub(self.times.start)))
     }
 
-    /// The end of the period, as the last step of a proof.
+    /// The end of the period, as the last op of a proof.
     fn last_point(&self, traffic: &Traffic<'_>, fact: String) -> Point {
         match self.last_line {
             Some(at) => Point::known(at, "nemesis", "ends a stretch without faults".to_owned(), fact),

@@ -1,15 +1,16 @@
-//! Nodes that stayed down although they had to be up, and the violations that follow from that alone.
+//! Finds the nodes that stayed down although they had to be up, and the violations that follow from that alone.
 //!
-//! Such a node counts as correct, so each message that it misses is a violation too. A user who expects its crash needs to tell
-//! those from a loss at a healthy node. The properties are therefore judged again, as if a fault had killed it for good.
+//! Such a node counts as correct, so each message that it misses is a violation too. A user who expects its crash needs
+//! to distinguish those violations from a loss at a healthy node. The properties are therefore judged again, as if a
+//! fault had killed the node for good.
 
 use super::Judge;
 use super::evidence::Evidence;
-use super::findings::weighed;
-use crate::budgets::Census;
+use super::finish::finish_and_judge;
+use crate::census::Census;
 use crate::header::Condition;
 use crate::ledger::Ledger;
-use crate::ledger::nodes::Comeback;
+use crate::ledger::nodes::CrashRecovery;
 use crate::op::{Names, Node};
 use crate::steps::DownNodes;
 use crate::table::find;
@@ -26,10 +27,10 @@ const OF_EACH_NODE: [&str; 8] = [
     "log-complete",
     "no-lost-message",
 ];
-/// A node that is down excuses this one only if no majority is left.
+/// The property that a down node excuses only if no majority is left.
 const OF_ANY_NODE: &str = "eventual-leadership";
 
-/// Finds these nodes, and leaves them faulty in the ledger.
+/// Finds the nodes that stayed down without an excuse, and marks them as faulty in the ledger.
 pub(super) fn down_nodes(
     judge: &mut Judge,
     judged: &[PropertyVerdict],
@@ -39,8 +40,8 @@ pub(super) fn down_nodes(
     let nodes = Vec::from_iter(processes.iter().copied().filter(|node| stays_down(*node, &judge.ledger)));
     let back_since_ns = processes
         .iter()
-        .filter_map(|node| match judge.ledger.nodes.get(*node).comeback {
-            Comeback::Served(at_ns) if node.at() < names.len() => Some((names.name(*node).to_owned(), at_ns)),
+        .filter_map(|node| match judge.ledger.nodes.get(*node).crash_recovery {
+            CrashRecovery::Served(at_ns) if node.at() < names.len() => Some((names.name(*node).to_owned(), at_ns)),
             _ => None,
         })
         .collect();
@@ -53,7 +54,7 @@ pub(super) fn down_nodes(
         state.crashes += 1;
     }
     let properties = judge.with_evidence(processes, names, |evidence| {
-        let excused = judged.iter().filter(|verdict| is_broken(verdict) && is_excused(verdict, evidence));
+        let excused = judged.iter().filter(|verdict| is_violated(verdict) && is_excused(verdict, evidence));
         excused.map(|verdict| verdict.property.clone()).collect()
     });
     let last_start = |node: &Node| {
@@ -67,7 +68,7 @@ fn stays_down(node: Node, ledger: &Ledger) -> bool {
     !ledger.faulty(node) && (ledger.nodes.get(node).down.is_some() || ledger.service.unready.contains_key(&node))
 }
 
-fn is_broken(verdict: &PropertyVerdict) -> bool {
+fn is_violated(verdict: &PropertyVerdict) -> bool {
     verdict.judgement == Judgement::Invalid && verdict.standing == Standing::Promised
 }
 
@@ -79,10 +80,10 @@ fn is_excused(verdict: &PropertyVerdict, evidence: &Evidence<'_>) -> bool {
     if !OF_EACH_NODE.contains(&checker.name) {
         return checker.name == OF_ANY_NODE && !has_majority;
     }
-    let again = weighed(checker, (checker.start)(end.fifo_gaps), evidence).verdict;
+    let rejudged = finish_and_judge(checker, (checker.start)(end.fifo_gaps), evidence).verdict;
     if has_majority && verdict.promised == Some(Condition::Always) {
         // One more faulty node may exceed the model. That must not hide a loss among the healthy majority.
-        return again.judgement != Judgement::Invalid;
+        return rejudged.judgement != Judgement::Invalid;
     }
-    !is_broken(&again)
+    !is_violated(&rejudged)
 }

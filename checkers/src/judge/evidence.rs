@@ -1,16 +1,10 @@
-//! The rule for OK: a property holds only if the history has the events that it is about.
+//! Makes a finding unknown if the history lacks the evidence for it. A run is only OK if it has the events that its
+//! promises are about.
 //!
-//! Each checker needs one kind of events, its *feed*. If nodes supply them, `Feed::report` names that op, which may
-//! also be parsed from their logs by a pattern that the user *declares*. The *ledger* holds all that was read. A
-//! property is *promised* if the system claims it.
-//!
-//! Every checker's *finding* (its tally of violations) passes through [`Evidence::weigh`], which may set two fields:
+//! Each checker names the kind of events that it needs, its [`Feed`]. Every [`Finding`] passes through
+//! [`Evidence::apply_limits`], which may set two of its fields:
 //! - `unknown`: why the lack of a violation proves nothing, such as missing events. A violation still wins.
-//! - `doubt`: why even a violation proves nothing, since the lines that could refute it are lost (see `doubts`).
-//!
-//! A *real system* is one that the user defines in a *description* file; its claims are in `ledger.guarantees`. That is
-//! `None` for a *bundled model*, one of temblor's own algorithms. `Ending` is all that is known at the end of a
-//! history.
+//! - `doubt`: why even a violation proves nothing, since the lines that could refute it are lost (see [`doubts`]).
 
 mod doubts;
 
@@ -29,7 +23,7 @@ use crate::tally::Tally;
 use crate::unknown::{Unknown, UnknownKind};
 use crate::verdict::OTHER_WORKLOAD;
 
-/// What a history offers to all properties.
+/// The evidence that a history provides for all properties.
 pub(super) struct Evidence<'a> {
     pub end: &'a Ending<'a>,
     pub header: Option<&'a Header>,
@@ -39,15 +33,15 @@ pub(super) struct Evidence<'a> {
 /// What limits a history's value as evidence.
 #[derive(Default)]
 pub(super) struct Limits {
-    /// Whether the user chose the properties, so that each of them is owed.
+    /// Whether the user chose the properties, so that none of them is optional.
     pub is_required: bool,
     /// Why a history that was converted from another tool's format proves nothing.
     pub doubt: Option<String>,
     /// Why a converted history proves nothing about liveness.
     pub unsettled: Option<String>,
     /// Whether there are more nodes than the judge supports.
-    pub is_crowded: bool,
-    /// Whether the judge stopped following messages, because it had to hold too many deliveries in memory.
+    pub has_too_many_nodes: bool,
+    /// Whether the judge stopped checking messages, because it had to hold too many deliveries in memory.
     pub has_overflowed: bool,
     /// Whether snapshots have indexes, but deliveries don't.
     pub lacks_indexes: bool,
@@ -76,8 +70,8 @@ fn outranks(other: Feed, feed: Feed) -> bool {
 }
 
 impl Evidence<'_> {
-    /// A checker's finding, with all that the history leaves open.
-    pub fn weigh(&self, checker: &Checker, mut finding: Finding) -> Finding {
+    /// Adds to a checker's finding all that the history leaves open.
+    pub fn apply_limits(&self, checker: &Checker, mut finding: Finding) -> Finding {
         // `ledger.comparison` is set if deliveries carry their index in a replicated log. They are then compared by
         // that index, and stand in for commits.
         let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
@@ -139,7 +133,8 @@ impl Evidence<'_> {
         finding
     }
 
-    /// Names the sender whose order a proof is about. If no log has its numbers, says how to allow a skip in them.
+    /// Names the sender whose order a proof is about. If no log has its numbers, adds a hint on how to allow a gap in
+    /// them.
     fn with_sender(&self, mut proof: Proof) -> Proof {
         let ledger = self.end.ledger;
         let Some(id) = proof.messages.first().and_then(|message| ledger.messages.lookup(*message)) else {
@@ -212,7 +207,7 @@ impl Evidence<'_> {
         }
     }
 
-    /// What is missing of these events, with the key or the report that would bring them.
+    /// Explains which events of this feed are missing, and which log pattern or op would supply them.
     fn missing(&self, feed: Feed) -> Option<Unknown> {
         if self.has(feed) {
             return self.partly_missing(feed).map(Unknown::from);
@@ -232,7 +227,7 @@ impl Evidence<'_> {
         }))
     }
 
-    /// What is missing although the history has some of these events.
+    /// Explains what is missing although the history has some events of this feed.
     fn partly_missing(&self, feed: Feed) -> Option<String> {
         let end = self.end;
         let logs = &end.ledger.logs;
@@ -242,7 +237,7 @@ impl Evidence<'_> {
         // show that it sent them.
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         let lacks_messages = feed.is_of_messages() && messages == 0 && end.ledger.comparison.is_none();
-        // `anonymous` counts the messages known only from deliveries, and `unlogged` those with no broadcast line.
+        // `summary.unlogged` counts the messages that have no broadcast line.
         let lacks_senders = needs_senders && messages <= logs.anonymous;
         let lacks_broadcasts = feed == Feed::Broadcasts && logs.summary.unlogged >= messages as u64;
         if lacks_messages || lacks_senders || lacks_broadcasts {
@@ -294,7 +289,8 @@ impl Evidence<'_> {
         ledger.logs.declares_at(BROADCAST, node) && ledger.stream(node).reporting == Reporting::Reports
     }
 
-    /// A note on the nodes that the orders take for publishers. The reader of log files prints its own.
+    /// A note on the nodes that the order checkers treat as pure publishers. For log files, their parser prints its
+    /// own.
     fn assumed_publishers(&self) -> Option<String> {
         let nodes = self.silent_nodes().into_iter().filter(|node| self.seems_to_only_send(*node));
         let names = Vec::from_iter(nodes.map(|node| self.end.name(node).to_owned()));
@@ -305,7 +301,7 @@ impl Evidence<'_> {
         Some(format!("assumed: {} only {verb}", listed(names)))
     }
 
-    /// The deliveries that an order which forbids gaps takes for granted, because lost lines can hold them.
+    /// A note on the deliveries that an order without gaps has to assume among lost lines.
     fn excused_skips(&self, checker: &Checker) -> Option<String> {
         let ledger = self.end.ledger;
         let has_sessions = ledger.guarantees.as_ref()?.messaging.subscriptions == Subscriptions::FromNow;
@@ -318,7 +314,7 @@ impl Evidence<'_> {
             .then(|| format!("missing deliveries that the lost end of a log can explain: {count}"))
     }
 
-    /// A note on the repeated deliveries of a described system.
+    /// A note on the repeated deliveries of a real system.
     fn redeliveries(&self) -> Option<String> {
         let count = self.end.ledger.redeliveries;
         match self.end.ledger.guarantees.as_ref()?.messaging.redelivery {
@@ -350,7 +346,8 @@ impl Evidence<'_> {
         }
     }
 
-    /// Whether a bundled model can do without these events: they are not its main subject, and no node offered them.
+    /// Whether a bundled algorithm can do without these events: they are not its main subject, and no node offered
+    /// them.
     fn is_optional(&self, feed: Feed) -> bool {
         // Only temblor's own runs have a checksum, and only real systems have `guarantees`.
         let is_bundled =

@@ -1,12 +1,9 @@
-//! Decides whether a fault excuses the exit of a node or of one of its daemons, or a forbidden line in its log. This is
-//! part of the `Judge`, the pass over a history; `report` hands the result to the checkers.
+//! Decides whether a fault excuses the exit of a node or of one of its daemons, or a log line that matches one of the
+//! user's forbidden patterns.
 //!
-//! A node may exit after SIGTERM, while it is not a member, and when it has lost a daemon to a fault (`lacks_process`).
-//! It must not *crash* then, that is, die of a signal such as SIGABRT. Only a fault of its disk (an `impairment`)
-//! excuses that too. If the system claims to be `memory_safe`, a mere I/O error excuses no memory error.
-//!
-//! A *daemon* is one of a node's processes, and a *forbidden line* matches a pattern that the user has ruled out. The
-//! *ledger* is the checkers' shared state. `ExitCause::Kill` stands for any excused exit, and `Itself` for the others.
+//! A node may exit after SIGTERM, while it is not a member, and when it has lost a daemon to a fault. It must not crash
+//! then, that is, die of a signal such as SIGABRT. Only a fault of its disk excuses that too. If the system claims to
+//! be `memory_safe`, a mere I/O error excuses no memory error.
 
 use serde_json::Value;
 
@@ -34,13 +31,13 @@ impl Judge {
         let crash = self.crash(node, daemon.as_deref(), status);
         let crash = crash.or_else(|| self.memory_error(node, daemon.as_deref(), status, value));
 
-        // A node *gives up* if it exits again after a disk error that is over, and that the system claims to recover
-        // from. The exit is reported as excused. But the ledger records it as the node's own, with its line
-        // (`self.last`), so that the property `recovers` blames the node for staying down.
+        // A node has given up if it exits again after a disk error that is over, and that the system claims to recover
+        // from. The exit is reported as excused. But the ledger records it as unprovoked, so that the property
+        // `recovers` blames the node for staying down.
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // `may_stop` still holds after such an error, but `is_excused` ends with the first start after it.
-        let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.lacks_process;
+        let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.has_lost_daemon;
         let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
         state.gave_up = gives_up.then(|| (self.last, status.to_owned()));
         state.is_terminating = false;
@@ -48,10 +45,10 @@ impl Judge {
         self.ledger.faults.exited(names.name(node), self.position());
 
         // If deliveries of the node still wait for their broadcasts to be read, the exit queues up behind them.
-        if self.held.holds(node) {
-            self.held.push(node, WaitingLine::Exit);
+        if self.hold_back.holds(node) {
+            self.hold_back.push(node, WaitingLine::Exit);
         } else {
-            self.ledger.finish_life(node);
+            self.ledger.finish_incarnation(node);
         }
 
         self.report(node, ReportContent::Exited(cause, status.to_owned(), daemon));
@@ -76,7 +73,7 @@ impl Judge {
         }
 
         // The daemon starts anew, so its next crash is a different one.
-        self.ledger.nodes.get_mut(node).crashed_life = None;
+        self.ledger.nodes.get_mut(node).crashed_incarnation = None;
         let error = value["error"].as_str().map(quoted);
         // `steps_down` says that this daemon made the node's claims to lead, which end with it.
         let steps_down = value["steps_down"] == true;
@@ -102,13 +99,13 @@ impl Judge {
         }
     }
 
-    /// The crash of a node that was allowed to exit, in words.
+    /// Describes the crash of a node that was allowed to exit, but not to crash.
     fn crash(&mut self, node: Node, daemon: Option<&str>, status: &str) -> Option<String> {
         let crashed = crashed(daemon, status)?;
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // A disk fault excuses the crash. A member with all its daemons may not exit at all, which `exit` reports.
-        if state.impairment.is_some() || is_member && !state.lacks_process {
+        if state.impairment.is_some() || is_member && !state.has_lost_daemon {
             return None;
         }
 
@@ -124,7 +121,7 @@ impl Judge {
         Some(format!("{crashed} {when}"))
     }
 
-    /// An exit with this status and value in words, if it is a memory error that the node's I/O error does not excuse.
+    /// Describes an exit, if it is a memory error that the node's I/O error does not excuse.
     fn memory_error(&self, node: Node, daemon: Option<&str>, status: &str, value: &Value) -> Option<String> {
         let fault = self.io_error_without_excuse(node)?;
         if is_segmentation_fault(status) {
@@ -150,11 +147,11 @@ impl Judge {
     fn crashes_again(&mut self, node: Node) -> bool {
         let state = self.ledger.nodes.get_mut(node);
         // One crash may show in several lines and in the status, so count at most one for each start.
-        if state.crashed_life == Some(state.started) {
+        if state.crashed_incarnation == Some(state.started) {
             return false;
         }
 
-        state.crashed_life = Some(state.started);
+        state.crashed_incarnation = Some(state.started);
         state.crashes_in_join += 1;
         state.crashes_in_join > 1
     }
@@ -178,18 +175,18 @@ impl Judge {
         }
     }
 
-    /// A forbidden line of a log, unless the node may exit now.
+    /// The report for a forbidden line of a log, unless a fault excuses that line.
     pub(super) fn forbidden_line(&mut self, node: Node, value: &Value) -> Option<ReportContent> {
         let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
         let lines = Vec::from_iter(lines);
-        let whole = value["lines"][0].as_str().unwrap_or_default().to_owned();
+        let first_line = value["lines"][0].as_str().unwrap_or_default().to_owned();
         let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
         let members = &self.ledger.members;
         if let Some(fault) = self.io_error_without_excuse(node)
             && value["memory_error"] == true
         {
             let what = format!("has a memory error in the log of {daemon} after {fault}: {}", lines.first()?);
-            return Some(ReportContent::Logged(what, lines, whole));
+            return Some(ReportContent::Logged(what, lines, first_line));
         }
 
         let is_joining = members.is_changing(node) && !members.has_left(node);
@@ -208,7 +205,7 @@ impl Judge {
         // `crash` marks a line that also matches one of the user's forbidden patterns.
         let is_only_memory_error = value["memory_error"] == true && value["crash"] != true;
         let what = if is_only_memory_error { "a memory error" } else { "a forbidden line" };
-        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines, whole))
+        Some(ReportContent::Logged(format!("has {what} in the log of {daemon}: {}", lines.first()?), lines, first_line))
     }
 
     /// Whether forbidden lines in this daemon's log are tolerated now.
@@ -224,7 +221,7 @@ impl Judge {
                 && fault.node == Some(node)
                 && fault.process.as_deref().is_none_or(|killed| shortened(killed) != daemon)
         });
-        state.impairment.is_some() || state.lacks_process || state.is_terminating || lacks_other_daemon
+        state.impairment.is_some() || state.has_lost_daemon || state.is_terminating || lacks_other_daemon
     }
 }
 

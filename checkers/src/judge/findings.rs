@@ -1,25 +1,22 @@
 //! Assembles the verdict once the `Judge` has read a history to its end.
 //!
-//! Each checker returns a *finding*, which is *weighed*: made unknown if the history lacks the evidence for it. A
-//! violation comes with a *proof*, which refers to earlier ops that were not kept in memory. A second reading of the
-//! history locates them, and so turns each proof into the *witness* that the user sees. [`Findings`] is the state
-//! between the two readings. The *ledger* holds the facts that the first one gathered.
+//! Each checker returns a finding, which becomes unknown if the history lacks the evidence for it. A violation
+//! comes with a [`Proof`], which refers to earlier ops that were not kept in memory. A second reading of the history
+//! locates them, and so turns each proof into a witness. [`Findings`] is the state between the two readings.
 //!
-//! The judge ends by calling `weigh`. Its caller then passes ops to `Findings::locate` for as long as `wants_more`
-//! holds, and finishes with `into_verdict` or `into_typed`. `judge.conducted` is set if temblor itself made the run,
-//! and `ledger.guarantees` if that tested a user's system rather than a bundled algorithm.
+//! The judge ends by calling `collect`. Its caller then passes ops to `Findings::locate` for as long as `wants_more`
+//! holds, and finishes with `into_verdict` or `into_typed`.
 
 use std::collections::BTreeMap;
 
 use super::classification::classification;
 use super::coverage::shortfall;
+use super::custom_checker::CustomChecker;
 use super::down_nodes::down_nodes;
 use super::evidence::Evidence;
 use super::outcome::{Conclusion, Judged, conclude, judged};
-use super::own::Own;
 use super::{Close, Judge, demands};
-use crate::budgets::Census;
-use crate::header::Condition;
+use crate::census::Census;
 use crate::isolation;
 use crate::latencies::statistics;
 use crate::ledger::Ledger;
@@ -31,13 +28,13 @@ use crate::options::FifoGaps;
 
 use crate::op::{Event, Names, Node, Op, Process};
 use crate::outage::Outage;
-use crate::proof::{PointSearch, Proof};
-use crate::properties::{consumers, recovers};
-use crate::property::{Ending, Finding, Property};
+use crate::proof::{CitedOpSearch, Proof};
+use crate::properties::recovers;
+use crate::property::Ending;
 use crate::reason::Reason;
 use crate::steps::{DownNodes, OrderForm, TypedVerdict};
-use crate::table::{CHECKERS, Checker, PropertyKind};
-use crate::verdict::{Counts, FORMAT, OTHER_WORKLOAD, Standing, Verdict, with_disk};
+use crate::table::{CHECKERS, PropertyKind};
+use crate::verdict::{Counts, FORMAT, Standing, Verdict, with_disk};
 
 /// The result of one reading of a history.
 pub struct Findings {
@@ -52,13 +49,13 @@ pub struct Findings {
     /// How many nemesis ops had an effect, by class and name.
     effects: BTreeMap<(String, String), u64>,
     /// The search for the ops that the proofs refer to.
-    search: PointSearch,
+    search: CitedOpSearch,
     /// The members in the end.
     members: Members,
     /// The members as far as the second reading has got.
     members_so_far: Members,
     /// The kind of violation that the user's custom checker found. Its proof is the first.
-    own_shape: Option<String>,
+    custom_shape: Option<String>,
     outages: Option<Vec<Outage>>,
     down: DownNodes,
     checker_error: Option<String>,
@@ -71,7 +68,7 @@ pub struct Findings {
 impl Findings {
     /// Whether a second reading of the file can still complete a witness.
     pub fn wants_more(&self) -> bool {
-        self.search.goes_on()
+        self.search.is_running()
     }
 
     /// Matches the next op of the second reading against the ops that the proofs refer to.
@@ -80,8 +77,8 @@ impl Findings {
         let renamed = self.members_so_far.renamed();
         let names = renamed.as_deref().unwrap_or(names);
         // `translated` assigns the op to the member that now has its node's name, and `without_index` turns a delivery
-        // at a log index into a plain one. `take` fills the op into the proofs that refer to it.
-        self.search.take(&self.members_so_far.translated(op).into_owned().without_index(), &mut self.proofs, names);
+        // at a log index into a plain one. `offer` fills the op into the proofs that refer to it.
+        self.search.offer(&self.members_so_far.translated(op).into_owned().without_index(), &mut self.proofs, names);
         if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
             self.members_so_far.record_op(op.kind, other, names);
         }
@@ -99,7 +96,7 @@ impl Findings {
         let names = self.members.with_successors(names);
         for (proof, owner) in self.proofs.into_iter().zip(self.owners) {
             let (mut witness, typed) = proof.into_witness(&self.faults, &self.members, &names);
-            witness.shape = self.own_shape.take().unwrap_or(witness.shape);
+            witness.shape = self.custom_shape.take().unwrap_or(witness.shape);
             verdict.properties[owner].witnesses.push(witness);
             steps.push(typed);
         }
@@ -127,7 +124,7 @@ fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
         return conclusion;
     }
 
-    // `executions` are the runs of the user's test commands. If the system never started, their results mean nothing.
+    // If the system never started, the results of the user's test commands mean nothing.
     let has_run_tests = !ledger.executions.spans.is_empty();
     if let Some(why) = &ledger.service.unstarted
         && (has_run_tests || matches!(conclusion, Conclusion::Nothing(_)))
@@ -147,9 +144,9 @@ fn conclude_run(judge: &Judge, judged: &[Judged], mut reasons: Vec<Reason>, evid
     if evidence.end.settle_us.is_some() {
         reasons.extend(judged.iter().find_map(unrecovered));
     }
-    match conclude(judged, &judge.counts, reasons.clone(), judge.conducted, evidence) {
+    match conclude(judged, &judge.counts, reasons.clone(), judge.is_temblor_run, evidence) {
         // The harness ended the run, on a busy host or at a limit of its own, so the lack of events proves nothing.
-        Conclusion::Nothing(_) if judge.starved => Conclusion::Inconclusive(reasons),
+        Conclusion::Nothing(_) if judge.was_ended_by_harness => Conclusion::Inconclusive(reasons),
         conclusion => with_set_up(conclusion, &judge.ledger),
     }
 }
@@ -206,18 +203,18 @@ impl Judge {
     }
 }
 
-/// Asks every checker for its finding, and weighs it.
-pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Findings {
+/// Collects the finding of every checker, and derives the verdict from them.
+pub(super) fn collect(mut judge: Judge, processes: &[Node], names: &Names) -> Findings {
     let reasons = reasons(&judge, processes);
-    let checkers = std::mem::take(&mut judge.checkers);
-    let custom_checker = judge.own.take();
-    let own_shape = custom_checker.as_ref().and_then(Own::shape);
+    let checkers = judge.checkers.take_all();
+    let custom_checker = judge.custom_checker.take();
+    let custom_shape = custom_checker.as_ref().and_then(CustomChecker::shape);
 
-    // Two parts of the history are also judged by themselves. One is each group of messages (a topic or session). The
-    // other is the *first ending*: the run until nodes that were left faulty return, which could repair a lost write.
+    // Two parts of the history are also judged by themselves: each group of messages, and the time before faulty nodes
+    // returned, whose data could repair a lost write.
     let mut group_findings = judge.judge_groups(processes, names);
-    let first_findings = judge.judge_first_ending(processes, names);
-    let violated_before_return = first_findings.violated();
+    let findings_before_return = judge.judge_before_return(processes, names);
+    let violated_before_return = findings_before_return.violated();
 
     // Judge the user's custom property first, then the built-in ones, and derive the run's outcome from all of them.
     let (mut judged, conclusion, owed) = judge.with_evidence(processes, names, |evidence| {
@@ -227,9 +224,9 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
             all.push(judged(&name, PropertyKind::Safety, custom.finish(evidence.end), evidence.header, evidence.end));
         }
         for (checker, state) in CHECKERS.iter().zip(checkers) {
-            all.push(group_findings.weighed(checker, state, evidence));
+            all.push(group_findings.finish_and_judge(checker, state, evidence));
         }
-        first_findings.merge_into(&mut all);
+        findings_before_return.merge_into(&mut all);
         let conclusion = conclude_run(&judge, &all, reasons, evidence);
         let owed = demands::owed(&all, evidence.end);
         (all, conclusion, owed)
@@ -251,19 +248,19 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
     // Find the violations that nodes which stayed down explain. This changes which nodes are faulty, so it comes after
     // all that depends on them.
     let mut down = down_nodes(&mut judge, &properties, processes, names);
-    // The violations of the first ending stand, whatever happened later.
+    // The violations from before nodes returned stand, whatever happened later.
     down.properties.retain(|property| !violated_before_return.contains(property));
 
     let order_form = judge.order_form();
-    let Judge { header, ledger, counts, held, .. } = judge;
+    let Judge { header, ledger, counts, hold_back, .. } = judge;
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     // The system's name in the verdict, such as `etcd (ext4 disks)`.
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let effects = ledger.faults.effects.ops.clone();
-    // `held.longest` is the most lines for which a delivery had to wait for its broadcast.
-    let search = PointSearch::of(&proofs, held.longest);
+    // The search has to go as far as the longest wait of a delivery for its broadcast.
+    let search = CitedOpSearch::of(&proofs, hold_back.longest);
     let faults = ledger.faults.into_all();
     let members = ledger.members;
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
@@ -277,7 +274,7 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         search,
         members,
         members_so_far,
-        own_shape,
+        custom_shape,
         outages,
         down,
         checker_error,
@@ -286,33 +283,6 @@ pub(super) fn weigh(mut judge: Judge, processes: &[Node], names: &Names) -> Find
         gaps,
         owed,
     }
-}
-
-/// Finishes one checker, and weighs its finding.
-pub(super) fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
-    weigh_finding(checker, finding_of(checker, state, evidence.end), evidence)
-}
-
-/// A checker's finding, combined with the comparison of what the nodes applied at each log index, if there is one.
-pub(super) fn finding_of(checker: &Checker, state: Box<dyn Property>, end: &Ending<'_>) -> Finding {
-    let finding = state.finish(end);
-    let finding = match &end.ledger.comparison {
-        Some(comparison) => comparison.finding(checker.name, finding, end),
-        None => finding,
-    };
-    consumers::extend(checker.name, finding, end)
-}
-
-/// Turns a finding into the verdict on its property. If only a workload that did not run promises the property, it is
-/// shown as promised but *not in force*, so it does not count for the outcome.
-pub(super) fn weigh_finding(checker: &Checker, finding: Finding, evidence: &Evidence<'_>) -> Judged {
-    let finding = evidence.weigh(checker, finding);
-    let mut judged = judged(checker.name, checker.kind, finding, evidence.header, evidence.end);
-    if evidence.is_of_other_workload(checker) {
-        judged.verdict.promised = Some(Condition::Always);
-        judged.verdict.standing = Standing::NotInForce(OTHER_WORKLOAD.to_owned());
-    }
-    judged
 }
 
 /// The members that get client requests.
@@ -343,7 +313,7 @@ fn missing_line(judge: &Judge) -> Option<String> {
 
 /// The reasons why the run is inconclusive, whatever the checkers found.
 fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
-    let mut reasons = Vec::from_iter(judge.first_ending.reason());
+    let mut reasons = Vec::from_iter(judge.before_return.reason());
     if judge.counts.cut_short {
         let why = format!("the history is cut short{}", missing_line(judge).unwrap_or_default());
         reasons.push(Reason::CutShort { why });
@@ -351,8 +321,7 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     if let Some(cause) = &judge.interrupted {
         reasons.push(Reason::CutShort { why: format!("the run was interrupted: {cause}") });
     }
-    // `guess` is an assumption made to import another tool's history, under which only a violation is certain.
-    for why in judge.guess.clone().into_iter().chain(judge.ledger.members.unfinished()) {
+    for why in judge.import_assumption.clone().into_iter().chain(judge.ledger.members.unfinished()) {
         reasons.push(Reason::Unresolved { why });
     }
     if !processes.is_empty() && replicas(&judge.ledger.members, processes).is_empty() {
@@ -376,7 +345,7 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     // single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));
     let refuses = promises("termination") || promises("eventual-leadership") && judge.counts.acknowledged == 0;
-    if judge.conducted && !refuses {
+    if judge.is_temblor_run && !refuses {
         reasons.extend(shortfall(&judge.ledger, judge.header.as_ref()));
     }
     reasons

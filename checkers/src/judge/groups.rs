@@ -1,8 +1,9 @@
 //! Judges the properties of messages group by group, as for the topics of a broker.
 //!
-//! The [`Recording`] keeps the ops about messages. In the end, a judge of its own gets the history restricted to each group
-//! ([`projection`]), so the checkers know nothing about groups. A property's result is the worst of them. [`sessions`] and
-//! [`redeliveries`] add their rules there, so a history with those is recorded too, even if it has only one group.
+//! The [`Recording`] keeps the ops about messages. In the end, each group's ops are replayed to a separate judge
+//! ([`projection`]), so the checkers know nothing about groups. A property's result is the worst of all groups.
+//! [`sessions`] and [`redeliveries`] add their rules there, so a history with those is recorded too, even if it has
+//! only one group.
 
 mod beginnings;
 mod filters;
@@ -22,7 +23,7 @@ use self::projection::Projection;
 pub(super) use self::recording::Recording;
 use self::silences::Silences;
 use super::evidence::Evidence;
-use super::findings::{finding_of, weigh_finding};
+use super::finish::{finding_of, judge_finding};
 use super::outcome::Judged;
 use super::{Judge, demands};
 use crate::messaging::{Group, GroupCount, Messaging, Subscriptions};
@@ -33,21 +34,21 @@ use crate::table::Checker;
 use crate::tally::Tally;
 use crate::text::quoted;
 
-/// What is known about each property beside the finding of the checker that has seen the whole history.
+/// The findings that don't come from the checkers of the whole history.
 #[derive(Default)]
 pub(super) struct GroupFindings {
     /// The findings of all groups together. Empty for a history without groups.
     merged: BTreeMap<&'static str, Merged>,
-    /// What the periods without faults show, and the routes of messages.
-    further: BTreeMap<&'static str, Finding>,
+    /// The findings about fault-free periods, damaged payloads and misrouted messages.
+    extra: BTreeMap<&'static str, Finding>,
     pub counts: Vec<GroupCount>,
 }
 
-/// The findings of one property so far.
+/// The findings of one property, over the groups so far.
 struct Merged {
     finding: Finding,
-    /// How many groups have a remark. The finding has only one of them.
-    remarks: u64,
+    /// How many groups have a note. The finding keeps only one of them.
+    groups_with_notes: u64,
 }
 
 impl Judge {
@@ -61,24 +62,22 @@ impl Judge {
         self.recording.is_some()
     }
 
-    /// Takes the group that the next op names.
-    pub(crate) fn take_group(&mut self, op: &Op, group: &str) {
+    /// Records the group that the next op names.
+    pub(crate) fn set_group(&mut self, op: &Op, group: &str) {
         if let Some(recording) = &mut self.recording {
             recording.assign(op, group);
         }
-        if let Some(earlier) = self.first_ending.judge() {
-            earlier.take_group(op, group);
+        if let Some(earlier) = self.before_return.judge() {
+            earlier.set_group(op, group);
         }
     }
 
     /// Judges each group, once the history has ended.
     pub(super) fn judge_groups(&mut self, processes: &[Node], names: &Names) -> GroupFindings {
-        let further =
+        let extra =
             self.with_evidence(processes, names, |evidence| demands::judge(evidence, self.recording.as_deref()));
-        let mut findings = GroupFindings { further, ..GroupFindings::default() };
-        findings
-            .further
-            .extend(std::mem::take(&mut self.damaged).finish(names).map(|finding| ("no-creation", finding)));
+        let mut findings = GroupFindings { extra, ..GroupFindings::default() };
+        findings.extra.extend(std::mem::take(&mut self.damaged).finish(names).map(|finding| ("no-creation", finding)));
         let Some(recording) = self.recording.take().filter(|_| !self.limits.has_overflowed) else { return findings };
         let messaging = self.ledger.guarantees.as_ref().map(|of| of.messaging.clone()).unwrap_or_default();
 
@@ -91,7 +90,7 @@ impl Judge {
         let rerouted = recording.rerouted();
         findings.counts = recording.counts();
         if !rerouted.is_empty() {
-            findings.further.entry("no-creation").or_insert_with(|| routes::judge(&rerouted, &messaging, names));
+            findings.extra.entry("no-creation").or_insert_with(|| routes::judge(&rerouted, &messaging, names));
         }
         let filters = SessionFilters::new(&recording, &rerouted, messaging.wildcards);
         let rerouted_to = BTreeSet::from_iter(rerouted.iter().map(|delivery| (delivery.from, delivery.node)));
@@ -101,7 +100,7 @@ impl Judge {
         let mut ungrouped = Silences::default();
         for (name, ops) in recording.groups(&rerouted) {
             let projection = Projection {
-                whole: self,
+                main_judge: self,
                 recording: &recording,
                 messaging: &messaging,
                 filters: &filters,
@@ -129,7 +128,8 @@ impl Judge {
             }
         }
 
-        // The messages without a group are only for the nodes that subscribe to all. Hearing them excuses no silence.
+        // Messages without a group are only for the nodes that subscribe to all. Receiving them excuses no silence in
+        // the groups.
         let in_groups = silences.deafness(names);
         ungrouped.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
         silences.merge(ungrouped);
@@ -137,38 +137,38 @@ impl Judge {
             findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).or_unknown(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;
-        findings.with_mistakes(&recording, &messaging, &filters)
+        findings.with_naming_mistakes(&recording, &messaging, &filters)
     }
 }
 
 impl GroupFindings {
     /// Judges a property by its groups, or else by `state`, which has seen the whole history.
-    pub fn weighed(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
+    pub fn finish_and_judge(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
         let mut finding = match self.merged.remove(checker.name) {
-            Some(Merged { finding, remarks }) => {
-                finding.noting([(remarks > 1).then(|| format!("other groups with such remarks: {}", remarks - 1))])
-            }
+            Some(Merged { finding, groups_with_notes }) => finding
+                .noting([(groups_with_notes > 1)
+                    .then(|| format!("other groups with such remarks: {}", groups_with_notes - 1))]),
             None => finding_of(checker, state, evidence.end),
         };
 
         // A message that never arrived was overdue too, and must not count twice.
-        if let Some(further) = self.further.remove(checker.name)
+        if let Some(extra) = self.extra.remove(checker.name)
             && finding.severity() != Severity::Proven
         {
-            finding = finding.worst(further);
+            finding = finding.worst(extra);
         }
-        weigh_finding(checker, finding, evidence)
+        judge_finding(checker, finding, evidence)
     }
 
     /// Adds the signs that the user has named the groups wrongly.
-    fn with_mistakes(self, recording: &Recording, messaging: &Messaging, filters: &SessionFilters<'_>) -> Self {
+    fn with_naming_mistakes(self, recording: &Recording, messaging: &Messaging, filters: &SessionFilters<'_>) -> Self {
         let conflict = recording.conflict.map(|index| {
             format!("line {} broadcasts a message to a second group (give each message a unique id)", index + 1)
         });
         let unused = UnusedFilter::find(recording, messaging);
         let has_sessions = messaging.subscriptions == Subscriptions::FromNow;
 
-        let each = self.merged.into_iter().map(|(property, Merged { finding, remarks })| {
+        let each = self.merged.into_iter().map(|(property, Merged { finding, groups_with_notes })| {
             let mut finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone());
             let is_of_sessions = has_sessions && property == "fifo-order";
             if let Some(unused) =
@@ -179,22 +179,25 @@ impl GroupFindings {
             if is_of_sessions {
                 finding = finding.or_unproven(filters.mistake());
             }
-            (property, Merged { finding, remarks })
+            (property, Merged { finding, groups_with_notes })
         });
         Self { merged: each.collect(), ..self }
     }
 
     fn add(&mut self, property: &'static str, finding: Finding) {
-        let remarks = u64::from(finding.remark.is_some() || finding.unproven.is_some());
+        let groups_with_notes = u64::from(finding.remark.is_some() || finding.unproven.is_some());
         let merged = match self.merged.remove(property) {
-            Some(known) => Merged { finding: known.finding.worst(finding), remarks: known.remarks + remarks },
-            None => Merged { finding, remarks },
+            Some(known) => Merged {
+                finding: known.finding.worst(finding),
+                groups_with_notes: known.groups_with_notes + groups_with_notes,
+            },
+            None => Merged { finding, groups_with_notes },
         };
         self.merged.insert(property, merged);
     }
 }
 
-/// Names the group in all that a finding says.
+/// Adds the group's name to all sentences of a finding.
 fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
     let name_in = |text: &mut String| *text = format!("in group {}, {text}", quoted(name));
     if let Some(unknown) = &mut finding.unknown {

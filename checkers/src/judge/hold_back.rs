@@ -1,12 +1,13 @@
 //! The hold-back queues: deliveries whose broadcast has not been read yet.
 //!
-//! The lines of different nodes race through different pipes, so a delivery may appear before its broadcast. The judge then holds
-//! back this delivery, and all later deliveries and broadcasts of its node, until the broadcast appears or the file ends. If the
-//! broadcast is itself held back, its causes are not known yet, so nodes that deliver it wait too. As a result, a checker sees
-//! the events of each node in that node's order, and every delivery after its broadcast, however the lines interleave.
+//! The lines of different nodes race through different pipes, so a delivery may appear before its broadcast. The judge
+//! then holds back this delivery, and all later deliveries and broadcasts of its node, until the broadcast appears or
+//! the file ends. If the broadcast is itself held back, its causes are not known yet, so nodes that deliver it wait
+//! too. As a result, a checker sees the events of each node in that node's order, and every delivery after its
+//! broadcast, however the lines interleave.
 //!
-//! A file may have the whole log of one node before that of the next, so only memory bounds the wait. At [`WAITING_MAX`] lines
-//! the judge stops following messages: what it has proved stands, and the rest is unknown.
+//! A file may have the whole log of one node before that of the next, so only memory bounds the wait. At
+//! [`WAITING_MAX`] lines the judge stops checking messages: what it has proved stands, and the rest is unknown.
 
 use std::collections::VecDeque;
 
@@ -32,10 +33,10 @@ pub struct Snapshot {
     /// The line that reports it.
     pub at: Moment,
     /// For every position before this one, some node has reported a message.
-    pub known: u64,
+    pub first_unchecked: u64,
 }
 
-/// A report of a position that a snapshot of an earlier life covers.
+/// A report of a position that a snapshot of an earlier incarnation covers.
 #[derive(Clone, Copy, Debug)]
 pub struct Covered {
     /// The position.
@@ -57,13 +58,13 @@ pub enum WaitingLine {
     Snapshot(Box<Snapshot>),
     /// A delivery that a snapshot already covered.
     Covered(Box<Covered>),
-    /// The steps of a replicated log, up to this many of its node. They wait for the end of the history.
+    /// The node's reports about its replicated log, up to this count. They wait for the end of the history.
     Applied(usize),
-    /// A log may have lost lines. What they can hold is only known at the end of the history.
-    Cut,
-    /// A life ends.
+    /// The node's log may have lost deliveries here. Which ones is only known at the end of the history.
+    LostLines,
+    /// An incarnation ends.
     Exit,
-    /// A later life begins.
+    /// A later incarnation begins.
     Restart,
 }
 
@@ -84,19 +85,19 @@ impl HoldBack {
     }
 
     /// Adds a line to the queue.
-    pub fn push(&mut self, node: Node, held: WaitingLine) {
+    pub fn push(&mut self, node: Node, line: WaitingLine) {
         if node.at() >= self.queues.len() {
             self.queues.resize_with(node.at() + 1, VecDeque::new);
         }
         self.waiting += 1;
-        self.queues[node.at()].push_back(held);
+        self.queues[node.at()].push_back(line);
     }
 
-    /// Lets the steps of a node's replicated log wait, up to this many.
-    pub fn push_applied(&mut self, node: Node, steps: usize) {
+    /// Queues a node's reports about its replicated log, up to this count.
+    pub fn push_applied(&mut self, node: Node, reports: usize) {
         match self.queues.get_mut(node.at()).and_then(VecDeque::back_mut) {
-            Some(WaitingLine::Applied(until)) => *until = steps,
-            _ => self.push(node, WaitingLine::Applied(steps)),
+            Some(WaitingLine::Applied(until)) => *until = reports,
+            _ => self.push(node, WaitingLine::Applied(reports)),
         }
     }
 
@@ -108,9 +109,9 @@ impl HoldBack {
     }
 
     /// Adds lines to the front of the queue.
-    pub fn put_first(&mut self, node: Node, held: Vec<WaitingLine>) {
-        self.waiting += held.len();
-        held.into_iter().rev().for_each(|held| self.queues[node.at()].push_front(held));
+    pub fn put_first(&mut self, node: Node, lines: Vec<WaitingLine>) {
+        self.waiting += lines.len();
+        lines.into_iter().rev().for_each(|line| self.queues[node.at()].push_front(line));
     }
 
     /// The first waiting line of this node.
@@ -145,132 +146,134 @@ impl HoldBack {
 
     /// The nodes that have waiting lines.
     pub fn nodes(&self) -> Vec<Node> {
-        let held = self.queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty());
-        held.map(|(at, _)| Node(at as u16)).collect()
+        let queues = self.queues.iter().enumerate().filter(|(_, queue)| !queue.is_empty());
+        queues.map(|(at, _)| Node(at as u16)).collect()
     }
 }
 
 impl Judge {
     /// Holds a delivery back.
     pub(super) fn hold(&mut self, node: Node, message: Message) {
-        self.held.push(node, WaitingLine::Delivery(message, self.last));
-        if self.held.waiting > WAITING_MAX {
-            self.make_room();
+        self.hold_back.push(node, WaitingLine::Delivery(message, self.last));
+        if self.hold_back.waiting > WAITING_MAX {
+            self.shed_waiting_lines();
         }
     }
 
+    /// Gets the queues below [`WAITING_MAX`], by dropping them if nothing else helps.
     #[cold]
-    fn make_room(&mut self) {
+    fn shed_waiting_lines(&mut self) {
         // Usually the lines wait for senders that report no broadcasts at all.
-        self.ledger.close();
-        self.held.nodes().into_iter().for_each(|node| self.go_on(node));
-        if self.held.waiting > WAITING_MAX / 2 {
-            self.held = HoldBack { longest: self.held.longest, ..HoldBack::default() };
+        self.ledger.classify_silent_senders();
+        self.hold_back.nodes().into_iter().for_each(|node| self.release_node(node));
+        if self.hold_back.waiting > WAITING_MAX / 2 {
+            self.hold_back = HoldBack { longest: self.hold_back.longest, ..HoldBack::default() };
             self.limits.has_overflowed = true;
         }
     }
 
-    /// There is news about a message: releases the lines that waited for it.
+    /// Releases the lines that waited for a request, a send or a broadcast of this message.
     #[inline]
     pub(super) fn release(&mut self, message: Message) {
-        if self.held.waiting > 0 {
+        if self.hold_back.waiting > 0 {
             self.release_waiting(message);
         }
     }
 
     fn release_waiting(&mut self, message: Message) {
-        let (mut news, mut released) = (Some(message), Vec::new());
-        while let Some(message) = news {
-            for node in (0..self.held.queues.len() as u16).map(Node) {
-                if self.held.awaits(node, message) {
+        let mut next = Some(message);
+        let mut released = Vec::new();
+        while let Some(message) = next {
+            for node in (0..self.hold_back.queues.len() as u16).map(Node) {
+                if self.hold_back.awaits(node, message) {
                     self.release_from(node, &mut released);
                 }
             }
-            news = released.pop();
+            next = released.pop();
         }
     }
 
     /// Releases the waiting lines of a node up to the first delivery that must keep waiting.
     /// Adds the released broadcasts to `released`.
     pub(super) fn release_from(&mut self, node: Node, released: &mut Vec<Message>) {
-        while let Some(held) = self.held.first(node) {
-            let id = self.message_of(&held);
-            let waits = match held {
-                WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.settled(id)),
-                WaitingLine::Snapshot(_) => !self.is_known(node),
-                WaitingLine::Applied(_) | WaitingLine::Cut => true,
+        while let Some(line) = self.hold_back.first(node) {
+            let id = self.message_of(&line);
+            let waits = match line {
+                WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.has_final_position(id)),
+                WaitingLine::Snapshot(_) => !self.is_snapshot_known(node),
+                WaitingLine::Applied(_) | WaitingLine::LostLines => true,
                 _ => false,
             };
             if waits {
                 return;
             }
-            if let WaitingLine::Broadcast(id) = held {
+            if let WaitingLine::Broadcast(id) = line {
                 released.push(self.ledger.messages.get(id).number);
             }
-            self.let_go(node, held, id);
+            self.pass_on(node, line, id);
         }
     }
 
-    /// The file has ended: releases everything. The judge of a group gets the ledger of the whole history.
-    pub(super) fn release_all(&mut self, whole: Option<&Ledger>) {
+    /// Releases all waiting lines at the end of the file. The judge of a group passes the ledger of the whole history.
+    pub(super) fn release_all(&mut self, full_ledger: Option<&Ledger>) {
         self.compare_applied();
-        self.ledger.close();
+        self.ledger.classify_silent_senders();
         if self.ledger.logs.has_deliveries {
-            self.close_logs(whole);
+            self.close_logs(full_ledger);
         }
-        while let Some(first) = self.held.nodes().first().copied() {
+        while let Some(first) = self.hold_back.nodes().first().copied() {
             let mut moved = false;
-            for node in self.held.nodes() {
-                while let Some(held) = self.held.first(node) {
-                    let id = self.message_of(&held);
-                    if matches!(held, WaitingLine::Delivery(..)) && id.is_some_and(|id| self.comes_later(id)) {
+            for node in self.hold_back.nodes() {
+                while let Some(line) = self.hold_back.first(node) {
+                    let id = self.message_of(&line);
+                    if matches!(line, WaitingLine::Delivery(..)) && id.is_some_and(|id| self.is_broadcast_waiting(id)) {
                         break;
                     }
-                    self.let_go(node, held, id);
+                    self.pass_on(node, line, id);
                     moved = true;
                 }
             }
-            // Nodes that wait for each other in a circle must have reported something false. Release the first of them.
-            if !moved && let Some(held) = self.held.first(first) {
-                let id = self.message_of(&held);
+            // Nodes that wait for each other in a cycle must have reported something false. Release the first of them.
+            if !moved && let Some(line) = self.hold_back.first(first) {
+                let id = self.message_of(&line);
                 self.ledger.circular = true;
-                self.let_go(first, held, id);
+                self.pass_on(first, line, id);
             }
         }
     }
 
     /// Whether the broadcast of a message is waiting.
-    fn comes_later(&self, id: Id) -> bool {
+    fn is_broadcast_waiting(&self, id: Id) -> bool {
         let entry = self.ledger.messages.get(id);
         entry.is(MessageFlag::Broadcast) && !entry.is(MessageFlag::Judged)
     }
 
-    fn message_of(&mut self, held: &WaitingLine) -> Option<Id> {
-        match *held {
+    fn message_of(&mut self, line: &WaitingLine) -> Option<Id> {
+        match *line {
             WaitingLine::Delivery(message, _) => self.ledger.messages.find(message),
             WaitingLine::Broadcast(id) => Some(id),
             _ => None,
         }
     }
 
-    fn let_go(&mut self, node: Node, held: WaitingLine, id: Option<Id>) {
-        self.held.pop(node);
-        match (held, id) {
-            (WaitingLine::Snapshot(snapshot), _) => self.open(node, *snapshot),
-            (WaitingLine::Covered(covered), _) => self.uncover(node, *covered),
+    /// Removes the first waiting line of a node, and handles it. `id` is that of its message, if known.
+    fn pass_on(&mut self, node: Node, line: WaitingLine, id: Option<Id>) {
+        self.hold_back.pop(node);
+        match (line, id) {
+            (WaitingLine::Snapshot(snapshot), _) => self.expand_snapshot(node, *snapshot),
+            (WaitingLine::Covered(covered), _) => self.check_covered(node, *covered),
             (WaitingLine::Applied(_), _) => unreachable!("they have become deliveries"),
-            (WaitingLine::Cut, _) => {}
-            (WaitingLine::Exit, _) => self.ledger.finish_life(node),
+            (WaitingLine::LostLines, _) => {}
+            (WaitingLine::Exit, _) => self.ledger.finish_incarnation(node),
             (WaitingLine::Restart, _) => self.restart(node),
             (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),
             (WaitingLine::Delivery(_, at), Some(id)) => {
-                self.held.longest = self.held.longest.max(self.last.index.saturating_sub(at.index));
+                self.hold_back.longest = self.hold_back.longest.max(self.last.index.saturating_sub(at.index));
                 self.pass(node, id, at);
             }
-            (WaitingLine::Delivery(message, _), None) if self.unfollowed.contains(&message) => {}
+            (WaitingLine::Delivery(message, _), None) if self.untracked_messages.contains(&message) => {}
             (WaitingLine::Delivery(message, at), None) => {
-                let invention = Invention { node, message, at };
-                self.invention_checkers.iter().for_each(|at| self.checkers[*at].invented(&invention));
+                self.checkers.invented(&Invention { node, message, at });
             }
         }
     }
@@ -286,14 +289,15 @@ mod tests {
 
     /// How many lines wait after each of these events. Node 0 broadcasts, node 1 delivers.
     fn waiting(events: &[Event]) -> Vec<usize> {
-        let (mut judge, names) = (Judge::with_checkers(&[], None, [].into(), &Options::default()), Names::default());
+        let mut judge = Judge::with_checkers(&[], None, [].into(), &Options::default());
+        let names = Names::default();
         let ops = events.iter().map(|event| {
             let node = Node(u16::from(!matches!(event, Event::Broadcast(_))));
             Op { index: 0, time: 0, process: Process::Node(node), kind: Kind::Info, event: event.clone() }
         });
         let after = ops.map(|op| {
             judge.op(&op, &names);
-            judge.held.waiting
+            judge.hold_back.waiting
         });
         after.collect()
     }

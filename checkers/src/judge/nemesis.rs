@@ -1,27 +1,22 @@
-//! Handles the nemesis's ops for the `Judge`, the pass over a history, by updating the *ledger* (the checkers' shared
-//! state). `self.last` is the current line.
+//! Applies the nemesis's ops to the ledger.
 //!
 //! Besides faults and changes of members or versions, these ops carry the harness's notes and the phases of the run:
-//! `run` is the header, `heal` lifts the faults, and `drained` ends the time in which the system could settle.
-//! `self.follows` is set if the system must serve again after the heal; only then are its requests and its recovery
-//! tracked. `self.conducted` is set once a heal shows that temblor made the run. In an op's value, `of` is the id of
-//! the fault that caused it.
+//! `run` is the header, and `heal` and `drained` enclose the drain.
 //!
-//! An op arrives as `Other`: its `f`, such as `restart`, and its JSON value, such as `{"node":"n2","of":3}`. A *daemon*
-//! is one of a node's processes. Once `self.quotes_errors` is set, the error texts of requests are kept for the
-//! verdict.
+//! An op arrives as [`Other`]: its `f`, such as `restart`, and its JSON value, such as `{"node":"n2","of":3}`. There,
+//! `of` is the id of the fault that caused the op.
 
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::Judge;
-use super::first_ending::RETURN;
+use super::before_return::RETURN;
+use super::{Judge, node_in, nodes_in};
 use crate::copies;
 use crate::faults::{Effect, EndedBy, FILES_INTACT, FaultChange, FaultOp, RecoveryStep};
 use crate::ledger::contact::CONTACT;
-use crate::ledger::faults::Position;
+use crate::ledger::faults::ReadPosition;
 use crate::ledger::members::Transition;
-use crate::ledger::nodes::{Impairment, MAX_NODES, VersionChange};
+use crate::ledger::nodes::{DiskFault, MAX_NODES, VersionChange};
 use crate::logs;
 use crate::op::{Kind, Names, Node, Op, Other};
 use crate::property::Close;
@@ -54,7 +49,7 @@ impl Judge {
             }
             self.transition(transition);
         }
-        self.follow_fault(op.kind, other, names);
+        self.record_fault_op(op.kind, other, names);
     }
 
     /// Records an `info` op if it is a note of the harness. Returns whether it was, and so needs no further handling.
@@ -65,23 +60,23 @@ impl Judge {
             logs::STOP => self.ledger.logs.stopped = Some(op.index),
             logs::SUMMARY => self.logs_read(value, names),
             // The harness or a node had to wait for a processor.
-            "late" if self.follows => {
+            "late" if self.tracks_service => {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
                 self.ledger.service.late.push((op.time.saturating_sub(during_ns), op.time));
             }
             // After the final reads, the harness writes the keys again, so the replicas have to be compared anew.
-            "rewrite" if self.follows => {
+            "rewrite" if self.tracks_service => {
                 self.ledger.copies.restart_final_rounds();
                 self.ledger.parts.rewrite = Some(self.last);
             }
             // The nodes that the heal left down or cut off come back, which also ends their faults.
-            RETURN if self.follows && self.conducted => {
-                self.take_return(value, names);
-                self.follow_fault(op.kind, other, names);
+            RETURN if self.tracks_service && self.is_temblor_run => {
+                self.record_return(value, names);
+                self.record_fault_op(op.kind, other, names);
             }
             // Faults may hit the system's first start, so note whether that is still under way.
-            "first-start" if self.follows => self.ledger.service.is_first_start = value["complete"] == false,
-            "impaired" => self.impairment(value, names),
+            "first-start" if self.tracks_service => self.ledger.service.is_first_start = value["complete"] == false,
+            "impaired" => self.record_impaired(value, names),
             // A disk reports that its failed calls have left no file incomplete.
             FILES_INTACT => {
                 if let Some(node) = node_in(&value["node"], names) {
@@ -89,10 +84,10 @@ impl Judge {
                 }
             }
             // The harness has compared the nodes' copies of the data.
-            copies::END => self.ledger.copies.take_end(self.last, value),
-            copies::ROUND => self.ledger.copies.take_round(self.last, value),
+            copies::END => self.ledger.copies.record_end(self.last, value),
+            copies::ROUND => self.ledger.copies.record_round(self.last, value),
             // When one of the system's own tests used which nodes.
-            CONTACT if value["test"].is_string() => self.ledger.executions.contacts.take(value, names),
+            CONTACT if value["test"].is_string() => self.ledger.executions.contacts.record(value, names),
             // These notes are no faults, and need no record here.
             "upgrade-command" | "quiet" | "late-reply" | "client-timeout" | "background" => {}
             _ => return false,
@@ -104,7 +99,7 @@ impl Judge {
     fn advance_phase(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
         match (f.as_str(), op.kind) {
             ("run", _) if op.index == 0 => {
-                self.first_line(value, names);
+                self.read_first_line(value, names);
                 // If nodes may return after the heal, start a second judge for the history up to their return, because
                 // their data could repair a loss and so hide it.
                 self.expect_return(op, value, names);
@@ -114,7 +109,7 @@ impl Judge {
                 // `unsettled` concerns only liveness, and `guess` is an assumption that the importer had to make.
                 self.limits.doubt = value["doubt"].as_str().map(str::to_owned);
                 self.limits.unsettled = value["unsettled"].as_str().map(str::to_owned);
-                self.guess = value["guess"].as_str().map(str::to_owned);
+                self.import_assumption = value["guess"].as_str().map(str::to_owned);
                 self.drained(Close::Drained, value, names);
             }
             // The harness was late, or a node was still `overloaded` with old requests, so missing events prove
@@ -133,8 +128,8 @@ impl Judge {
         }
     }
 
-    /// Passes an op to the ledger of faults, and begins to measure the recovery from a fault that it lifts.
-    fn follow_fault(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
+    /// Passes an op to the ledger of faults. If the op ends a fault, starts timing the recovery from it.
+    fn record_fault_op(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) {
         for change in self.ledger.faults.record_op(kind, &FaultOp::read(f, value), value, self.position(), names) {
             let FaultChange::Ended(fault, by) = change else { continue };
             self.ledger.nodes.end_fault(fault.id);
@@ -142,14 +137,14 @@ impl Judge {
             // Start timing the system's recovery when a paused node resumes, or a fault that had an effect completes.
             // The recovery from a kill is timed from the kill itself, not from here.
             if by == EndedBy::Resume || by == EndedBy::Completion && fault.effect == Effect::Observed {
-                self.ledger.recovery.over(&fault.f, self.last.time);
+                self.ledger.recovery.fault_ended(&fault.f, self.last.time);
             }
         }
     }
 
     /// How far the file has been read.
-    pub(super) fn position(&self) -> Position {
-        Position { line: self.last, messages: self.ledger.messages.len() }
+    pub(super) fn position(&self) -> ReadPosition {
+        ReadPosition { line: self.last, messages: self.ledger.messages.len() }
     }
 
     /// Records the end of the run, with the harness's last observations of each node.
@@ -180,7 +175,6 @@ impl Judge {
 
         // No more broadcasts will come, so pass on the deliveries that were held back for theirs.
         self.close = Some(close);
-        // `None`: this judge has the whole history's ledger. Only the judge of one group of messages is handed it.
         self.release_all(None);
     }
 
@@ -223,8 +217,8 @@ impl Judge {
 
     /// Records the heal. The nodes that its value lists as `faulty` stay down or cut off.
     fn heal(&mut self, value: &Value, names: &Names) {
-        self.conducted = true;
-        self.quotes_errors = self.follows;
+        self.is_temblor_run = true;
+        self.keeps_errors = self.tracks_service;
         if let Some(count) = value["planned_faults"].as_u64() {
             self.ledger.service.planned_faults = count;
         }
@@ -233,7 +227,7 @@ impl Judge {
         }
 
         // Mark this line in each record that distinguishes the events after the heal.
-        self.ledger.logs.named_at_heal = Some(self.ledger.messages.len());
+        self.ledger.logs.messages_at_heal = Some(self.ledger.messages.len());
         if let Some(watch) = &mut self.ledger.logs.watch {
             watch.heal(self.last);
         }
@@ -250,32 +244,32 @@ impl Judge {
         self.ledger.service.unsupported = unsupported.map(str::to_owned).collect();
     }
 
-    /// Records that the run ended early. It counts as `starved` if the harness or a busy host is to blame.
+    /// Records that the run ended early, and whether the harness or a busy host is to blame.
     fn interruption(&mut self, value: &Value) {
         let reason = value["reason"].as_str().unwrap_or("unknown reason");
         self.interrupted = Some(reason.to_owned());
-        self.starved |= value.get("late_us").is_some() || value["harness"] == true;
+        self.was_ended_by_harness |= value.get("late_us").is_some() || value["harness"] == true;
         if value["unstarted"] == true && self.requests.asked == 0 {
             self.ledger.service.unstarted = Some(reason.to_owned());
         }
     }
 
-    /// Records a step of a node's recovery from a fault of its disk, in a history whose requests are followed.
+    /// Records a step of a node's recovery from a fault of its disk, if the system must serve again.
     pub(super) fn recover(&mut self, node: Node, step: RecoveryStep) {
-        if self.follows {
+        if self.tracks_service {
             self.ledger.nodes.get_mut(node).recover(step);
         }
     }
 
-    /// Records that a fault gives a node a reason to stop: a disk fault until the node has recovered, and the fault of
-    /// one daemon until the node's next start.
-    fn impairment(&mut self, value: &Value, names: &Names) {
+    /// Handles an `impaired` op, with which a fault gives a node a reason to stop: a disk fault until the node has
+    /// recovered, and the fault of one daemon until the node's next start.
+    fn record_impaired(&mut self, value: &Value, names: &Names) {
         let Some(node) = node_in(&value["node"], names) else { return };
         let ledger = &mut self.ledger;
         let id = value["of"].as_u64();
         let state = ledger.nodes.get_mut(node);
         if id.is_some_and(|id| ledger.faults.is_of_process(id)) {
-            state.lacks_process = true;
+            state.has_lost_daemon = true;
             return;
         }
 
@@ -286,17 +280,17 @@ impl Judge {
         state.disk_excuse.begin(id, name);
 
         // A fault that the system claims to recover from excuses the node only until it restarts after the fault.
-        // `passing_errors` lists those transient faults; any other one marks the node as damaged.
+        // `transient_faults` lists those transient faults; any other one marks the node as damaged.
         let is_claimed =
             |f: &str| ledger.guarantees.iter().flat_map(|guarantees| &guarantees.recovers_from).any(|name| name == f);
         match fault.filter(|(_, f)| is_claimed(f)) {
-            Some((id, _)) => state.passing_errors.push(id),
+            Some((id, _)) => state.transient_faults.push(id),
             None => state.is_damaged = true,
         }
 
         let fault = fault.map_or("a fault of its disk".to_owned(), |(id, f)| format!("{} #{id}", shortened(f)));
-        state.impairment = Some(Impairment { at: self.last, fault });
-        self.quotes_errors = self.follows;
+        state.impairment = Some(DiskFault { at: self.last, fault });
+        self.keeps_errors = self.tracks_service;
     }
 
     /// Records the kill of a single daemon, or the version that a node will run after its next start.
@@ -304,9 +298,9 @@ impl Judge {
         let change = VersionChange::of(f, value);
         match (f.as_str(), kind) {
             // The node stays up, but may lose all that a crash loses, such as its unsent broadcasts
-            // (`daemon_restarts`). The crash counts from the invocation, and is taken back if the kill fails.
+            // (`record_daemon_restart`). The crash counts from the invocation, and is taken back if the kill fails.
             ("kill-process", Kind::Invoke) => self.ledger.nodes.get_mut(node).crashes += 1,
-            ("kill-process", Kind::Ok | Kind::Info) => self.ledger.daemon_restarts(node),
+            ("kill-process", Kind::Ok | Kind::Info) => self.ledger.record_daemon_restart(node),
             ("kill-process", Kind::Fail) => {
                 let crashes = &mut self.ledger.nodes.get_mut(node).crashes;
                 *crashes = crashes.saturating_sub(1);
@@ -324,10 +318,10 @@ impl Judge {
             Transition::Leaves(node) | Transition::Joins(node) | Transition::Joined(node) if node.at() >= MAX_NODES => {
             }
             // A node can hand over what it has acknowledged only if no fault has put it out of action.
-            Transition::Leaves(node) => ledger.nodes.get_mut(node).left_in_order = !ledger.is_broken(node),
+            Transition::Leaves(node) => ledger.nodes.get_mut(node).left_gracefully = !ledger.is_out_of_action(node),
             Transition::Joins(node) => {
                 // `size` is set if the header announced a fixed cluster. Checkers then forget a message once all nodes
-                // have it, so tell them that they may lack what they need to judge the new node.
+                // have it, so record that they may lack what they need to judge the new node.
                 if ledger.size.take().is_some() {
                     ledger.joined_unannounced = self.counts.deliveries > 0;
                     self.orders.joined_unannounced();
@@ -351,14 +345,4 @@ impl Judge {
             }
         }
     }
-}
-
-/// The supported nodes in a list of names.
-fn nodes_in(list: &Value, names: &Names) -> impl Iterator<Item = Node> {
-    list.as_array().into_iter().flatten().filter_map(|name| node_in(name, names))
-}
-
-/// The node with this name, if the judge supports it.
-pub(super) fn node_in(name: &Value, names: &Names) -> Option<Node> {
-    names.find(name.as_str()?).filter(|node| node.at() < MAX_NODES)
 }

@@ -1,16 +1,14 @@
 //! Turns the checkers' findings into a verdict on each property, and these into the outcome of the run.
 //!
-//! A *finding* has a tally of violations, each with a proof and perhaps the sender of its message. It also says how
-//! often the property was *exercised* (could have been violated). The *judgement* is valid, invalid or unknown. The
-//! *standing* says whether that counts: the system has to promise the property, and the promise has to be in force (see
-//! `standing`). A property's *feed* is the kind of events that it needs.
+//! A [`Finding`] counts a property's violations. Its [`Judgement`] is valid, invalid or unknown. Its [`Standing`] says
+//! whether that counts: the system has to promise the property, and the promise has to be in force.
 //!
 //! The first of these rules that applies gives the outcome:
 //! 1. A promise in force was violated: violation.
 //! 2. Nothing happened: nothing to judge.
-//! 3. A promise is undecided, the history is cut short, or a requested fault had no effect: inconclusive.
+//! 3. A promise is unknown, the history is cut short, or a requested fault had no effect: inconclusive.
 //! 4. No promise to clients was exercised: nothing to judge.
-//! 5. Otherwise the run is clean.
+//! 5. Otherwise the run is OK.
 //!
 //! At the end of a history, `judged` is called for each property, and then `conclude` once.
 
@@ -34,16 +32,16 @@ use crate::verdict::{Counts, Judgement, NOT_PROVEN, Outcome, PropertyVerdict, St
 pub(super) use standing::outside_the_model;
 use standing::standing;
 
-/// One property, judged.
+/// The verdict on one property, with the details that the outcome and the classification need.
 pub struct Judged {
     /// The verdict, without witnesses.
     pub verdict: PropertyVerdict,
-    /// The proofs. Each later becomes a *witness*: the ops that show the violation to the user.
+    /// The proofs. Each later becomes a witness.
     pub proofs: Vec<Proof>,
     /// What the history shows, promised or not.
     pub overall: Judgement,
     /// What the history shows for the messages whose senders never crashed.
-    pub of_living_senders: Judgement,
+    pub of_uncrashed_senders: Judgement,
     /// Whether missing deliveries had to be excused.
     pub has_excused_loss: bool,
     /// What the violations of strict FIFO order amount to.
@@ -84,26 +82,25 @@ impl Conclusion {
     }
 }
 
-/// Judges one property by the finding of its checker. `end` is the state at the end of the history, and its `ledger`
-/// has all that was recorded about nodes, requests and messages.
+/// Judges one property by the finding of its checker.
 pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&Header>, end: &Ending<'_>) -> Judged {
     let promised = end.promises.get(name).copied();
     let never_crashed = |sender: Option<Node>| sender.is_none_or(|node| end.ledger.nodes.get(node).crashes == 0);
     let overall = judgement(&finding, |_| true);
-    let of_living_senders = judgement(&finding, never_crashed);
+    let of_uncrashed_senders = judgement(&finding, never_crashed);
     let mut standing = standing(name, kind, promised, header, end);
 
     // If the promise only covers senders that never crash, only their violations count. If all violations are of
     // crashed senders, they are shown after all, but the promise is not in force. `counts` is that filter on senders.
-    let needs_living_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
-    let only_crashed_senders = of_living_senders == Judgement::Valid && overall == Judgement::Invalid;
-    let counts = |sender| !needs_living_sender || only_crashed_senders || never_crashed(sender);
+    let needs_uncrashed_sender = promised == Some(Condition::WhileSenderLives) && standing == Standing::Promised;
+    let only_crashed_senders = of_uncrashed_senders == Judgement::Valid && overall == Judgement::Invalid;
+    let counts = |sender| !needs_uncrashed_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
     let Finding { tally, doubt, unknown, exercised, remark, unproven, has_excused_loss, gaps } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
     let kept = tally.into_causes(counts);
-    if needs_living_sender && only_crashed_senders {
+    if needs_uncrashed_sender && only_crashed_senders {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
     }
 
@@ -115,7 +112,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     }
 
     // Choose the explanation that the verdict shows: why the lack of a violation proves nothing (`unknown`), why the
-    // violations prove nothing (`doubt`), or the checker's remark.
+    // violations prove nothing (`doubt`), or the checker's note.
     let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
@@ -143,7 +140,8 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     };
     let proofs = if judgement == Judgement::Invalid { kept } else { Vec::new() };
     let proofs = proofs.into_iter().map(|(_, proof)| proof).collect();
-    let judged = Judged { verdict, proofs, overall, of_living_senders, has_excused_loss, gaps, unknown: unknown_kind };
+    let judged =
+        Judged { verdict, proofs, overall, of_uncrashed_senders, has_excused_loss, gaps, unknown: unknown_kind };
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 
@@ -201,13 +199,13 @@ fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -
     judged
 }
 
-/// Decides the outcome of the run. `reasons` already make it inconclusive. A run that temblor itself has `conducted`,
-/// unlike an imported history, has to exercise something.
+/// Decides the outcome of the run. Any of `reasons` makes it inconclusive. A run that temblor made, unlike an imported
+/// history, has to exercise something.
 pub(super) fn conclude(
     judged: &[Judged],
     counts: &Counts,
     mut reasons: Vec<Reason>,
-    conducted: bool,
+    is_temblor_run: bool,
     evidence: &Evidence<'_>,
 ) -> Conclusion {
     let ledger = evidence.end.ledger;
@@ -235,7 +233,7 @@ pub(super) fn conclude(
 
     // For properties of messages, any delivery shows that something was tested.
     // A suite has at least shown that its servers don't crash.
-    if conducted
+    if is_temblor_run
         && counts.deliveries == 0
         && !ledger.executions.has_suite
         && let Some(names) = untested(in_force(judged))
@@ -258,7 +256,6 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
         return false;
     }
     let ledger = evidence.end.ledger;
-    // `unstarted` is the reason why the system never started.
     let has_started = ledger.service.unstarted.is_none();
     let feeds = Vec::from_iter(in_force(judged).filter_map(|verdict| feed(&verdict.property)));
 
@@ -273,17 +270,17 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
         return false;
     }
 
-    // The system's own tests and the comparison of replicas judge load whose requests are not in the history.
-    // If they are undecided although the system started, the run is inconclusive rather than empty.
+    // The system's own tests and the comparison of replicas judge load whose requests are not in the history. If they
+    // are unknown although the system started, the run is inconclusive rather than empty.
     let has_tests = in_force(judged).any(|verdict| {
         [test_commands::NAME, copies::PROPERTY].contains(&&*verdict.property)
             && (verdict.exercised > 0
                 || has_started && (verdict.judgement == Judgement::Unknown || ledger.executions.has_suite))
     });
 
-    // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive.
-    // That applies if no promise needs requests to *objects* (registers, sets and so on), and one needs a *report* of
-    // the nodes (such as `deliver` or `leader`) that the history lacks.
+    // Without clients, a log pattern that never matched is the better explanation, and makes the run inconclusive. That
+    // applies if no promise needs requests to registers, sets and the like, and one needs an op of the nodes (such as
+    // `deliver` or `leader`) that the history lacks.
     let lacks_log_lines = counts.invoked == 0
         && ledger.logs.are_declared()
         && has_started
@@ -297,7 +294,6 @@ fn has_nothing_happened(judged: &[Judged], counts: &Counts, evidence: &Evidence<
 fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
     let property = verdict.property.clone();
     let why = verdict.reason.clone().unwrap_or_default();
-    // `bites` counts the faults that had an effect, by name.
     let has_effective_faults = !counts.bites.is_empty();
     // A crash may fall between storing a snapshot and reporting the deliveries in it. This excuse is not for replicated
     // logs, whose applied entries have a `comparison` across nodes.
@@ -340,11 +336,11 @@ fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgem
     }
 }
 
-/// Adds the first *unmet obligation*, a violation that is in doubt, to the cause of an unknown judgement.
+/// Adds the first violation that is in doubt to the cause of an unknown judgement.
 fn with_unmet(unknown: Option<Unknown>, unmet: &[(Option<Node>, Proof)]) -> Unknown {
     let unknown = unknown.expect("a judgement is unknown for a reason");
     let Some((_, proof)) = unmet.first() else { return unknown };
-    // The obligation may be a violation, unless it is what the unreported snapshot contained.
+    // The violation may be real, unless it is about a message that the unreported snapshot contained.
     let kind = if unknown.kind == UnknownKind::UnreportedSnapshot { unknown.kind } else { UnknownKind::Other };
     kind.because(format!("{}, and so far {}", unknown.why, proof.sentence))
 }

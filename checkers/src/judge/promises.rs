@@ -1,4 +1,4 @@
-//! What is promised in a history, and whether there is a checker for it.
+//! Determines the promises of a history, and checks that each has a checker.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,5 @@
-//! What reads of a whole node need besides their own ops: the broadcasts that they must return, and the parts of long lists.
+//! Records what reads of a node's whole content need besides their own ops: the broadcasts that they must return, and
+//! the first parts of long replies.
 
 use serde_json::Value;
 
@@ -6,7 +7,7 @@ use super::Judge;
 use crate::op::{Kind, Message, Node, Other};
 
 impl Judge {
-    /// Takes the first part of a long list that a client reads. The `ok` has the last part.
+    /// Records a part of a reply that is too long for one line. The `ok` has the last part.
     pub(super) fn part(&mut self, other: &Other) {
         let list = |name: &str| other.value.get(name).and_then(Value::as_array);
         let client = other.value.get("client").and_then(Value::as_u64).and_then(|client| u32::try_from(client).ok());
@@ -23,7 +24,7 @@ impl Judge {
     }
 
     /// Records a broadcast that later reads must return, if reads are judged.
-    pub(super) fn readable(&mut self, kind: Kind, node: Node, message: Message) {
+    pub(super) fn record_readable(&mut self, kind: Kind, node: Node, message: Message) {
         if self.ledger.judges_reads {
             self.ledger.requests.count("broadcast", kind);
             self.ledger.reads.elements.broadcast(kind, message, self.last, node);

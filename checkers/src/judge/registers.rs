@@ -1,4 +1,4 @@
-//! Requests to registers, and their replies.
+//! Records requests to registers, and their replies.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::ledger::registers::Access;
 use crate::op::{Event, Kind, Names, Node, Op, Other};
 
 impl Judge {
-    /// Takes a client's op on a register that holds numbers. Returns whether it was one.
+    /// Records a client's op, if it is on a register that holds numbers. Returns whether it is.
     pub(super) fn register(&mut self, op: &Op, client: u32) -> bool {
         let (node, key, access) = match op.event {
             Event::Read { node, key, value } => (node, key, Access::Read(value)),
@@ -21,7 +21,7 @@ impl Judge {
         true
     }
 
-    /// Takes a client's op on a register that holds other values. Returns whether it was one.
+    /// Records a client's op, if it is on a register that holds other values. Returns whether it is.
     pub(super) fn other_register(&mut self, op: &Op, client: u32, other: &Other, names: &Names) -> bool {
         let Some(key) = other.value.get("key") else { return false };
         let node = other.value.get("node").and_then(Value::as_str).and_then(|name| names.find(name));
@@ -35,7 +35,7 @@ impl Judge {
     }
 
     fn access(&mut self, op: &Op, client: u32, node: Node, key: u64, access: Access) {
-        self.counts_request(op.kind);
+        self.count_request(op.kind);
         let at = Moment::of(op);
         // A request has no number of its own, so use its line.
         if op.kind == Kind::Invoke {

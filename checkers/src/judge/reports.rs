@@ -1,11 +1,9 @@
 //! Dispatches the ops of nodes other than broadcasts and deliveries: exits, terms, log entries and misbehaviour.
 //!
-//! This is part of the `Judge`, the single pass over a history; `self.last` is its current line. Some ops only update
-//! the *ledger*, the state that checkers share. The others become a [`NodeReport`], which every checker receives. If
-//! the user has *declared* patterns to parse events from programs' output, further ops mark where that is incomplete.
+//! Some ops only update the ledger. The others become a [`NodeReport`], which every checker receives. If events are
+//! parsed from programs' logs, further ops mark where those logs are incomplete.
 //!
-//! An op arrives as `Other`: its `f`, such as `vote`, and its JSON value, such as `{"term":3,"for":"n2"}`. A *daemon*
-//! is one of a node's processes.
+//! An op arrives as [`Other`]: its `f`, such as `vote`, and its JSON value, such as `{"term":3,"for":"n2"}`.
 
 use serde_json::Value;
 
@@ -15,7 +13,7 @@ use crate::copies;
 use crate::faults::RecoveryStep;
 use crate::ledger::faults::Moment;
 use crate::ledger::members::Members;
-use crate::ledger::nodes::{Comeback, ExitCause};
+use crate::ledger::nodes::{CrashRecovery, ExitCause};
 use crate::ledger::replicated_log::Entry;
 use crate::ledger::tenures::Following;
 use crate::logs;
@@ -40,7 +38,7 @@ impl Judge {
             SESSION => return self.ledger.consumers.record_session(node, self.last),
             "forbidden-line" => self.forbidden_line(node, &other.value),
             // The node's own copy of a part of the data, for comparing replicas.
-            copies::COPY => return self.ledger.copies.take_copy(names.name(node), self.last, &other.value),
+            copies::COPY => return self.ledger.copies.record_copy(names.name(node), self.last, &other.value),
             "assertion" => Some(ReportContent::Asserted(other.value.clone())),
             // Lines are missing here, so the node's applied entries may resume anywhere, as after a restart.
             logs::GAP if self.ledger.logs.are_declared() => {
@@ -102,9 +100,7 @@ impl Judge {
     }
 
     fn notify_checkers(&mut self, report: &NodeReport) {
-        for checker in &mut self.checkers {
-            checker.reported(&self.ledger, report);
-        }
+        self.checkers.reported(&self.ledger, report);
         self.ledger.reported.record(&report.what);
         self.ledger.record_tenure(report);
 
@@ -113,7 +109,7 @@ impl Judge {
         | ReportContent::Logged(..)
         | ReportContent::Misbehaved(..) = report.what
         {
-            self.ledger.nodes.get_mut(report.node).comeback = Comeback::NotRestarted;
+            self.ledger.nodes.get_mut(report.node).crash_recovery = CrashRecovery::NotRestarted;
         }
 
         // Remember the last line that says whether the node leads, since a later gap in its output may hide a change.
@@ -132,7 +128,7 @@ impl Judge {
             _ => false,
         };
         if report.group.is_none() && !follows_itself {
-            self.ledger.replicas.take(report.node, &report.what);
+            self.ledger.replicas.record(report.node, &report.what);
         }
     }
 
@@ -145,24 +141,24 @@ impl Judge {
         }
 
         // As with a restart of the whole node, unsent broadcasts may be lost, and entries may be applied again.
-        self.ledger.nodes.get_mut(node).comeback.restart();
-        self.ledger.daemon_restarts(node);
-        // If deliveries are parsed from logs, `cut_log` records this restart at its place in the log.
+        self.ledger.nodes.get_mut(node).crash_recovery.restart();
+        self.ledger.record_daemon_restart(node);
+        // If deliveries are parsed from logs, `record_log_cut` records this restart at its place in the log.
         if !self.ledger.logs.has_deliveries {
             self.ledger.applied.restart(node, self.last);
-            self.ledger.forget(node, self.last);
+            self.ledger.lose_volatile_state(node, self.last);
         }
     }
 
-    /// Records a mark in a program's output: a *cut* (unflushed lines may be lost), the first delivery that was left
-    /// out as ambiguous, or the start of a new sequence of broadcasts.
+    /// Records a mark in a program's log: unflushed lines may be lost here, ambiguous deliveries are left out from here
+    /// on, or a new sequence of broadcasts begins.
     fn log_mark(&mut self, node: Node, Other { f, value }: &Other) {
         let log = self.ledger.logs.get_mut(node);
         let line = self.last.index;
         match f.as_str() {
-            // A final cut: the program ran until the end, but its last lines may be missing.
+            // The program ran until the end, but its last lines may be missing.
             logs::CUT if value["final"] == true => log.is_unflushed = true,
-            logs::CUT => self.cut_log(node, value),
+            logs::CUT => self.record_log_cut(node, value),
             logs::AMBIGUOUS => log.ambiguous = log.ambiguous.or(Some(line)),
             _ => self.ledger.begin_sequence(node, self.last),
         }

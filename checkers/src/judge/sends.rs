@@ -7,7 +7,8 @@ use crate::logs::{ACKNOWLEDGED, REFUSED, SEND};
 use crate::op::{Node, Other};
 
 impl Judge {
-    /// Takes such an op. An outcome may come before its send, if the two lines are in different streams.
+    /// Records a send, an acknowledgement or a failure. An outcome may come before its send, if the two lines are in
+    /// different output streams.
     pub(super) fn send(&mut self, node: Node, other: &Other) {
         let Some(message) = other.message() else { return };
         let at = self.last;
@@ -21,7 +22,7 @@ impl Judge {
                 self.counts.broadcasts += u64::from(is_first);
                 ledger.logs.record(node, at, EventKind::Send(id));
 
-                // The message will get no place in an order, so its deliveries need not wait for one.
+                // The message will get no position in an order, so its deliveries need not wait for one.
                 ledger.messages.get_mut(id).mark(MessageFlag::Judged);
                 self.release(message);
             }

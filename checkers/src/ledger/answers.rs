@@ -1,4 +1,4 @@
-//! Replies that a node gives without its peers: echoes and ids.
+//! Records the replies that a node gives without its peers: echoes and generated ids.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::text::{excerpt, shortened};
 /// How many wrong replies of each kind to keep.
 const KEPT: usize = 10_000;
 
-/// A reply.
+/// When a reply came, and between whom.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordedReply {
-    /// Its line.
+    /// The line of the reply.
     pub at: Moment,
     /// The client that received it.
     pub client: u32,
@@ -52,11 +52,11 @@ pub struct RepeatedId {
 pub struct Answers {
     /// Completed echoes.
     pub echoes: u64,
-    /// The first wrong ones.
+    /// The first echoes that differ from their requests.
     pub wrong_echoes: Vec<WrongEcho>,
     /// Generated ids.
     pub ids: u64,
-    /// The first repeated ones.
+    /// The first ids that were generated twice.
     pub repeated_ids: Vec<RepeatedId>,
     /// By client: its open echo request.
     sent: BTreeMap<u32, (Moment, Value)>,
@@ -65,27 +65,28 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// A client requests an echo.
+    /// Records a request for an echo.
     pub fn request_echo(&mut self, at: Moment, client: u32, sent: &Value) {
         self.sent.insert(client, (at, sent.clone()));
     }
 
-    /// A client receives an echo.
+    /// Records the reply to an echo request, and compares the two.
     pub fn receive_echo(&mut self, answer: RecordedReply, received: &Value) {
         let Some((asked, sent)) = self.sent.remove(&answer.client) else { return };
         self.echoes += 1;
         if sent != *received && self.wrong_echoes.len() < KEPT {
-            let (sent, received) = (excerpt(&sent), excerpt(received));
+            let sent = excerpt(&sent);
+            let received = excerpt(received);
             self.wrong_echoes.push(WrongEcho { asked, sent, answer, received });
         }
     }
 
-    /// A request for an echo ended without a reply.
+    /// Forgets an echo request that ended without a reply.
     pub fn end_echo(&mut self, client: u32) {
         self.sent.remove(&client);
     }
 
-    /// A client receives an id.
+    /// Records a generated id, and checks that it is new.
     pub fn receive_id(&mut self, answer: RecordedReply, id: &Value) {
         self.ids += 1;
         let id = identity(id);

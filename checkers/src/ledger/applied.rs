@@ -1,11 +1,13 @@
-//! Replicated logs whose nodes report the index of each entry that they apply (`HISTORY.md`, "Replicated logs").
+//! Collects the reports of replicated logs whose nodes name the index of each entry that they apply (`HISTORY.md`,
+//! "Replicated logs").
 //!
-//! An index is the log's own, so it may skip numbers (no-ops) or repeat them (batches). What a line means can depend on any later
-//! line of any node. So the steps are collected first, and compared at the end, in O(n log n).
+//! The system chooses the indexes, so it may skip numbers (no-ops) or repeat them (batches). What a line means can
+//! depend on any later line of any node. So the reports are collected first, and compared at the end, in O(n log n).
 
 pub mod batches;
 pub mod comparison;
 pub mod holdings;
+mod snapshots;
 
 use std::collections::BTreeMap;
 
@@ -15,16 +17,17 @@ use crate::applied::{INSTALLED, STATE};
 use crate::ledger::faults::Moment;
 use crate::op::{Message, Node};
 
-/// The steps of all nodes.
+/// The reports of all nodes.
 #[derive(Default)]
 pub struct AppliedLogs {
     pub nodes: BTreeMap<Node, Vec<Step>>,
-    /// The number of entries, and of all steps but starts.
+    /// The number of applied entries.
     pub entries: u64,
+    /// The number of entries, snapshots and hashes.
     pub len: usize,
     /// The line of the heal.
     pub heal: Option<u64>,
-    /// Whether a script has reported them.
+    /// Whether the reports come from a user's script.
     pub is_scripted: bool,
     /// The contents of entries and the hashes, each with its number.
     texts: BTreeMap<Box<str>, Text>,
@@ -33,11 +36,13 @@ pub struct AppliedLogs {
 /// The number of a text in [`AppliedLogs`].
 pub type Text = u32;
 
+/// A node's report about its replicated log: an applied entry, a snapshot, a hash of its state, or a start.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     pub kind: StepKind,
+    /// The index in the replicated log. The line of the history is in `at`.
     pub index: u64,
-    /// The hash of the state after it.
+    /// The hash of the node's state at that point, if it was reported.
     pub state: Option<Text>,
     pub at: Moment,
 }
@@ -47,7 +52,7 @@ pub enum StepKind {
     Entry(Content),
     Snapshot,
     State,
-    /// A life begins, or lines are missing. It has no index.
+    /// An incarnation begins, or lines are missing. This has no index.
     Start,
 }
 
@@ -63,8 +68,8 @@ pub enum Content {
 }
 
 impl AppliedLogs {
-    /// Takes an op for which [`crate::applied::has_index`] holds. Returns the number of its node's steps.
-    pub fn take(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
+    /// Records an op for which [`crate::applied::has_index`] holds. Returns how many reports its node has now.
+    pub fn record(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
         // One pass over the few fields costs less than a hash of each name.
         let [mut message, mut entry, mut state, mut index, mut script] = [&Value::Null; 5];
         for (name, field) in value.as_object().into_iter().flatten() {
@@ -87,15 +92,15 @@ impl AppliedLogs {
         self.entries += u64::from(matches!(kind, StepKind::Entry(_)));
         self.len += 1;
         self.is_scripted |= *script == true;
-        let steps = self.nodes.entry(node).or_default();
-        steps.push(Step { kind, index: index.as_u64().unwrap_or(0), state, at });
-        steps.len()
+        let reports = self.nodes.entry(node).or_default();
+        reports.push(Step { kind, index: index.as_u64().unwrap_or(0), state, at });
+        reports.len()
     }
 
-    /// A node's next steps need not continue its earlier ones.
+    /// Marks that a node's next reports need not continue its earlier ones.
     pub fn restart(&mut self, node: Node, at: Moment) {
-        if let Some(steps) = self.nodes.get_mut(&node) {
-            steps.push(Step { kind: StepKind::Start, index: 0, state: None, at });
+        if let Some(reports) = self.nodes.get_mut(&node) {
+            reports.push(Step { kind: StepKind::Start, index: 0, state: None, at });
         }
     }
 

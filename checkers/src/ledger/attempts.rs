@@ -1,4 +1,4 @@
-//! The open requests of a system that has to come back: where each went, when, and which keys it names.
+//! The requests of a system that must serve again after the heal: where each went, when, and which keys it names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use super::transactions::micro_ops::TXN;
 use crate::op::{Event, Kind, Names, Node, Other};
 use crate::text::{excerpt, shortened};
 
-/// A part of a system that may be served or not, whatever becomes of the rest.
+/// A key, lock or log that a system may serve or not, independently of the others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// A register, a key of transactions, or one that clients watch.
@@ -23,53 +23,53 @@ pub enum Part {
     Requests(String),
 }
 
-/// What a request does with a part.
+/// What a request does with a key, lock or log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It reads.
+    /// A read or a poll.
     Read,
-    /// It writes, or acquires.
+    /// A write, or an attempt to acquire a lock.
     Write,
 }
 
-/// A request.
+/// A client's request, from its invocation until it completes.
 #[derive(Clone, Debug)]
-pub struct Attempt {
-    /// Its invocation.
+pub struct OpenRequest {
+    /// The line of the invocation.
     pub sent: Moment,
-    /// Its node.
+    /// The node that received the request.
     pub node: Node,
-    /// What it needs.
+    /// The keys, locks and logs that the request needs.
     pub parts: Vec<(Part, Access)>,
-    /// The lock that it may get or keep, and the lease in ns.
+    /// The lock that the request may get or keep, and the lease in ns.
     pub lease: Option<(Part, u64)>,
-    /// Whether it only looks at a stream, which an adapter answers by itself.
-    pub is_stream: bool,
+    /// Whether the request only polls an open watch, which an adapter answers without the node.
+    pub is_watch: bool,
 }
 
-/// The end of a request.
+/// A request with its completion.
 #[derive(Clone, Debug)]
 pub struct Completion {
     /// The request.
-    pub attempt: Attempt,
-    /// The line of its end.
+    pub request: OpenRequest,
+    /// The line of the completion.
     pub at: Moment,
-    /// Its type.
+    /// `Ok`, `Fail` or `Info`.
     pub kind: Kind,
-    /// Whether it succeeded, or was refused because of the data.
+    /// Whether the request succeeded, or was refused because of the data.
     pub is_answer: bool,
-    /// Whether it succeeded. A read that finds no such key has.
+    /// Whether the request succeeded. A read that finds no such key counts as a success.
     pub is_success: bool,
-    /// Its error in quotes, if that was kept.
+    /// The error text in quotes, if it was kept.
     pub error: Option<String>,
 }
 
 /// The open requests, by their clients.
-pub type Attempts = BTreeMap<u32, Attempt>;
+pub type OpenRequests = BTreeMap<u32, OpenRequest>;
 
-impl Attempt {
-    /// The request in an invocation. The names of a description's own requests mean nothing.
-    pub fn of(sent: Moment, event: &Event, names: &Names, is_own: bool) -> Option<Self> {
+impl OpenRequest {
+    /// Parses an invocation. If a description defines the requests (`is_custom`), their names mean nothing.
+    pub fn of(sent: Moment, event: &Event, names: &Names, is_custom: bool) -> Option<Self> {
         let key = |key: &u32, access| vec![(Part::Key(key.to_string()), access)];
         let (node, parts) = match event {
             Event::Read { node, key: name, .. } => (*node, key(name, Access::Read)),
@@ -77,19 +77,19 @@ impl Attempt {
                 (*node, key(name, Access::Write))
             }
             Event::Request { node, .. } => (*node, all("broadcast")),
-            Event::Other(other) => return Some(Self::of_other(sent, other, names, is_own)),
+            Event::Other(other) => return Some(Self::of_other(sent, other, names, is_custom)),
             _ => return None,
         };
-        Some(Self { sent, node, parts, lease: None, is_stream: false })
+        Some(Self { sent, node, parts, lease: None, is_watch: false })
     }
 
-    fn of_other(sent: Moment, Other { f, value }: &Other, names: &Names, is_own: bool) -> Self {
+    fn of_other(sent: Moment, Other { f, value }: &Other, names: &Names, is_custom: bool) -> Self {
         // The reader's fast path leaves the node of an earlier line in the invocation of a transaction.
-        let name_of_node = value["node"].as_str().filter(|_| is_own || f != TXN);
+        let name_of_node = value["node"].as_str().filter(|_| is_custom || f != TXN);
         let node = name_of_node.and_then(|name| names.find(name)).unwrap_or(Node::UNNAMED);
-        let mut attempt = Self { sent, node, parts: Vec::new(), lease: None, is_stream: !is_own && f == "watch" };
-        attempt.parts = match (f.as_str(), value.get("key").map(name)) {
-            _ if is_own => all(f),
+        let mut request = Self { sent, node, parts: Vec::new(), lease: None, is_watch: !is_custom && f == "watch" };
+        request.parts = match (f.as_str(), value.get("key").map(name)) {
+            _ if is_custom => all(f),
             ("read", Some(key)) => vec![(Part::Key(key), Access::Read)],
             ("write" | "cas" | "append" | "put", Some(key)) => vec![(Part::Key(key), Access::Write)],
             ("send", Some(key)) => vec![(Part::Log(key), Access::Write)],
@@ -99,14 +99,14 @@ impl Attempt {
             }
             ("acquire" | "renew", Some(key)) => {
                 let lease_ns = value["lease_ms"].as_u64().map_or(u64::MAX, |ms| ms.saturating_mul(1_000_000));
-                attempt.lease = Some((Part::Lock(key.clone()), lease_ns));
+                request.lease = Some((Part::Lock(key.clone()), lease_ns));
                 Vec::from_iter((f == "acquire").then_some((Part::Lock(key), Access::Write)))
             }
-            // They may succeed without a change, or need a token.
+            // Other requests with a key may succeed without a change, or need a token, so they prove nothing about it.
             (_, Some(_)) => Vec::new(),
             (_, None) => all(f),
         };
-        attempt
+        request
     }
 }
 
@@ -125,7 +125,7 @@ fn all(f: &str) -> Vec<(Part, Access)> {
     vec![(Part::Requests(shortened(f)), Access::Write)]
 }
 
-/// A poll names a log by a text, whatever its key was.
+/// A key as text. A poll names a log by a string, whatever type its key had in a send.
 fn name(key: &Value) -> String {
     key.as_str().map_or_else(|| excerpt(key), shortened)
 }

@@ -1,16 +1,16 @@
-//! Records broadcasts in the ledger (the checkers' shared state), and places each message in its sender's order. The
-//! checkers of FIFO and causal order build on these positions.
+//! Records broadcasts in the ledger, and gives each message its position in its sender's stream. The checkers of FIFO
+//! and causal order build on these positions.
 //!
-//! A sender's *stream* lists its messages, and a *rank* is an index into it. There are two kinds of senders:
-//! - One that *reports* its broadcasts. Its stream has the order of these reports.
-//! - A *silent* one, of which only clients' requests are known. Its stream has the order of the acknowledgements, and a
+//! [`Reporting`] distinguishes two kinds of senders:
+//! - One that reports its broadcasts. Its stream has the order of these reports.
+//! - A silent one, of which only clients' requests are known. Its stream has the order of the acknowledgements, and a
 //!   message comes after those that were acknowledged before it was requested.
 //!
 //! A sender's kind is `Unknown` until its first report or the end of the history. Meanwhile it is tracked as a silent
-//! one. A stream is divided into *lives*: when the sender loses its memory, a new, independent order begins.
+//! one. When a sender loses its memory, its next incarnation begins a new, independent order.
 //!
-//! The pass over the history calls `record_request`, `broadcast` and `record_acknowledgement` as it meets those ops,
-//! and `close` at the end. A *real system* is a user's, whose nodes may each run several processes (*daemons*).
+//! The judge calls `record_request`, `broadcast` and `record_acknowledgement` for those ops, and
+//! `classify_silent_senders` at the end.
 
 use super::faults::Moment;
 use super::logs::events::EventKind;
@@ -20,16 +20,13 @@ use super::{Ledger, logs};
 use crate::header::Acknowledges;
 use crate::op::{Message, Node};
 
-/// Marks a message that a silent sender has not acknowledged.
-const NO_RANK: u32 = u32::MAX;
-
 /// A message's position in its sender's order: the messages at the ranks `first..after` come before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPosition {
     pub sender: Node,
-    /// Which life of the sender, from 0.
+    /// Which incarnation of the sender, from 0.
     pub life: u8,
-    /// The rank of the first message of that life.
+    /// The rank of the first message of that incarnation.
     pub first: u32,
     /// The length of the stream when the message was sent.
     pub after: u32,
@@ -46,7 +43,7 @@ impl Ledger {
             self.logs.record(node, at, EventKind::Request(id));
         }
 
-        let stream = stream_mut(&mut self.streams, node);
+        let stream = self.streams.get_mut(node);
         let entry = self.messages.get_mut(id);
         if entry.sender != node {
             return;
@@ -75,7 +72,7 @@ impl Ledger {
         // `members.first` maps a member to the first one that had its name.
         let has_senders_name = self.members.first(entry.sender) == self.members.first(node);
         let node = if has_senders_name { entry.sender } else { node };
-        let stream = stream_mut(&mut self.streams, node);
+        let stream = self.streams.get_mut(node);
         if entry.sender != node {
             return;
         }
@@ -85,11 +82,7 @@ impl Ledger {
         }
 
         // The sender may be silent, so the message enters its stream now.
-        if self.acknowledgement_ranks.len() <= id.at() {
-            self.acknowledgement_ranks.resize(id.at() + 1, NO_RANK);
-        }
-        self.acknowledgement_ranks[id.at()] = stream.len();
-        stream.push(id);
+        self.streams.push_acknowledged(node, id);
     }
 
     /// Records a node's report of a broadcast. Returns `None` for a repetition, or if the message has another sender.
@@ -100,7 +93,7 @@ impl Ledger {
             return None;
         }
 
-        let stream = stream_mut(&mut self.streams, node);
+        let stream = self.streams.get_mut(node);
         match stream.reporting {
             Reporting::Reports => {}
             Reporting::Unknown => {
@@ -120,11 +113,12 @@ impl Ledger {
         Some(id)
     }
 
-    /// Begins a new life in a node's stream, because its log shows that its next broadcasts form an order of their own.
+    /// Begins a new incarnation in a node's stream, because its log shows that its next broadcasts form an order of
+    /// their own.
     pub fn begin_sequence(&mut self, node: Node, at: Moment) {
         self.logs.record(node, at, EventKind::NewSequence);
         self.logs.get_mut(node).sequences.push(at.index);
-        stream_mut(&mut self.streams, node).begin_life();
+        self.streams.get_mut(node).begin_incarnation();
     }
 
     /// Marks a message as broadcast again after a crash. `distance` counts back from the sender's latest one, which is
@@ -138,44 +132,41 @@ impl Ledger {
     }
 
     /// Records that a node crashed, and may have lost the broadcasts that it had neither acknowledged nor resent.
-    pub fn lose_unsent(&mut self, node: Node) {
+    pub fn record_sender_crash(&mut self, node: Node) {
         // Only real systems have `guarantees`. Bundled algorithms lose nothing: they store before they report.
         let is_real_system = self.guarantees.is_some();
         if is_real_system {
             let messages = &self.messages;
-            stream_mut(&mut self.streams, node).crash(|id| messages.get(id).outlasts_crash());
+            self.streams.get_mut(node).crash(|id| messages.get(id).outlasts_crash());
         }
     }
 
     /// Treats the exit or start of one of a node's daemons as a crash of the sender. If the node's broadcasts are
     /// parsed from its log, that crash is recorded at the `log-cut` op instead, which marks where lines may be missing.
-    pub fn daemon_restarts(&mut self, node: Node) {
+    pub fn record_daemon_restart(&mut self, node: Node) {
         if !self.logs.declares_at(logs::BROADCAST, node) {
-            self.lose_unsent(node);
+            self.record_sender_crash(node);
         }
     }
 
     /// Classifies every sender without a report as silent, at the end of the history.
-    pub fn close(&mut self) {
-        for stream in &mut self.streams {
-            if stream.reporting == Reporting::Unknown {
-                stream.reporting = Reporting::Silent;
-            }
-        }
+    pub fn classify_silent_senders(&mut self) {
+        self.streams.close();
     }
 
     /// The messages of one sender, in its order.
     pub fn stream(&self, sender: Node) -> &Stream {
-        self.streams.get(sender.at()).unwrap_or(&self.empty_stream)
+        self.streams.get(sender)
     }
 
     /// The streams of all senders.
     pub fn streams(&self) -> impl Iterator<Item = (Node, &Stream)> {
-        (0..).map(Node).zip(&self.streams)
+        self.streams.iter()
     }
 
     /// A message's position in its sender's order. `None` if the sender's kind is unknown, if the report or request
-    /// that would place the message is missing, or if the sender had [too many lives](Self::has_too_many_lives).
+    /// that would place the message is missing, or if the sender had [too many
+    /// incarnations](Self::has_too_many_incarnations).
     #[inline]
     pub fn place(&self, id: Id) -> Option<StreamPosition> {
         let entry = self.messages.get(id);
@@ -194,7 +185,7 @@ impl Ledger {
         Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
     }
 
-    /// Whether FIFO order puts the message at this rank before the one at this place.
+    /// Whether FIFO order puts the message at this rank before the one at this position.
     pub fn precedes(&self, rank: u32, place: StreamPosition) -> bool {
         let stream = self.stream(place.sender);
         (place.first..place.after).contains(&rank) && stream.skip_open(rank, stream.epoch(place.after)) == rank
@@ -207,19 +198,19 @@ impl Ledger {
         StreamPosition { sender, life: stream.life(), first, after: stream.len() }
     }
 
-    /// The rank of a message. That of a silent sender has none until it is acknowledged.
+    /// The rank of a message. A silent sender's message has none until it is acknowledged.
     pub fn rank(&self, id: Id) -> Option<u32> {
         let position = self.place(id)?;
         match self.stream(position.sender).reporting {
             Reporting::Reports => Some(position.after),
-            _ => self.acknowledgement_ranks.get(id.at()).copied().filter(|rank| *rank != NO_RANK),
+            _ => self.streams.acknowledgement_rank(id),
         }
     }
 
     /// Whether a message's position is final, so that its deliveries can be checked: either the checkers have seen the
     /// report of its broadcast (`Judged`), or none will come.
     #[inline]
-    pub fn settled(&self, id: Id) -> bool {
+    pub fn has_final_position(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         entry.is(MessageFlag::Judged) || self.stream(entry.sender).reporting == Reporting::Silent
     }
@@ -232,7 +223,7 @@ impl Ledger {
         let is_binding = self.ok == Acknowledges::Delivered || !has_crashed;
         entry.is(MessageFlag::Broadcast)
             || entry.is(MessageFlag::Acknowledged) && is_binding
-            || self.logs.sends.stands(id)
+            || self.logs.sends.counts_as_broadcast(id)
     }
 
     /// Whether the sender of a message crashed without acknowledging or resending it, so that it may never have left.
@@ -245,17 +236,9 @@ impl Ledger {
         has_crashed && !entry.outlasts_crash()
     }
 
-    /// Whether some messages have no position, because their sender had more lives than a `u8` distinguishes.
-    pub fn has_too_many_lives(&self) -> bool {
-        self.streams.iter().any(|stream| stream.life() == u8::MAX)
+    /// Whether some messages have no position, because their sender had more incarnations than a `u8` distinguishes.
+    pub fn has_too_many_incarnations(&self) -> bool {
+        self.streams.iter().any(|(_, stream)| stream.life() == u8::MAX)
             && self.messages.iter().any(|(_, message)| message.life == u8::MAX)
     }
-}
-
-/// The stream of a node, created on first use. This is no method, so that callers can borrow other fields meanwhile.
-pub(super) fn stream_mut(streams: &mut Vec<Stream>, node: Node) -> &mut Stream {
-    if node.at() >= streams.len() {
-        streams.resize_with(node.at() + 1, Stream::default);
-    }
-    &mut streams[node.at()]
 }

@@ -1,4 +1,4 @@
-//! The changes of a store with revisions: which were requested, and at which revisions they appeared.
+//! Records the changes of a store with revisions: which were requested, and at which revisions they appeared.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ pub type Effect = (Id, Option<Id>);
 /// A change at its revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Change {
-    /// Its revision.
+    /// The store's revision after the change.
     pub revision: u64,
-    /// What it does.
+    /// The key and its new value.
     pub effect: Effect,
 }
 
 /// The first reply that showed a change.
 #[derive(Clone, Copy, Debug)]
 pub struct Sighting {
-    /// Its line.
+    /// The line of the reply.
     pub at: Moment,
     /// The node that sent it.
     pub node: Node,
@@ -32,21 +32,21 @@ pub struct Sighting {
 
 /// The requests for one effect that were not acknowledged.
 #[derive(Debug, Default)]
-pub struct Attempts {
-    /// The first lines of those that may have taken effect, in their order.
+pub struct UnacknowledgedRequests {
+    /// The invocation lines of the requests that may have taken effect, in order.
     pub undecided: Vec<u64>,
     /// The line of the latest refusal.
     pub refused: Option<u64>,
 }
 
-/// A reply whose revision is too low for its place in time.
+/// A reply with a lower revision than earlier replies allow.
 #[derive(Clone, Copy, Debug)]
 pub struct LowRevision {
-    /// Its line.
+    /// The line of the reply.
     pub line: u64,
     /// The node that sent it.
     pub node: Node,
-    /// Its revision.
+    /// The revision in the reply.
     pub revision: u64,
     /// The highest revision that was acknowledged before its request, with the line.
     pub earlier: (u64, u64),
@@ -57,16 +57,16 @@ pub struct LowRevision {
 pub struct Changes {
     /// Every change that was acknowledged, or that a watcher got.
     pub known: BTreeMap<Change, Sighting>,
-    /// The other requests.
-    pub attempts: BTreeMap<Effect, Attempts>,
+    /// The requests that were not acknowledged.
+    pub attempts: BTreeMap<Effect, UnacknowledgedRequests>,
     /// Acknowledgements and listings that went back in time.
     pub low: Vec<LowRevision>,
     /// Each acknowledgement that raised the highest revision: that revision, and the line.
-    records: Vec<(u64, u64)>,
+    highest_revisions: Vec<(u64, u64)>,
 }
 
 impl Changes {
-    /// Takes a put or a removal, or its reply. An `ok` without a revision changed nothing.
+    /// Records a put or a removal, or its reply. An `ok` without a revision changed nothing.
     pub fn request(&mut self, request: &RecordedRequest, effect: Effect, revision: Option<u64>) {
         let attempts = self.attempts.entry(effect).or_default();
         match request.kind {
@@ -79,21 +79,22 @@ impl Changes {
             attempts.undecided.remove(at);
         }
         let Some(revision) = revision.filter(|_| request.kind == Kind::Ok) else { return };
-        self.sight(Change { revision, effect }, request).acknowledged.get_or_insert(request.at.index);
+        self.observe(Change { revision, effect }, request).acknowledged.get_or_insert(request.at.index);
         self.compare(request, revision, u64::le);
-        if self.records.last().is_none_or(|(highest, _)| *highest < revision) {
-            self.records.push((revision, request.at.index));
+        if self.highest_revisions.last().is_none_or(|(highest, _)| *highest < revision) {
+            self.highest_revisions.push((revision, request.at.index));
         }
     }
 
     /// Records that a reply shows a change.
-    pub fn sight(&mut self, change: Change, reply: &RecordedRequest) -> &mut Sighting {
+    pub fn observe(&mut self, change: Change, reply: &RecordedRequest) -> &mut Sighting {
         self.known.entry(change).or_insert(Sighting { at: reply.at, node: reply.node, acknowledged: None })
     }
 
     /// Compares the revision of a reply with the highest one that was acknowledged before its request.
     pub fn compare(&mut self, reply: &RecordedRequest, revision: u64, is_low: fn(&u64, &u64) -> bool) {
-        let before = &self.records[..self.records.partition_point(|(_, line)| *line < reply.asked.index)];
+        let before =
+            &self.highest_revisions[..self.highest_revisions.partition_point(|(_, line)| *line < reply.asked.index)];
         if let Some(&earlier) = before.last().filter(|(highest, _)| is_low(&revision, highest)) {
             self.low.push(LowRevision { line: reply.at.index, node: reply.node, revision, earlier });
         }

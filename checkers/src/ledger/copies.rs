@@ -1,4 +1,4 @@
-//! The copies that nodes have reported, and the rounds in which they were compared.
+//! Records the copies of the data that nodes have reported, and the rounds in which they were compared.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Copies {
     pub has_dropped: bool,
 }
 
-/// The rounds of one occasion.
+/// The rounds of the comparison at the start, or of the one at the end.
 #[derive(Debug, Default)]
 pub struct Rounds {
     pub comparison: Comparison,
@@ -33,8 +33,8 @@ pub struct Rounds {
 }
 
 impl Copies {
-    /// Takes the value of a node's `copy`.
-    pub fn take_copy(&mut self, node: &str, at: Moment, value: &Value) {
+    /// Records a node's `copy` op.
+    pub fn record_copy(&mut self, node: &str, at: Moment, value: &Value) {
         let Some(part) = value["part"].as_str().filter(|_| self.end.closed.is_none()) else { return };
         let parts = Arc::make_mut(self.latest.entry(node.to_owned()).or_default());
         match PartCopy::deserialize(value) {
@@ -47,8 +47,8 @@ impl Copies {
         self.lines.insert((node.to_owned(), part.to_owned()), at);
     }
 
-    /// Takes the value of the op that ends a round.
-    pub fn take_round(&mut self, at: Moment, value: &Value) {
+    /// Records the op that ends a round.
+    pub fn record_round(&mut self, at: Moment, value: &Value) {
         let Ok(end) = RoundEnd::deserialize(value) else { return self.has_dropped = true };
         let latest = self.latest.clone();
         if let Some(rounds) = self.open_rounds(end.when) {
@@ -66,15 +66,16 @@ impl Copies {
         }
     }
 
-    /// Takes the value of the op that follows the last round.
-    pub fn take_end(&mut self, at: Moment, value: &Value) {
+    /// Records the op that follows the last round.
+    pub fn record_end(&mut self, at: Moment, value: &Value) {
         let Ok(end) = ComparisonEnd::deserialize(value) else { return self.has_dropped = true };
         if let Some(rounds) = self.open_rounds(end.when).filter(|rounds| !rounds.comparison.rounds().is_empty()) {
-            (rounds.closed, rounds.late_us) = (Some(at), end.late_us);
+            rounds.closed = Some(at);
+            rounds.late_us = end.late_us;
         }
     }
 
-    /// Whether the command has succeeded, but has never printed a copy.
+    /// Whether the `replicas` command has succeeded, but has never printed a copy.
     pub fn are_all_answers_empty(&self) -> bool {
         !self.first.is_empty() && self.lines.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Counters: every add of a history, and whether it was acknowledged.
+//! Records the adds to a counter, whether each was acknowledged, and the reads of its sum.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct Add {
     pub node: Node,
 }
 
-/// A read that returned a whole number.
+/// A read that returned an integer.
 #[derive(Clone, Copy, Debug)]
 pub struct Sum {
     /// The number.
@@ -41,22 +41,22 @@ pub struct Counters {
     pub adds: Vec<Add>,
     /// The reads, in the order of their replies.
     pub reads: Vec<Sum>,
-    /// An amount that is not a whole number, if a client sent one.
+    /// An amount that is not an integer, if a client sent one.
     pub not_whole: Option<String>,
     /// By client: its open add.
     open: BTreeMap<u32, usize>,
 }
 
 impl Counters {
-    /// Takes a client's read of a whole node, or its reply.
+    /// Records a client's read, or its reply.
     pub fn read(&mut self, request: &RecordedRequest, value: &Value) {
         let answer = RecordedReply { at: request.at, client: request.client, node: request.node };
         let sum = value.get("value").and_then(whole).filter(|_| request.kind == Kind::Ok);
         self.reads.extend(sum.map(|sum| Sum { sum, asked: request.asked.index, answer }));
     }
 
-    /// Takes a client's add, or its reply.
-    pub fn take(&mut self, request: &RecordedRequest, delta: &Value) {
+    /// Records a client's add, or its reply.
+    pub fn record_add(&mut self, request: &RecordedRequest, delta: &Value) {
         let Some(delta) = whole(delta) else {
             self.not_whole.get_or_insert_with(|| excerpt(delta));
             return;
@@ -77,7 +77,7 @@ impl Counters {
                 let add = open.unwrap_or_else(add);
                 self.adds[add].acknowledged = request.at.index;
             }
-            // It had no effect, so forget it.
+            // A failed add had no effect.
             Kind::Fail => open.into_iter().for_each(|add| self.adds[add].delta = 0),
             Kind::Info => {}
         }

@@ -1,9 +1,9 @@
 //! The sequence of messages that one node has delivered, across its restarts, in the crash-recovery model.
 //!
-//! The node reports each delivery with its *position* in that sequence. Exactly-once reports are impossible over a
-//! pipe: a restarted node can't know which of its reports were read, so it repeats some. The checker therefore judges
-//! this log rather than the reports. Each position must keep its message for good, and none may be skipped, unless the
-//! node installs a snapshot that covers it.
+//! The node reports each delivery with its position in that sequence. Exactly-once reports are impossible over a pipe:
+//! a restarted node can't know which of its reports were read, so it repeats some. The checker therefore judges this
+//! log rather than the reports. Each position must keep its message for good, and none may be skipped, unless the node
+//! installs a snapshot that covers it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -126,9 +126,10 @@ mod tests {
     fn a_position_holds_one_message_and_none_is_left_out() {
         let mut log = DeliveryLog::default();
         let reports = [(1, 17), (2, 18), (1, 17), (2, 19), (5, 20), (6, 21), (5, 20), (3, 22)];
-        let said = reports.map(|(position, message)| log.report(position, message));
-        let (next, again) = (PositionFit::Next, PositionFit::Again);
-        assert_eq!(said, [next, next, again, PositionFit::Other(18), PositionFit::Skipped(3), next, again, next]);
+        let fits = reports.map(|(position, message)| log.report(position, message));
+        let next = PositionFit::Next;
+        let again = PositionFit::Again;
+        assert_eq!(fits, [next, next, again, PositionFit::Other(18), PositionFit::Skipped(3), next, again, next]);
         log.install(9);
         assert_eq!((log.next(), log.at(6), log.at(7), log.at(9)), (10, Some(21), None, None));
         log.install(3);
@@ -136,15 +137,15 @@ mod tests {
     }
 
     #[test]
-    fn a_later_life_may_report_what_a_snapshot_of_an_earlier_one_stands_for() {
+    fn a_later_incarnation_may_report_what_a_snapshot_of_an_earlier_one_stands_for() {
         let mut log = DeliveryLog::default();
         log.report(1, 17);
         log.install(4);
         log.install(2);
-        let said =
+        let fits =
             [(3, 19), (3, 19), (4, 20), (5, 21), (2, 18)].map(|(position, message)| log.report(position, message));
         assert_eq!(
-            said,
+            fits,
             [PositionFit::Covered, PositionFit::Again, PositionFit::Covered, PositionFit::Next, PositionFit::Covered]
         );
         assert_eq!(log.among(2..=4).collect::<Vec<_>>(), [(2, 18), (3, 19), (4, 20)]);

@@ -1,8 +1,8 @@
-//! Elements: items that clients added to a set or broadcast, and which reads returned them.
+//! Records the elements that clients added to a set or broadcast, and which reads returned them.
 //!
-//! There may be as many reads as elements, and each read returns thousands of elements. So each element keeps only a few numbers.
-//! Reads are numbered from 1 in the order of their replies. A read only touches the elements that it returns; that it lacked an
-//! element shows when a later read returns that element, or at the end.
+//! There may be as many reads as elements, and each read returns thousands of elements. So each element keeps only a
+//! few numbers. Reads are numbered from 1 in the order of their replies. A read only touches the elements that it
+//! returns; that it lacked an element shows when a later read returns that element, or at the end.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::values::Values;
 use crate::op::{Kind, Message, Node};
 
 /// How many elements to remember that reads returned but no client added.
-const STRANGERS: usize = 1 << 20;
+const UNKNOWN_ELEMENTS_MAX: usize = 1 << 20;
 
 /// One element: 56 bytes.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,7 @@ pub struct Element {
     pub acknowledged: u64,
     /// The line of the first reply to a read that contains it, or [`NEVER`].
     pub shown: u64,
-    /// When it was first known to be there, ns: its first `ok`, or the first read that returned it.
+    /// When the element was first known to exist, ns: its first `ok`, or the first read that returned it.
     pub known_ns: u64,
     /// The last read that returned it. Before there is one, the last read before the element was first mentioned.
     last: u32,
@@ -39,9 +39,9 @@ pub struct Element {
     pub node: Node,
 }
 
-/// What all reads have shown of an element.
+/// The latest reads with and without an element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sight {
+pub struct LatestReads {
     /// When the latest read that returned it was requested, ns.
     pub present_ns: Option<u64>,
     /// When the latest read that lacked it was requested, ns.
@@ -53,16 +53,16 @@ pub struct Sight {
 pub struct Repetition {
     /// The first such reply.
     pub answer: RecordedReply,
-    /// How often it contains the element.
+    /// How often that reply contains the element.
     pub times: u32,
 }
 
 /// All elements that clients asked for or read.
 #[derive(Default)]
 pub struct Elements {
-    /// Their values.
+    /// The JSON value of each element.
     pub values: Values,
-    /// Whether they are elements of a set, not broadcast messages.
+    /// Whether the elements are those of a set, not broadcast messages.
     pub is_set: bool,
     elements: Vec<Element>,
     /// Elements that were read before any client added them, with the first such reply.
@@ -71,10 +71,10 @@ pub struct Elements {
     pub repeated: BTreeMap<Id, Repetition>,
     /// How many elements all replies contained in total, without repetitions.
     pub seen: u64,
-    /// Whether reads returned more unknown elements than it remembers.
+    /// Whether reads returned more unknown elements than are kept.
     pub has_dropped: bool,
     /// Further acknowledgements of an element by other nodes, with their lines.
-    others: Vec<(Id, Node, u64)>,
+    further_acknowledgements: Vec<(Id, Node, u64)>,
     /// How many adds of an element were refused, and the line of the last refusal.
     refusals: BTreeMap<Id, (u64, u64)>,
     /// How many adds of an element followed its first.
@@ -107,30 +107,31 @@ impl Elements {
         if !self.is_set && self.values.number(id).is_some() { format!("m{text}") } else { text }
     }
 
-    /// Takes a client's add of an element, or its reply.
+    /// Records a client's add of an element, or its reply.
     pub fn add(&mut self, request: &RecordedRequest, element: &Value) {
         let id = self.values.place(element);
         self.is_set = true;
-        self.know(id);
+        self.ensure_entry(id);
         match request.kind {
             Kind::Invoke if self.get(id).asked != NEVER => *self.further_adds.entry(id).or_default() += 1,
             Kind::Fail => {
                 let (count, line) = self.refusals.entry(id).or_default();
-                (*count, *line) = (*count + 1, request.at.index);
+                *count += 1;
+                *line = request.at.index;
             }
             _ => {}
         }
         self.request(request.kind, id, request.at, request.node);
     }
 
-    /// Takes a client's broadcast, or its reply.
+    /// Records a client's broadcast, or its reply.
     pub fn broadcast(&mut self, kind: Kind, message: Message, at: Moment, node: Node) {
-        let id = self.values.place_of_number(message);
+        let id = self.values.intern_number(message);
         self.request(kind, id, at, node);
     }
 
     fn request(&mut self, kind: Kind, id: Id, Moment { index, time }: Moment, node: Node) {
-        self.know(id);
+        self.ensure_entry(id);
         let element = &mut self.elements[id.at()];
         let is_first = (element.asked, element.acknowledged) == (NEVER, NEVER);
         if is_first && matches!(kind, Kind::Invoke | Kind::Ok) {
@@ -139,10 +140,11 @@ impl Elements {
         match kind {
             Kind::Invoke => element.asked = element.asked.min(index),
             Kind::Ok if element.acknowledged == NEVER => {
-                (element.acknowledged, element.node) = (index, node);
+                element.acknowledged = index;
+                element.node = node;
                 element.known_ns = element.known_ns.min(time);
             }
-            Kind::Ok if element.node != node => self.others.push((id, node, index)),
+            Kind::Ok if element.node != node => self.further_acknowledgements.push((id, node, index)),
             Kind::Ok | Kind::Fail | Kind::Info => {}
         }
     }
@@ -153,16 +155,16 @@ impl Elements {
         if let Some(id) = self.values.find(value) {
             return Some(id);
         }
-        if self.invented.len() >= STRANGERS {
+        if self.invented.len() >= UNKNOWN_ELEMENTS_MAX {
             self.has_dropped = true;
             return None;
         }
         let id = self.values.place(value);
-        self.know(id);
+        self.ensure_entry(id);
         Some(id)
     }
 
-    /// Takes the elements of a reply, whose request was sent at `asked_ns`.
+    /// Records the elements of a reply, whose request was sent at `asked_ns`.
     pub fn answered(&mut self, answer: RecordedReply, asked_ns: u64, list: &[Id]) {
         if self.reads.is_empty() {
             self.reads.push(0);
@@ -194,17 +196,17 @@ impl Elements {
         self.latest.push(number);
     }
 
-    /// What all reads have shown of an element.
-    pub fn sight(&self, id: Id) -> Sight {
+    /// The latest reads with and without an element.
+    pub fn sight(&self, id: Id) -> LatestReads {
         let element = self.get(id);
         let absent = later(&self.reads, element.absent, latest_since(&self.latest, element.last));
         let time = |read: u32| (read > 0).then(|| self.reads[read as usize]);
-        Sight { present_ns: time(element.present), absent_ns: time(absent) }
+        LatestReads { present_ns: time(element.present), absent_ns: time(absent) }
     }
 
     /// Every further acknowledgement of an element by another node: element, node and line.
     pub fn other_acknowledgements(&self) -> &[(Id, Node, u64)] {
-        &self.others
+        &self.further_acknowledgements
     }
 
     /// The elements whose every add was refused, each with the line of the last refusal.
@@ -215,11 +217,16 @@ impl Elements {
         })
     }
 
-    fn know(&mut self, id: Id) {
+    fn ensure_entry(&mut self, id: Id) {
         if id.at() == self.elements.len() {
             let last = self.reads.len().saturating_sub(1) as u32;
-            let (asked, acknowledged, shown) = (NEVER, NEVER, NEVER);
-            let (known_ns, present, absent, node) = (u64::MAX, 0, 0, Node(0));
+            let asked = NEVER;
+            let acknowledged = NEVER;
+            let shown = NEVER;
+            let known_ns = u64::MAX;
+            let present = 0;
+            let absent = 0;
+            let node = Node(0);
             self.elements.push(Element { asked, acknowledged, shown, known_ns, last, present, absent, node });
         }
     }

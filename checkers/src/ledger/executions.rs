@@ -1,9 +1,9 @@
 //! Records the results of the system's own test commands, and decides which failures are violations.
 //!
-//! An *execution* is one run of such a command, which the history shows as a client's op. Its `when` is the phase of
-//! the run, such as `before` or `during` the faults, or `script` for the user's command under `temblor up`.
+//! The history shows an execution as a client's op. Its `when` is the phase of the run, such as `before` or `during`
+//! the faults, or `script` for the user's command under `temblor up`.
 //!
-//! A *judging* test has to pass. Any other test is *load*, which may fail under faults, unless the harness has marked
+//! A test with `judges` has to pass. Any other test is load, which may fail under faults, unless the harness has marked
 //! that failure with `counts`. A test that fails before any fault and has never passed shows a mistake in the set-up.
 //!
 //! A failure has a value like the one below. `cases` lists the test cases that failed, if they are known.
@@ -34,7 +34,7 @@ const LINES: usize = 12;
 /// How many lost files a sentence names.
 const LOST_NAMED: usize = 8;
 /// Errors in a test's own code, which no fault of a server causes.
-const OWN_ERRORS: [&str; 9] = [
+const TEST_CODE_ERRORS: [&str; 9] = [
     "NameError: ",
     "UnboundLocalError: ",
     "AttributeError: module ",
@@ -80,23 +80,24 @@ pub struct Executions {
     /// The first failed assertion of load.
     pub load_assertion: Option<String>,
     /// By the name of a load test: the first error in its own code.
-    own_errors: BTreeMap<String, String>,
-    /// The load that has failed since any last passed.
-    streak: Option<Streak>,
+    test_code_errors: BTreeMap<String, String>,
+    /// The load that has been failing since it last passed.
+    streak: Option<FailureStreak>,
     /// When tests used which nodes, if the history records that.
     pub contacts: Contacts,
     /// How many lines of the Antithesis SDK could not be read.
     pub unread_assertions: u64,
-    /// Whether the test is a *suite*, which starts its own servers. How many of its executions began after its control, and how many
-    /// of those ended by themselves.
+    /// Whether the test is a suite, which starts its own servers.
     pub has_suite: bool,
+    /// How many executions of the suite began after its control.
     pub suite_begun: u64,
+    /// How many of those ended by themselves.
     pub suite_ended: u64,
 }
 
-/// Executions of load that failed in a row: the end of the first, what it said, and their number.
+/// Consecutive failed executions of one load: the end and the cause of the first, and their number.
 #[derive(Clone, Debug)]
-pub struct Streak {
+pub struct FailureStreak {
     pub name: String,
     pub node: Node,
     pub ended: Moment,
@@ -104,7 +105,7 @@ pub struct Streak {
     pub count: u64,
 }
 
-/// What has failed.
+/// Which part of an execution has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     Whole,
@@ -128,12 +129,12 @@ pub struct Failure {
     /// The end of the test's output.
     pub lines: Vec<String>,
     pub part: Part,
-    /// The line that says why, if the harness has picked one.
+    /// The line of output that explains the failure, if the harness has picked one.
     pub cause: Option<String>,
-    /// The signal that it crashed with.
+    /// The signal that the test crashed with.
     pub crash: Option<String>,
     /// For a judging test: the load that was failing at that time.
-    pub streak: Option<Streak>,
+    pub streak: Option<FailureStreak>,
     /// The beginning of the latest success of the same test.
     pub passed: Option<Moment>,
     /// For a suite: the files that its kills had lost, in words.
@@ -217,7 +218,7 @@ impl Executions {
         }
 
         if !judges && when == "during" {
-            self.follow_load(&op);
+            self.track_load(&op);
         }
     }
 
@@ -285,11 +286,11 @@ impl Executions {
 
     /// A load test that never passed and has an error in its own code, and that error.
     pub fn broken_load(&self) -> Option<(&String, &String)> {
-        self.own_errors.iter().find(|(name, _)| !self.passed.contains_key(*name))
+        self.test_code_errors.iter().find(|(name, _)| !self.passed.contains_key(*name))
     }
 
     /// Keeps the errors of load, which may explain a later failure of a judging test.
-    fn follow_load(&mut self, op: &TestOp<'_>) {
+    fn track_load(&mut self, op: &TestOp<'_>) {
         let TestOp { name, node, at, value, .. } = *op;
         if op.kind == Kind::Ok {
             self.streak.take_if(|streak| streak.name == name);
@@ -297,9 +298,9 @@ impl Executions {
         }
 
         if let Some(cause) = value["cause"].as_str()
-            && OWN_ERRORS.iter().any(|error| cause.contains(error))
+            && TEST_CODE_ERRORS.iter().any(|error| cause.contains(error))
         {
-            self.own_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
+            self.test_code_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
         }
         if self.load_assertion.is_none()
             && let Some(assertion) = cases(value).chain([value]).find(|result| result["kind"] == "assertion")
@@ -312,7 +313,7 @@ impl Executions {
             && self.contacts.are_recorded
             && let Some(cause) = owned(&value["cause"]).or_else(|| owned(&value["reason"]))
         {
-            self.streak = Some(Streak { name: name.to_owned(), node, ended: at, cause, count: 0 });
+            self.streak = Some(FailureStreak { name: name.to_owned(), node, ended: at, cause, count: 0 });
         }
         if let Some(streak) = &mut self.streak
             && streak.name == name
@@ -327,24 +328,25 @@ impl Executions {
     }
 
     /// Adds all failures of an execution, or only those that count under faults.
-    fn add(&mut self, whole: &Failure, value: &Value, all_count: bool) {
+    fn add(&mut self, execution: &Failure, value: &Value, all_count: bool) {
         let counts = |failure: &Value| all_count || failure["counts"] == true;
         let before = self.failure_count;
         for case in cases(value).filter(|case| counts(case)) {
             let Some(name) = owned(&case["name"]) else { continue };
             let part = Part::Case(name, text(case, "message").to_owned());
-            let (cause, crash) = (owned(&case["cause"]), owned(&case["crash"]));
-            self.keep(Failure { part, cause, crash, lost: lost_files(case), ..whole.clone() });
+            let cause = owned(&case["cause"]);
+            let crash = owned(&case["crash"]);
+            self.keep(Failure { part, cause, crash, lost: lost_files(case), ..execution.clone() });
         }
 
         // The execution itself is a failure if no case accounts for it.
         if self.failure_count == before {
-            self.keep(whole.clone());
+            self.keep(execution.clone());
         } else if counts(value) && value["killed"] == true {
-            self.keep(Failure { part: Part::End, ..whole.clone() });
+            self.keep(Failure { part: Part::End, ..execution.clone() });
         }
         if value["more_cases"].as_u64() > Some(0) {
-            self.keep(Failure { part: Part::Rest, ..whole.clone() });
+            self.keep(Failure { part: Part::Rest, ..execution.clone() });
         }
     }
 

@@ -1,9 +1,9 @@
-//! The checkers' record of what the nemesis did: which faults are in force, which had an effect, and which exits a kill
-//! explains. Checkers use it to excuse a system, and to list the faults in the *witness* of a violation.
+//! Records what the nemesis did: which faults are in force, which had an effect, and which exits a kill explains.
+//! Checkers use this to excuse a system, and to list the faults in a witness.
 //!
 //! A nemesis op is an `invoke` when a fault begins, `ok` if it had an effect, `info` if none was seen, and `fail` if it
 //! was not applied. [`FaultTimeline`] turns these ops, and the starts and exits of nodes, into [`FaultChange`]s, which
-//! this file applies. A fault has a name (its `f`, such as `loss`) and a *class* (such as `link`).
+//! this file applies. A fault has a name (its `f`, such as `loss`) and a class (such as `link`).
 
 mod effects;
 mod recorded;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::calm::{Calm, Harm};
+use super::fault_free::{FaultFreePeriods, Harm};
 pub use crate::faults::Moment;
 use crate::faults::{Effect, FaultChange, FaultKind, FaultOp, FaultTimeline};
 use crate::op::{Kind, Names};
@@ -32,8 +32,8 @@ pub struct FaultLedger {
     open: BTreeMap<u64, RecordedFault>,
     /// The first faults that have ended.
     past: Vec<RecordedFault>,
-    /// The later ones that affect time. They are all kept, since each may excuse a leader.
-    later: Vec<RecordedFault>,
+    /// The faults beyond the limit of `past` that affect time. They are all kept, since each may excuse a leader.
+    later_time_faults: Vec<RecordedFault>,
     /// Whether more faults were in force at once than the ledger tracks.
     pub has_dropped: bool,
     /// Counts the faults that had an effect, and keeps the reasons of those that had none.
@@ -43,7 +43,7 @@ pub struct FaultLedger {
     /// The line of the first fault with each name, and of the first one in each class.
     pub first_lines: BTreeMap<String, u64>,
     /// The periods in which faults could have lost messages, which statistics leave out.
-    pub calm: Calm,
+    pub fault_free: FaultFreePeriods,
     /// Kills without an exit so far, by the node's name.
     kills: BTreeMap<String, u64>,
     /// The ids of the faults that hit a single daemon rather than a whole node.
@@ -56,7 +56,7 @@ pub struct FaultLedger {
     first_undisturbed: usize,
 }
 
-/// What faults do at some moment.
+/// A summary of the faults at some moment.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultState {
     /// How many faults have begun so far.
@@ -67,20 +67,20 @@ pub struct FaultState {
 
 /// How far the file has been read.
 #[derive(Clone, Copy, Debug)]
-pub struct Position {
+pub struct ReadPosition {
     pub line: Moment,
-    /// How many messages the file has named so far.
+    /// How many messages the history has mentioned so far.
     pub messages: usize,
 }
 
 impl FaultLedger {
     /// Whether no fault has been in force since the history first mentioned this message.
     #[inline]
-    pub fn calm_since(&self, message_index: usize) -> bool {
+    pub fn is_fault_free_since(&self, message_index: usize) -> bool {
         self.open.is_empty() && message_index >= self.first_undisturbed
     }
 
-    /// What faults do at this moment.
+    /// A summary of the faults at this moment.
     pub fn fault_state(&self) -> FaultState {
         FaultState { begun: self.begun, in_force: !self.open.is_empty() }
     }
@@ -112,10 +112,10 @@ impl FaultLedger {
 
     /// All faults so far that suspend a node or make a clock wrong, however many there are.
     pub fn all_that_affect_time(&self) -> impl Iterator<Item = &RecordedFault> {
-        self.all().filter(|fault| fault.affects_time()).chain(&self.later)
+        self.all().filter(|fault| fault.affects_time()).chain(&self.later_time_faults)
     }
 
-    /// All faults in the order of their requests, including those that were never lifted.
+    /// All faults in the order of their requests, including those that were never healed.
     pub fn into_all(self) -> Vec<RecordedFault> {
         let mut all = self.past;
         all.extend(self.open.into_values());
@@ -141,15 +141,15 @@ impl FaultLedger {
     }
 
     /// Records the exit of a node, by a fault or not. The messages that it still had to forward are lost.
-    pub fn exited(&mut self, node: &str, at: Position) {
-        self.calm.begins(None, Harm::Loses, at.line.time);
+    pub fn exited(&mut self, node: &str, at: ReadPosition) {
+        self.fault_free.begins(None, Harm::Loses, at.line.time);
         for change in self.timeline.observe_exit(node) {
             self.apply(&change, at);
         }
     }
 
     /// Records the start of a node, which may end the fault that kept it down.
-    pub fn started(&mut self, node: &str, incarnation: u32, at: Position) {
+    pub fn started(&mut self, node: &str, incarnation: u32, at: ReadPosition) {
         for change in self.timeline.observe_start(node, incarnation.into()) {
             self.apply(&change, at);
         }
@@ -161,7 +161,7 @@ impl FaultLedger {
         kind: Kind,
         op: &FaultOp,
         value: &Value,
-        at: Position,
+        at: ReadPosition,
         names: &Names,
     ) -> Vec<FaultChange> {
         if op.kind().is_fault() {
@@ -199,7 +199,7 @@ impl FaultLedger {
 
         // An op without an id is not on the timeline, so nothing ends it.
         if op.id.is_none() {
-            self.calm.begins(None, harm(op.kind()), at.time);
+            self.fault_free.begins(None, harm(op.kind()), at.time);
         }
     }
 
@@ -237,7 +237,7 @@ impl FaultLedger {
     }
 
     fn begin(&mut self, fault: RecordedFault, op: &FaultOp) {
-        self.calm.begins(Some(fault.id), harm(fault.kind), fault.began.time);
+        self.fault_free.begins(Some(fault.id), harm(fault.kind), fault.began.time);
         if fault.kind.is_change() {
             self.reconfigurations.insert(fault.id);
         }
@@ -256,7 +256,7 @@ impl FaultLedger {
         self.open.insert(fault.id, fault);
     }
 
-    fn apply(&mut self, change: &FaultChange, at: Position) {
+    fn apply(&mut self, change: &FaultChange, at: ReadPosition) {
         match change {
             FaultChange::Completed(id, effect) => {
                 let fault = self.open.get_mut(id).or_else(|| self.past.iter_mut().rfind(|fault| fault.id == *id));
@@ -277,7 +277,7 @@ impl FaultLedger {
             FaultChange::Ended(fault, _) => self.end(fault.id, at),
             FaultChange::NotApplied(fault) => {
                 self.open.remove(&fault.id);
-                self.calm.cancelled(fault.id);
+                self.fault_free.cancelled(fault.id);
                 self.forget_clock_fault(fault.id);
             }
             FaultChange::Began(_) | FaultChange::Resuming(_) => {}
@@ -292,8 +292,8 @@ impl FaultLedger {
         });
     }
 
-    fn end(&mut self, id: u64, at: Position) {
-        self.calm.ends(id, at.line.time);
+    fn end(&mut self, id: u64, at: ReadPosition) {
+        self.fault_free.ends(id, at.line.time);
         let Some(mut fault) = self.open.remove(&id) else { return };
 
         fault.ended = Some(at.line);
@@ -301,7 +301,7 @@ impl FaultLedger {
         if self.past.len() < KEPT {
             self.past.push(fault);
         } else if fault.affects_time() {
-            self.later.push(fault);
+            self.later_time_faults.push(fault);
         }
     }
 }

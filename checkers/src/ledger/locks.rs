@@ -6,13 +6,10 @@
 //! a reply may hold the lock too, but that proves nothing, so it is ignored. A successful renewal proves that the
 //! client has held the lock ever since the grant, and extends the lease from its own request on.
 //!
-//! A client is *retired* after a renewal with an unknown outcome, like a Jepsen process after `info`. From then on,
+//! After a renewal with an unknown outcome, a client is retired, like a Jepsen process after `info`. From then on,
 //! whoever presents its token acts on its behalf.
 //!
-//! A `RecordedRequest` is one op of a client: `at` is its own history line and time, and `asked` that of its
-//! invocation.
-//!
-//! Each method of `Locks` is called for an invocation and again for its completion, with the op's value, such as
+//! Each method of [`Locks`] is called for an invocation and again for its completion, with the op's value, such as
 //! `{"key":"a","lease_ms":500,"token":7}`. At the end, the checkers read each lock's `clashes`, `losses` and
 //! `unfenced`.
 
@@ -29,7 +26,7 @@ use crate::op::{ERROR_CODE, Kind, Node};
 const NO_SUCH_KEY: u64 = 20;
 const MISMATCH: u64 = 22;
 
-/// A client holds a lock.
+/// The time for which a client holds a lock.
 #[derive(Clone, Copy, Debug)]
 pub struct Hold {
     /// The client.
@@ -50,7 +47,7 @@ pub struct Hold {
     /// The line in which the client requested the release.
     released: u64,
     token: Option<i64>,
-    /// Whether another client has renewed it.
+    /// Whether another client has renewed the lease.
     is_taken_over: bool,
 }
 
@@ -68,10 +65,10 @@ pub struct Clash {
 pub struct Loss {
     /// The holder.
     pub hold: Hold,
-    /// The reply that shows it, and the node that sent it.
+    /// The reply that shows the loss, and the node that sent it.
     pub at: Moment,
     pub node: Node,
-    /// Whether that is a refusal of its token. Otherwise it is a grant to another client.
+    /// Whether that reply refuses the holder's token. Otherwise it grants the lock to another client.
     pub is_refusal: bool,
 }
 
@@ -123,12 +120,12 @@ pub struct LockHistory {
     /// The highest granted token, and the line that granted it.
     highest: Option<(i64, u64)>,
     /// By client: its open request.
-    open: BTreeMap<u32, Open>,
+    open: BTreeMap<u32, PendingRequest>,
 }
 
 /// A request without a reply so far.
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct PendingRequest {
     /// Whether another client held the lock since the request.
     is_contested: bool,
     /// The highest token that had been granted before the request.
@@ -318,7 +315,7 @@ impl LockHistory {
     }
 
     /// Records a granted token. It must be unique, and higher than all that were granted before the request.
-    fn grant_token(&mut self, token: i64, reply: &RecordedRequest, open: Open) {
+    fn grant_token(&mut self, token: i64, reply: &RecordedRequest, open: PendingRequest) {
         let line = reply.at.index;
         let node = reply.node;
         let (first_line, _) = *self.tokens.entry(token).or_insert((line, reply.client));
@@ -365,9 +362,9 @@ impl LockHistory {
         self.open.insert(client, open);
     }
 
-    fn new_request(&self, client: u32) -> Open {
+    fn new_request(&self, client: u32) -> PendingRequest {
         let is_contested = self.holders.keys().any(|holder| *holder != client);
-        Open { is_contested, highest: self.highest }
+        PendingRequest { is_contested, highest: self.highest }
     }
 
     /// Makes a client a current holder, unless its lease has expired already. All other open requests become contested.
@@ -383,7 +380,7 @@ impl LockHistory {
     }
 }
 
-/// The fencing token of an op, if it is a whole number.
+/// The fencing token of an op, if it is an integer.
 fn token_in(value: &Value) -> Option<i64> {
     value.get("token").and_then(whole)
 }

@@ -1,14 +1,14 @@
 //! Tracks how far a history can be trusted when its events were parsed from programs' log output.
 //!
-//! The user *declares* a pattern for each *key*, or kind of event: `broadcast`, `deliver`, `leader` and so on. A log is
-//! weaker evidence than a direct report, so checkers consult this state before they blame a node:
-//! - At a *cut*, the program was killed, and may have lost the lines that it had not flushed.
-//! - At a *gap*, lines are missing although the program went on. A *stretch* is a series of lines without a gap.
-//! - An *ambiguous* delivery has a number that fits several incarnations of its sender, and is left out.
-//! - Lines in different *streams* (such as stdout and a file) have no order.
+//! The user declares a pattern for each key: `broadcast`, `deliver`, `leader` and so on. A log is weaker evidence than
+//! a direct report, so checkers consult this state before they blame a node:
+//! - At a *cut* (a `log-cut` op), the log breaks off, usually at a kill, and its unflushed lines may be lost.
+//! - At a *gap* (a `log-gap` op), lines are missing although the program went on.
+//! - A delivery whose number fits several incarnations of its sender is ambiguous, and is left out.
+//! - Lines in different output streams (such as stdout and a file) have no order.
 //!
-//! A `line` is an index into the history. A *group*, such as a topic, is checked on its own part of the history, with
-//! its own `Logs`. The sentences that explain an unknown result are in `doubts`.
+//! A `line` is an index into the history. Each group has its own [`Logs`]. The sentences that explain an unknown result
+//! are in `doubts`.
 
 pub mod absence;
 mod doubts;
@@ -17,9 +17,9 @@ pub mod estimates;
 pub mod events;
 pub mod gaps;
 pub mod lost_lines;
+pub mod monitor;
 pub mod neighbours;
 pub mod sends;
-pub mod watch;
 
 use std::collections::BTreeMap;
 
@@ -28,9 +28,9 @@ use self::estimates::send_times::SendTimes;
 use self::events::{EventKind, LogEvents};
 use self::gaps::Gaps;
 use self::lost_lines::LostLines;
+use self::monitor::LogMonitor;
 use self::neighbours::Neighbours;
 use self::sends::Sends;
-use self::watch::Watch;
 use super::bits::Bits;
 use super::faults::Moment;
 use super::messages::Id;
@@ -51,17 +51,17 @@ pub struct Logs {
     /// Whether deliveries come from logs.
     pub has_deliveries: bool,
     nodes: BTreeMap<Node, NodeLog>,
-    /// The broadcasts, deliveries and restarts of each node, kept to decide at the end what the cuts can explain.
+    /// The broadcasts, deliveries and restarts of each node, kept to decide at the end what lost lines can explain.
     pub events: LogEvents,
     /// Whether `events` is complete. Only then are `lost` and `due` known.
     is_closed: bool,
-    /// What the run has observed and demanded. `None` for log files, and for the runs of temblor 0.7 or earlier.
-    pub watch: Option<Watch>,
-    /// What became of the sends.
+    /// What the run has observed about its logs. `None` for log files, and for the runs of temblor 0.7 or earlier.
+    pub watch: Option<LogMonitor>,
+    /// The outcomes of the sends.
     pub sends: Sends,
     /// Which deliveries can be among the lines lost at each cut.
     pub lost: LostLines,
-    /// The *due* messages, which were sent early enough to have arrived by the end; `None` if all are.
+    /// The messages that were sent early enough to have arrived by the end; `None` if all were.
     pub due: Option<Bits>,
     /// The receivers that lack so many messages which are not due that these can't all be in flight.
     pub backlogs: Backlogs,
@@ -77,10 +77,10 @@ pub struct Logs {
     pub summary: Summary,
     /// Whether the history contains that summary.
     pub has_summary: bool,
-    /// How many messages are known from their deliveries alone.
+    /// How many messages are known from their deliveries alone. They have the highest ids.
     pub anonymous: usize,
-    /// How many messages were known when the run lifted its faults.
-    pub named_at_heal: Option<usize>,
+    /// How many messages were known at the heal.
+    pub messages_at_heal: Option<usize>,
     /// The line in which the programs got SIGTERM.
     pub stopped: Option<u64>,
 }
@@ -90,7 +90,8 @@ pub struct Logs {
 pub struct NodeLog {
     /// The lines after which deliveries may be missing, because the program was killed.
     pub cuts: Vec<u64>,
-    /// By the line of a cut: how many threads were busy at the kill, if the run saw that.
+    /// By the line of a cut: how many threads were busy. It has an entry for each cut at which the run killed the
+    /// program.
     pub busy_threads: BTreeMap<u64, u64>,
     /// The line of the latest cut, whichever kinds of lines it may have lost.
     pub last_cut: Option<u64>,
@@ -153,6 +154,11 @@ impl Logs {
         }
     }
 
+    /// Counts a message that is known from its deliveries alone.
+    pub fn count_delivery_only_message(&mut self) {
+        self.anonymous += 1;
+    }
+
     /// Ends the recording of events. If a log has a cut, this prepares them for [`LostLines`].
     pub fn close(&mut self) {
         self.is_closed = true;
@@ -165,14 +171,14 @@ impl Logs {
             // If only new numbering reveals a restart, its exact place is unknown. Put a cut at every possible place.
             self.events.widen_unseen_restarts();
             for (node, log) in &mut self.nodes {
-                let cuts = self.events.of_node(*node).iter().filter(|event| event.kind == EventKind::Cut);
+                let cuts = self.events.of_node(*node).iter().filter(|event| event.kind == EventKind::DeliveryLogCut);
                 log.cuts = cuts.map(|cut| cut.at.index).collect();
             }
         }
     }
 
-    /// When each of so many messages was sent. `None` for log files from outside a run: their lines have no arrival
-    /// times.
+    /// Estimates when each of the first `messages` messages was sent. `None` for log files from outside a run: their
+    /// lines have no arrival times.
     pub fn send_times(&self, messages: usize) -> Option<SendTimes> {
         if self.summary.of_files {
             return None;
@@ -181,12 +187,12 @@ impl Logs {
     }
 
     /// Copies the send times and due messages of the whole history to a group. `ids` maps the group's message ids to
-    /// those in `whole`.
-    pub fn inherit_times(&mut self, whole: &Logs, ids: &[Option<Id>]) {
-        self.times = whole.times.as_ref().map(|times| times.of_messages(ids));
-        self.named_at_heal = whole.named_at_heal;
+    /// those of the whole history.
+    pub fn inherit_times(&mut self, full_history: &Logs, ids: &[Option<Id>]) {
+        self.times = full_history.times.as_ref().map(|times| times.of_messages(ids));
+        self.messages_at_heal = full_history.messages_at_heal;
 
-        let Some(due) = &whole.due else { return };
+        let Some(due) = &full_history.due else { return };
         self.has_due_elsewhere = !due.is_empty();
         let due_in_group = self.due.insert(Bits::default());
         for (at, id) in ids.iter().enumerate() {
@@ -210,14 +216,14 @@ impl Logs {
 
     /// Whether the logs show the order of each node's broadcasts and that of its deliveries: each kind stays in one
     /// stream, and no message id was used twice.
-    pub fn show_orders(&self) -> bool {
+    pub fn are_ordered(&self) -> bool {
         let unordered = &self.summary.unordered;
         !unordered.contains(BROADCAST) && !unordered.contains(DELIVER) && self.summary.reused.is_none()
     }
 
     /// Whether the log of a node also shows how its broadcasts and its deliveries interleave.
     pub fn has_one_stream(&self, node: Node) -> bool {
-        self.show_orders() && !self.summary.separate_streams && self.declares_at(BROADCAST, node)
+        self.are_ordered() && !self.summary.separate_streams && self.declares_at(BROADCAST, node)
     }
 
     /// How many cuts that may have lost deliveries the node's log has before this line.
@@ -233,6 +239,11 @@ impl Logs {
     #[inline]
     pub fn is_cut_before(&self, node: Node, line: u64) -> bool {
         self.cuts_before(node, line) > 0
+    }
+
+    /// Whether the cut at this line is a kill by the run, rather than a rotated file, for example.
+    pub fn is_kill(&self, node: Node, line: u64) -> bool {
+        self.get(node).is_some_and(|log| log.busy_threads.contains_key(&line))
     }
 
     /// Whether a node may have lost lines of any kind.
@@ -268,7 +279,7 @@ impl Logs {
             self.gaps.may_replay = true;
         }
 
-        // Consecutive lines of a stretch are consecutive deliveries only if none was lost or left out.
+        // Consecutive lines without a gap are consecutive deliveries only if none was lost or left out.
         if !is_repeat && !self.is_cut_before(node, line) && !self.is_ambiguous_before(node, line) {
             self.neighbours.delivered(node, id, stretch);
         }

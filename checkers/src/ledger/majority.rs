@@ -1,22 +1,13 @@
-//! Finds the *stalls* that violate `majority-serves`: times in which a healthy majority answered no client for longer
-//! than the *bound* that the system promises.
+//! Finds the violations of `majority-serves`: times in which a healthy [`Majority`] answered no client for longer than
+//! the bound that the system promises.
 //!
-//! A *healthy majority* has more than half of the members of each role (kind of node). Its nodes are ready, no fault
-//! acts on them or between them, and every other member is down, paused, or cut off from them in both directions. A
-//! system may also claim to serve while other members are *half alive*: partly cut off, or with a stalled disk. One of
-//! those may be the leader, so their answers count too.
-//!
-//! An `Attempt` is a client's request, `open` holds the outstanding ones, and a `Moment` is a history line with its
-//! time.
-//!
-//! The pass over the history calls `Majorities::sent` and `completed` for each request. After each line that may change
-//! the majority, it passes `Ledger::healthy_majority` to `Majorities::set`; at the end, it sets an empty one. An
-//! *answer* is a success, or a refusal because of the data, such as a failed compare-and-set.
+//! The judge calls `Majorities::sent` and `completed` for each request. After each line that may change the majority,
+//! it passes `Ledger::healthy_majority` to `Majorities::set`; at the end, it sets an empty one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Ledger;
-use super::attempts::{Attempt, Attempts, Completion};
+use super::attempts::{Completion, OpenRequest, OpenRequests};
 use super::faults::{Moment, RecordedFault};
 use crate::faults::FaultKind;
 use crate::guarantees::PartialFailure;
@@ -49,22 +40,27 @@ pub struct Stall {
     pub lines: Vec<(u64, bool)>,
 }
 
-/// A healthy majority; there is none if it is empty.
+/// A healthy majority, or none if it is empty.
+///
+/// A healthy majority has more than half of the members of each role. Its nodes are ready, no fault acts on them or
+/// between them, and every other member is down, paused, or cut off from them in both directions.
 #[derive(Debug, Default)]
 pub struct Majority {
     nodes: Vec<Node>,
     /// The nodes of the majority that get client requests.
     serving: Vec<Node>,
-    half_alive: Vec<Node>,
+    /// The other members that are partly cut off or have a stalled disk, if the system claims to serve despite that.
+    /// One of them may be the leader, so their answers count too.
+    partly_failed: Vec<Node>,
 }
 
-/// The time of one majority.
+/// The time for which one majority existed.
 #[derive(Debug)]
 struct Period {
     nodes: Vec<Node>,
     serving: Vec<Node>,
-    /// Each half-alive node joins `serving` with its first request.
-    half_alive: Vec<Node>,
+    /// Each of these nodes joins `serving` with its first request.
+    partly_failed: Vec<Node>,
     first_request: Option<Moment>,
     /// The first request since the last answer.
     since: Option<Moment>,
@@ -84,17 +80,17 @@ struct Unserved {
 impl Unserved {
     /// The evidence of a request that waited for half the bound. That is the longest time for which one request counts
     /// against its node: it may have been lost early, so a stall needs later requests that went unanswered too.
-    fn overdue(attempt: &Attempt, bound_ns: u64) -> Self {
-        Self { at_ns: attempt.sent.time.saturating_add(bound_ns / 2), line: attempt.sent.index, has_ended: false }
+    fn overdue(request: &OpenRequest, bound_ns: u64) -> Self {
+        Self { at_ns: request.sent.time.saturating_add(bound_ns / 2), line: request.sent.index, has_ended: false }
     }
 }
 
 impl Majorities {
     /// Records which majority exists from this line on.
-    pub fn set(&mut self, majority: Majority, at: Moment, open: &Attempts, bound_ns: u64) {
-        let Majority { nodes, serving, half_alive } = majority;
+    pub fn set(&mut self, majority: Majority, at: Moment, open: &OpenRequests, bound_ns: u64) {
+        let Majority { nodes, serving, partly_failed } = majority;
         let is_unchanged = match &self.current {
-            Some(period) => period.nodes == nodes && period.half_alive == half_alive,
+            Some(period) => period.nodes == nodes && period.partly_failed == partly_failed,
             None => nodes.is_empty(),
         };
         if is_unchanged {
@@ -111,7 +107,7 @@ impl Majorities {
             self.current = Some(Period {
                 nodes,
                 serving,
-                half_alive,
+                partly_failed,
                 first_request: None,
                 since: None,
                 unserved: BTreeMap::new(),
@@ -120,43 +116,43 @@ impl Majorities {
     }
 
     /// Records the invocation of a request, which begins a wait unless one is under way.
-    pub fn sent(&mut self, attempt: &Attempt) {
-        if let Some(period) = self.current.as_mut().filter(|period| period.counts(attempt)) {
-            period.first_request.get_or_insert(attempt.sent);
-            period.since.get_or_insert(attempt.sent);
-            if !period.serving.contains(&attempt.node) {
-                period.serving.push(attempt.node);
+    pub fn sent(&mut self, request: &OpenRequest) {
+        if let Some(period) = self.current.as_mut().filter(|period| period.counts(request)) {
+            period.first_request.get_or_insert(request.sent);
+            period.since.get_or_insert(request.sent);
+            if !period.serving.contains(&request.node) {
+                period.serving.push(request.node);
             }
         }
     }
 
     /// Records the completion of a request.
-    pub fn completed(&mut self, completion: &Completion, open: &Attempts, bound_ns: u64) {
-        let Completion { attempt, at, is_answer, .. } = completion;
-        let Some(period) = self.current.as_mut().filter(|period| period.counts(attempt)) else { return };
-        let overdue = Unserved::overdue(attempt, bound_ns);
+    pub fn completed(&mut self, completion: &Completion, open: &OpenRequests, bound_ns: u64) {
+        let Completion { request, at, is_answer, .. } = completion;
+        let Some(period) = self.current.as_mut().filter(|period| period.counts(request)) else { return };
+        let overdue = Unserved::overdue(request, bound_ns);
         if !is_answer {
             // A late failure, such as a timeout, also counts for at most half the bound after the request.
             let failure = Unserved { at_ns: at.time.min(overdue.at_ns), line: at.index, has_ended: true };
-            period.record_unserved(attempt, failure);
+            period.record_unserved(request, failure);
             return;
         }
 
         // An answer ends the wait, but a late one is also evidence of it.
         if overdue.at_ns <= at.time {
-            period.record_unserved(attempt, overdue);
+            period.record_unserved(request, overdue);
         }
         self.end_wait(*at, open, bound_ns);
     }
 
     /// Ends the clients' wait for an answer, and records a stall if it provably exceeded the bound.
-    fn end_wait(&mut self, until: Moment, open: &Attempts, bound_ns: u64) {
+    fn end_wait(&mut self, until: Moment, open: &OpenRequests, bound_ns: u64) {
         let Some(period) = &mut self.current else { return };
         if let Some(since) = period.since.filter(|since| until.time - since.time > bound_ns) {
-            for attempt in open.values() {
-                let overdue = Unserved::overdue(attempt, bound_ns);
+            for request in open.values() {
+                let overdue = Unserved::overdue(request, bound_ns);
                 if overdue.at_ns <= until.time {
-                    period.record_unserved(attempt, overdue);
+                    period.record_unserved(request, overdue);
                 }
             }
             if let Some(lines) = period.stall_proof(since, bound_ns)
@@ -172,16 +168,16 @@ impl Majorities {
 }
 
 impl Period {
-    /// Whether a request tests this majority. One that only fetches what an open stream has received does not, because
-    /// the client program answers it without asking the node.
-    fn counts(&self, attempt: &Attempt) -> bool {
-        !attempt.is_stream && (self.serving.contains(&attempt.node) || self.half_alive.contains(&attempt.node))
+    /// Whether a request tests this majority. One that only polls an open watch does not, because the adapter answers
+    /// it without asking the node.
+    fn counts(&self, request: &OpenRequest) -> bool {
+        !request.is_watch && (self.serving.contains(&request.node) || self.partly_failed.contains(&request.node))
     }
 
     /// Keeps the latest evidence for the request's node, if the request was sent during the current wait.
-    fn record_unserved(&mut self, attempt: &Attempt, evidence: Unserved) {
-        if self.counts(attempt) && self.since.is_some_and(|since| attempt.sent.index >= since.index) {
-            let latest = self.unserved.entry(attempt.node).or_insert(evidence);
+    fn record_unserved(&mut self, request: &OpenRequest, evidence: Unserved) {
+        if self.counts(request) && self.since.is_some_and(|since| request.sent.index >= since.index) {
+            let latest = self.unserved.entry(request.node).or_insert(evidence);
             *latest = evidence.max(*latest);
         }
     }
@@ -201,7 +197,6 @@ impl Period {
     }
 }
 
-// The ledger holds the facts of the history up to the current line: members, states of nodes, and faults in force.
 impl Ledger {
     /// The healthy majority among `count` nodes. None is judged during a membership change, or after the final heal.
     pub fn healthy_majority(&self, count: usize) -> Majority {
@@ -211,38 +206,41 @@ impl Ledger {
         }
 
         let members = Vec::from_iter(all.filter(|node| self.members.has(*node)));
-        let cuts =
+        let cut_links =
             self.faults.in_force().filter(|fault| fault.kind == FaultKind::Partition).flat_map(|fault| &fault.links);
-        let cuts: BTreeSet<(Node, Node)> =
-            cuts.map(|&(from, to)| (self.name_holder(from), self.name_holder(to))).collect();
+        let cut_links: BTreeSet<(Node, Node)> =
+            cut_links.map(|&(from, to)| (self.name_holder(from), self.name_holder(to))).collect();
 
         // Try each connected component of the running members.
         let mut running = members.clone();
         running.retain(|node| self.nodes.get(*node).down.is_none() && !self.is_paused(*node));
         while let Some(first) = running.pop() {
-            let mut group = extract_component(first, &mut running, &cuts);
-            let half_alive = self.remove_half_alive(&mut group, &cuts);
-            if self.has_majority_of_each_role(&group, &members) && self.is_healthy(&group) {
-                group.sort();
-                let serving = group.iter().copied().filter(|node| self.members.serves(*node)).collect();
-                return Majority { nodes: group, serving, half_alive };
+            let mut component = extract_component(first, &mut running, &cut_links);
+            let partly_failed = self.remove_partly_failed(&mut component, &cut_links);
+            if self.has_majority_of_each_role(&component, &members) && self.is_healthy(&component) {
+                component.sort();
+                let serving = component.iter().copied().filter(|node| self.members.serves(*node)).collect();
+                return Majority { nodes: component, serving, partly_failed };
             }
         }
         Default::default()
     }
 
-    /// Removes and returns the half-alive nodes of a connected group, as far as the system claims to tolerate them.
-    fn remove_half_alive(&self, group: &mut Vec<Node>, cuts: &BTreeSet<(Node, Node)>) -> Vec<Node> {
+    /// Removes and returns the partly failed nodes of a connected component, as far as the system claims to tolerate
+    /// them.
+    fn remove_partly_failed(&self, component: &mut Vec<Node>, cut_links: &BTreeSet<(Node, Node)>) -> Vec<Node> {
         let mut removed = Vec::new();
         let Some(guarantees) = &self.guarantees else { return removed };
         if guarantees.serves_despite.contains(&PartialFailure::StalledDisk) {
-            removed.extend(group.extract_if(.., |node| self.has_stalled_disk(*node)));
+            removed.extend(component.extract_if(.., |node| self.has_stalled_disk(*node)));
         }
 
         // Greedily remove the node with the most cut links. This may miss a majority, which is then not judged.
         if guarantees.serves_despite.contains(&PartialFailure::PartialCut) {
-            while let Some((1.., worst)) = group.iter().map(|node| (cut_peers(*node, group, cuts), *node)).max() {
-                group.retain(|node| *node != worst);
+            while let Some((1.., worst)) =
+                component.iter().map(|node| (cut_peers(*node, component, cut_links), *node)).max()
+            {
+                component.retain(|node| *node != worst);
                 removed.push(worst);
             }
         }
@@ -254,21 +252,27 @@ impl Ledger {
         self.faults.in_force().any(|fault| fault.node == Some(node) && fault.stalls_disk())
     }
 
-    fn has_majority_of_each_role(&self, group: &[Node], members: &[Node]) -> bool {
+    fn has_majority_of_each_role(&self, component: &[Node], members: &[Node]) -> bool {
         let count = |nodes: &[Node], role| nodes.iter().filter(|node| self.members.role(**node) == role).count();
-        members.iter().map(|node| self.members.role(*node)).all(|role| 2 * count(group, role) > count(members, role))
+        members
+            .iter()
+            .map(|node| self.members.role(*node))
+            .all(|role| 2 * count(component, role) > count(members, role))
     }
 
     /// Whether all nodes of a group are ready, have no disk fault to recover from, and are free of other faults.
     /// Pauses are skipped, because the caller has already removed paused nodes.
-    fn is_healthy(&self, group: &[Node]) -> bool {
-        group.iter().all(|node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused())
-            && !self.faults.in_force().any(|fault| fault.kind != FaultKind::Pause && self.hits_group(fault, group))
+    fn is_healthy(&self, component: &[Node]) -> bool {
+        component.iter().all(|node| !self.service.unready.contains_key(node) && !self.nodes.get(*node).is_excused())
+            && !self
+                .faults
+                .in_force()
+                .any(|fault| fault.kind != FaultKind::Pause && self.hits_component(fault, component))
     }
 
     /// Whether a fault acts on a node of the group, or on a link within it.
-    fn hits_group(&self, fault: &RecordedFault, group: &[Node]) -> bool {
-        let has = |node: &Node| group.contains(&self.name_holder(*node));
+    fn hits_component(&self, fault: &RecordedFault, component: &[Node]) -> bool {
+        let has = |node: &Node| component.contains(&self.name_holder(*node));
         fault.node.iter().chain(&fault.nodes).any(has) || fault.links.iter().any(|(from, to)| has(from) && has(to))
     }
 
@@ -283,18 +287,22 @@ impl Ledger {
 }
 
 /// Returns `first` with the nodes connected to it, which are removed from `others`. One working direction connects.
-fn extract_component(first: Node, others: &mut Vec<Node>, cuts: &BTreeSet<(Node, Node)>) -> Vec<Node> {
+fn extract_component(first: Node, others: &mut Vec<Node>, cut_links: &BTreeSet<(Node, Node)>) -> Vec<Node> {
     let mut component = vec![first];
     let mut visited = 0;
     while let Some(&node) = component.get(visited) {
-        component
-            .extend(others.extract_if(.., |other| !cuts.contains(&(node, *other)) || !cuts.contains(&(*other, node))));
+        component.extend(
+            others.extract_if(.., |other| !cut_links.contains(&(node, *other)) || !cut_links.contains(&(*other, node))),
+        );
         visited += 1;
     }
     component
 }
 
 /// How many nodes of the group are cut off from `node` in at least one direction.
-fn cut_peers(node: Node, group: &[Node], cuts: &BTreeSet<(Node, Node)>) -> usize {
-    group.iter().filter(|other| cuts.contains(&(node, **other)) || cuts.contains(&(**other, node))).count()
+fn cut_peers(node: Node, component: &[Node], cut_links: &BTreeSet<(Node, Node)>) -> usize {
+    component
+        .iter()
+        .filter(|other| cut_links.contains(&(node, **other)) || cut_links.contains(&(**other, node)))
+        .count()
 }

@@ -1,9 +1,9 @@
 //! Tracks cluster membership through a history, since only members have obligations. The history's header lists the
-//! nodes, their *roles* (kinds of nodes), and the *spares*, which start outside the cluster.
+//! nodes, their roles and the spares.
 //!
 //! A node is a member until the nemesis begins its `leave`, and again once its `join` has succeeded; a `replace`
-//! consists of both. It joins with an empty disk, so it is a new *process* under the old name. This *successor* gets a
-//! new [`Node`], with an empty past in every checker, and the old one stays out for good.
+//! consists of both. It joins with an empty disk, so it is a new process under the old name. This successor gets a new
+//! [`Node`], with an empty past in every checker, and the old one stays out for good.
 //!
 //! A `Node` is an index into `Names`, the table of node names. With n1 to n3 as the nodes 0 to 2, replacing n2 adds
 //! node 3, also named n2. Then `first` maps 3 to 1, and `current` maps 1 to 3.
@@ -54,14 +54,14 @@ pub struct Role {
     pub faulty_max: usize,
 }
 
-/// One process.
+/// The membership of one process.
 #[derive(Clone, Copy, Debug)]
 struct Membership {
     /// The first process with its name.
     first: Node,
     role: usize,
     /// Whether the process was a member at the beginning.
-    is_founder: bool,
+    is_initial_member: bool,
     state: State,
 }
 
@@ -103,9 +103,9 @@ impl Members {
         let mut memberships = Vec::new();
         for (&first, name) in current.iter().zip(&header.nodes) {
             let role = header.roles.iter().position(|role| role.nodes.contains(name)).unwrap_or(header.roles.len());
-            let is_founder = !header.spares.contains(name);
-            let state = if is_founder { State::Member } else { State::Spare };
-            memberships.push(Membership { first, role, is_founder, state });
+            let is_initial_member = !header.spares.contains(name);
+            let state = if is_initial_member { State::Member } else { State::Spare };
+            memberships.push(Membership { first, role, is_initial_member, state });
         }
 
         // The header lists the faults that the user requested, as `name` or `name:target`.
@@ -120,8 +120,8 @@ impl Members {
     }
 
     /// Whether a process was a member at the beginning.
-    pub fn is_founder(&self, node: Node) -> bool {
-        self.memberships.get(node.at()).is_none_or(|membership| membership.is_founder)
+    pub fn is_initial_member(&self, node: Node) -> bool {
+        self.memberships.get(node.at()).is_none_or(|membership| membership.is_initial_member)
     }
 
     /// Whether a process has begun to leave or to join, and has not finished.
@@ -165,7 +165,7 @@ impl Members {
         (self.current.len()..self.memberships.len().min(MAX_NODES)).map(|at| Node(at as u16))
     }
 
-    /// The names of all processes, if a name has had two. [`Names::find`] gives the one that has it now.
+    /// The names of all processes, if some name has been reused. [`Names::find`] gives the process that has it now.
     #[inline]
     pub fn renamed(&self) -> Option<Arc<Names>> {
         self.names.clone()
@@ -261,7 +261,7 @@ impl Members {
         }
 
         self.memberships[old.at()].state = State::Out;
-        let membership = Membership { is_founder: false, ..self.memberships[old.at()] };
+        let membership = Membership { is_initial_member: false, ..self.memberships[old.at()] };
         let mut all = names.of_nodes();
         let new = all.push(names.name(old))?;
         self.memberships.push(membership);

@@ -1,11 +1,11 @@
 //! The table of a history's broadcast messages, which the checkers share: who sent each one, where it stands in that
 //! sender's order, and what has happened to it.
 //!
-//! The history identifies a message by an arbitrary 64-bit *number*. This table gives it a dense [`Id`], so that
-//! checkers can use vectors and bit sets. Only messages that a client requested or a node broadcast are kept. A
-//! delivery of any other matters only to the property "no creation".
+//! The history identifies a message by an arbitrary 64-bit number. This table gives it a dense [`Id`], so that checkers
+//! can use vectors and bit sets. Only messages that a client requested or a node broadcast are kept. A delivery of any
+//! other matters only to the property "no creation".
 
-use super::runs::Runs;
+use super::message_index::MessageIndex;
 use crate::op::{Message, Node};
 
 /// Identifies a message. Ids count from 0, in the order in which the history first mentions the messages.
@@ -82,7 +82,7 @@ pub struct Messages {
     /// Indexed by id.
     entries: Vec<MessageState>,
     /// The complete map from numbers to ids.
-    ids_by_number: Runs,
+    ids_by_number: MessageIndex,
     /// By block of numbers: `number - id` of the last message looked up there. Numbers mostly rise in step with ids, so
     /// the same offset nearly always finds the block's other messages without a search.
     cached_offsets: Vec<u64>,
@@ -91,7 +91,7 @@ pub struct Messages {
 impl Messages {
     /// Creates an empty table.
     pub fn new() -> Messages {
-        Messages { entries: Vec::new(), ids_by_number: Runs::default(), cached_offsets: vec![0; CACHE_SLOTS] }
+        Messages { entries: Vec::new(), ids_by_number: MessageIndex::default(), cached_offsets: vec![0; CACHE_SLOTS] }
     }
 
     /// The number of messages.

@@ -1,12 +1,11 @@
-//! What the checkers know about each node: which messages it delivered, how its lives ended, and which faults excuse it
-//! for stopping. The *judge*, which reads the history, updates this state.
+//! The state of each node: which messages it delivered, how its incarnations ended, and which faults excuse it for
+//! stopping.
 //!
-//! A *life* is one incarnation of a node, which may consist of several daemons. Deliveries are held back until their
-//! broadcasts have been read, so the *judged life*, whose deliveries the checkers now see, may be older than the latest
-//! one. Mode `recover` is the crash-recovery model. The *heal* is the point at which the run lifts its faults.
+//! Deliveries are held back until their broadcasts have been read. So the judged incarnation, whose deliveries the
+//! checkers now see, may be older than the latest one.
 //!
-//! A disk fault excuses a node in two ways: it may exit (`impairment`), and it may refuse to start or serve again
-//! ([`NodeState::is_excused`]).
+//! A disk fault excuses a node in two ways: it may exit ([`NodeState::impairment`]), and it may refuse to start or
+//! serve again ([`NodeState::is_excused`]).
 
 use serde_json::Value;
 
@@ -20,10 +19,13 @@ use crate::op::Node;
 /// How many nodes can be judged. One bit per node and message must fit into memory, whatever the file says.
 pub const MAX_NODES: usize = 1024;
 
-/// Why a life ended.
+/// The [`NodeState::owes_from`] of a node that need not deliver any message.
+pub const OWES_NOTHING: Option<usize> = Some(usize::MAX);
+
+/// Why an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCause {
-    /// The nemesis killed the node, or gave it a reason to stop.
+    /// A fault killed the node, or gave it a reason to stop.
     Kill,
     /// The node exited although no fault made it.
     Itself,
@@ -62,16 +64,16 @@ impl VersionChange {
 
 /// A fault of a node's disk.
 #[derive(Clone, Debug)]
-pub struct Impairment {
+pub struct DiskFault {
     /// The line of the history that reports the fault.
     pub at: Moment,
     /// The fault in words: `disk-full #3`.
     pub fault: String,
 }
 
-/// How far a node has come back since it last failed without an excuse (a violation of the property `survives`).
+/// How far a node has recovered since it last failed without an excuse (a violation of the property `survives`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Comeback {
+pub enum CrashRecovery {
     #[default]
     NotRestarted,
     Restarted,
@@ -79,7 +81,7 @@ pub enum Comeback {
     Served(u64),
 }
 
-impl Comeback {
+impl CrashRecovery {
     pub fn restart(&mut self) {
         if *self == Self::NotRestarted {
             *self = Self::Restarted;
@@ -90,27 +92,28 @@ impl Comeback {
 /// One node.
 #[derive(Default)]
 pub struct NodeState {
-    /// Messages that the judged life has delivered.
+    /// Messages that the judged incarnation has delivered.
     delivered: Bits,
-    /// Messages that earlier lives delivered.
+    /// Messages that earlier incarnations delivered.
     delivered_earlier: Bits,
-    /// The message that the node delivered at each position, over all its lives (mode `recover`).
+    /// The message that the node delivered at each position, over all its incarnations (mode `recover`).
     pub log: DeliveryLog,
-    /// How many lives have begun so far.
+    /// How many incarnations have begun so far.
     pub lives: u32,
-    /// The lives that a fault ended before they had got ready, each numbered by `lives + program_starts`.
+    /// The incarnations that a fault ended before they had got ready, each numbered by `incarnations + program_starts`.
     pub unready_lives: Vec<u32>,
-    /// How many starts the node's program has reported itself, as in its log. They are counted apart from `lives`.
+    /// How many starts the node's program has reported itself, as in its log. They are counted apart from
+    /// `incarnations`.
     pub program_starts: u32,
-    /// Whether the judged life is not the node's first.
+    /// Whether the judged incarnation is not the node's first.
     pub later_life: bool,
-    /// In mode `recover`: how many restarts precede the judged life.
+    /// In mode `recover`: how many restarts precede the judged incarnation.
     pub judged_restarts: u32,
     /// Whether the node only publishes: it reports no deliveries, although other kinds of nodes do.
     pub only_sends: bool,
-    /// How many lives a fault ended.
+    /// How many incarnations a fault ended.
     pub crashes: u32,
-    /// How many lives ended by themselves.
+    /// How many incarnations ended by themselves.
     pub unprovoked_exits: u32,
     /// Why the node is down now, if it is.
     pub down: Option<ExitCause>,
@@ -118,44 +121,45 @@ pub struct NodeState {
     pub unhealed: bool,
     /// The latest fault that made the disk report an error, or damaged a file. The node may exit until it has
     /// recovered.
-    pub impairment: Option<Impairment>,
+    pub impairment: Option<DiskFault>,
     /// Whether the node had a disk fault from which the system does not claim to recover.
     pub is_damaged: bool,
     /// The node's progress in recovering from disk faults: it must restart, serve, and have intact files.
     pub disk_excuse: DiskExcuse,
     /// The ids of the transient disk faults, from which the system claims to recover. Each excuses the node until it
     /// starts after the fault's end.
-    pub passing_errors: Vec<u64>,
+    pub transient_faults: Vec<u64>,
     /// The line and status of the node's exit, if it stopped again although its transient disk faults were over.
     pub gave_up: Option<(Moment, String)>,
     /// The latest error since the disk failed or since the heal, in quotes. It is from a reply or the node's log.
     pub error: Option<String>,
-    /// The line of the history at which the latest life began.
+    /// The line of the history at which the latest incarnation began.
     pub started: u64,
-    pub comeback: Comeback,
+    pub crash_recovery: CrashRecovery,
     /// Whether the node's daemons have been sent SIGTERM.
     pub is_terminating: bool,
     /// How often the node has crashed while joining the cluster.
     pub crashes_in_join: u32,
     /// The value of `started` at the last crash while joining, so that several reports of one crash count once. A
     /// daemon's restart clears it.
-    pub crashed_life: Option<u64>,
+    pub crashed_incarnation: Option<u64>,
     /// Whether a fault of one daemon has made another one exit. The whole node may then stop.
-    pub lacks_process: bool,
-    /// The change that gave this life its version, if any.
+    pub has_lost_daemon: bool,
+    /// The change that gave this incarnation its version, if any.
     pub version: Option<VersionChange>,
-    /// The change that takes effect with its next life.
+    /// The change that takes effect with its next incarnation.
     pub next_version: Option<VersionChange>,
     /// Whether the node was still correct when asked to leave, so that it could hand over what it had acknowledged.
-    pub left_in_order: bool,
-    /// The id of the first message that the node must deliver, if it joined a system that keeps no old messages.
+    pub left_gracefully: bool,
+    /// The id of the first message that the node must deliver, if it joined a system that keeps no old messages. `None`
+    /// means all messages, and [`OWES_NOTHING`] none.
     pub owes_from: Option<usize>,
     /// Whether the checkers have stopped waiting for the node's deliveries: it crashed in the crash-stop model, serves
     /// no clients, or installed a snapshot of deliveries that no node reported.
     pub gone: bool,
     /// Whether the history has a line from the node.
     pub seen: bool,
-    /// How many messages were known when the node last delivered one that may have met a fault. A message with an id
+    /// How many messages were known when the node last delivered one that a fault may have hit. A message with an id
     /// below this count may have waited for that one, so its delivery counts as affected too.
     pub disturbed_before: usize,
 }
@@ -163,7 +167,7 @@ pub struct NodeState {
 impl NodeState {
     /// Whether a disk fault allows the node to refuse to start or to serve.
     pub fn is_excused(&self) -> bool {
-        self.is_damaged || !self.passing_errors.is_empty()
+        self.is_damaged || !self.transient_faults.is_empty()
     }
 
     /// Records a step of the node's recovery from disk faults. After the last step, they excuse nothing.
@@ -173,7 +177,7 @@ impl NodeState {
         if has_recovered && self.gave_up.is_none() {
             self.impairment = None;
             self.is_damaged = false;
-            self.passing_errors.clear();
+            self.transient_faults.clear();
         }
     }
 
@@ -184,12 +188,12 @@ impl NodeState {
         }
     }
 
-    /// Whether any life of the node delivered a message that was broadcast.
+    /// Whether any incarnation of the node delivered a message that was broadcast.
     pub fn has_delivered(&self) -> bool {
         !self.delivered.is_empty() || !self.delivered_earlier.is_empty()
     }
 
-    /// Whether any life of the node delivered this message.
+    /// Whether any incarnation of the node delivered this message.
     pub fn ever(&self, id: Id) -> bool {
         self.delivered.contains(id.at()) || self.delivered_earlier.contains(id.at())
     }
@@ -261,20 +265,20 @@ impl Nodes {
         }
     }
 
-    /// Records a delivery. Returns whether it is the first one of this message in this life.
+    /// Records a delivery. Returns whether it is the first one of this message in this incarnation.
     #[inline]
     pub fn deliver(&mut self, node: Node, id: Id) -> bool {
         self.get_mut(node).delivered.insert(id.at())
     }
 
-    /// Whether the judged life of this node has delivered a message.
+    /// Whether the judged incarnation of this node has delivered a message.
     #[inline]
     pub fn has(&self, node: Node, id: Id) -> bool {
         self.get(node).delivered.contains(id.at())
     }
 
-    /// Makes the node's next life the judged one, which has delivered nothing yet.
-    pub fn forget(&mut self, node: Node) {
+    /// Makes the node's next incarnation the judged one, which has delivered nothing yet.
+    pub fn begin_judged_incarnation(&mut self, node: Node) {
         let state = self.get_mut(node);
         state.later_life = true;
         state.delivered_earlier.absorb(&mut state.delivered);

@@ -1,5 +1,6 @@
-//! The table of requests that the ledger records, because several checkers need them: to sets, counters, logs, locks, payments, and
-//! stores that clients watch. A request that only its own checker needs has no row here; see `Property::wants`.
+//! The table of requests that the ledger records, because several checkers need them: to sets, counters, logs, locks,
+//! payments, and stores that clients watch. A request that only one checker needs has no row here; see
+//! `Property::wants`.
 
 use serde_json::Value;
 
@@ -10,12 +11,12 @@ use super::requests::{Counting, Number, RecordedRequest};
 use crate::op::Kind;
 
 /// A type of request.
-pub struct Object {
-    /// The `f` of its ops.
+pub struct RequestType {
+    /// The `f` of the request's ops.
     pub f: &'static str,
-    /// What its value must have, besides a node.
+    /// The keys that the request's value must have, besides a node.
     pub needs: Needs,
-    /// Where it counts.
+    /// The statistics in which the request counts.
     pub counting: Counting,
     /// Records an invocation or a completion, with its value.
     pub record: Record,
@@ -26,14 +27,14 @@ type Record = fn(&mut Ledger, &RecordedRequest, &Value);
 /// The keys of which a value needs one. In a foreign history without a header, the name of a request may mean anything.
 #[derive(Clone, Copy)]
 pub enum Needs {
-    /// None.
+    /// The value needs no key.
     Nothing,
-    /// Without one, a history with a header is wrong.
+    /// The value needs one of these keys. Without one, a history with a header is wrong.
     OneOf(&'static [&'static str]),
-    /// Format 1 did not know this request at first, so a history may use its name for ops of its own. Without a key, the op is one
-    /// of those, unless the history promises a property that needs the request.
+    /// Like `OneOf`, for a request that was added to format 1 later, so that a history may use its name for custom ops.
+    /// An op without a key is one of those, unless the history promises a property that needs the request.
     Lately(&'static [&'static str]),
-    /// With this key, it is a request to a register.
+    /// The value must not have this key, which would make it a request to a register.
     No(&'static str),
 }
 
@@ -41,39 +42,45 @@ pub enum Needs {
 const UNTIMED: Counting = Counting { recovery: None, ..Counting::FULLY };
 const NUMBERED: Counting = Counting { is_paired: false, recovery: Some(Number::Field("number")), ..Counting::FULLY };
 const OF_CHARGES: Counting = Counting { by_kind: false, recovery: Some(Number::Field("charge")), ..NUMBERED };
-/// A look at all that a node has.
-const LOOK: Counting = Counting { in_verdict: false, ..UNTIMED };
-const AUDIT: Counting = Counting { is_paired: false, by_kind: false, ..LOOK };
+/// Reads of a node's whole content, which the verdict does not count as requests.
+const FULL_READ: Counting = Counting { in_verdict: false, ..UNTIMED };
+const AUDIT: Counting = Counting { is_paired: false, by_kind: false, ..FULL_READ };
 
-const OBJECTS: &[Object] = &[
-    Object { f: "read", needs: Needs::No("key"), counting: LOOK, record: read },
-    object("add", Needs::OneOf(&["element", "delta"]), add),
-    object("send", Needs::OneOf(&["msg"]), |to, of, value| to.topics.send(of, value)),
-    object("poll", Needs::OneOf(&["offsets"]), |to, of, value| to.topics.poll(of, value, of.is_after_heal)),
-    object("commit_offsets", Needs::OneOf(&["offsets"]), |to, of, value| to.topics.commit(of, value)),
-    object("list_committed_offsets", Needs::OneOf(&["keys"]), |to, of, value| to.topics.list(of, value)),
-    object("acquire", Needs::OneOf(&["key"]), |to, of, value| to.locks.acquire(of, value)),
-    object("release", Needs::OneOf(&["key"]), |to, of, value| to.locks.release(of, value)),
-    object("renew", Needs::Lately(&["token"]), |to, of, value| to.locks.renew(of, value)),
-    object("load", Needs::Lately(&["key"]), load),
-    object("store", Needs::Lately(&["value"]), store),
-    object("put", Needs::Lately(&["value"]), |to, of, value| to.watches.change(of, value)),
-    object("remove", Needs::Lately(&["key"]), |to, of, value| to.watches.change(of, value)),
-    object("list", Needs::Lately(&["node"]), |to, of, value| to.watches.list(of, value)),
-    object("watch", Needs::Lately(&["from"]), |to, of, value| to.watches.watch(of, value)),
-    Object { f: "charge", needs: Needs::Nothing, counting: OF_CHARGES, record: charge },
-    Object { f: "ledger", needs: Needs::Nothing, counting: AUDIT, record: charges },
-    Object { f: "echo", needs: Needs::Nothing, counting: NUMBERED, record: echo },
-    Object { f: "generate", needs: Needs::Nothing, counting: NUMBERED, record: generate },
+const REQUEST_TYPES: &[RequestType] = &[
+    RequestType { f: "read", needs: Needs::No("key"), counting: FULL_READ, record: read },
+    untimed("add", Needs::OneOf(&["element", "delta"]), add),
+    untimed("send", Needs::OneOf(&["msg"]), |ledger, request, value| ledger.topics.send(request, value)),
+    untimed("poll", Needs::OneOf(&["offsets"]), |ledger, request, value| {
+        ledger.topics.poll(request, value, request.is_after_heal)
+    }),
+    untimed("commit_offsets", Needs::OneOf(&["offsets"]), |ledger, request, value| {
+        ledger.topics.commit(request, value)
+    }),
+    untimed("list_committed_offsets", Needs::OneOf(&["keys"]), |ledger, request, value| {
+        ledger.topics.list(request, value)
+    }),
+    untimed("acquire", Needs::OneOf(&["key"]), |ledger, request, value| ledger.locks.acquire(request, value)),
+    untimed("release", Needs::OneOf(&["key"]), |ledger, request, value| ledger.locks.release(request, value)),
+    untimed("renew", Needs::Lately(&["token"]), |ledger, request, value| ledger.locks.renew(request, value)),
+    untimed("load", Needs::Lately(&["key"]), load),
+    untimed("store", Needs::Lately(&["value"]), store),
+    untimed("put", Needs::Lately(&["value"]), |ledger, request, value| ledger.watches.change(request, value)),
+    untimed("remove", Needs::Lately(&["key"]), |ledger, request, value| ledger.watches.change(request, value)),
+    untimed("list", Needs::Lately(&["node"]), |ledger, request, value| ledger.watches.list(request, value)),
+    untimed("watch", Needs::Lately(&["from"]), |ledger, request, value| ledger.watches.watch(request, value)),
+    RequestType { f: "charge", needs: Needs::Nothing, counting: OF_CHARGES, record: charge },
+    RequestType { f: "ledger", needs: Needs::Nothing, counting: AUDIT, record: charges },
+    RequestType { f: "echo", needs: Needs::Nothing, counting: NUMBERED, record: echo },
+    RequestType { f: "generate", needs: Needs::Nothing, counting: NUMBERED, record: generate },
 ];
 
 /// The type of request with this `f`.
-pub fn find(f: &str) -> Option<&'static Object> {
-    OBJECTS.iter().find(|object| object.f == f)
+pub fn find(f: &str) -> Option<&'static RequestType> {
+    REQUEST_TYPES.iter().find(|request_type| request_type.f == f)
 }
 
-impl Object {
-    /// Whether an op with its `f` and this value is such a request.
+impl RequestType {
+    /// Whether an op that has this `f` and this value is a request of this type.
     pub fn fits(&self, value: &Value) -> bool {
         match self.needs {
             Needs::Nothing | Needs::OneOf(_) => true,
@@ -83,14 +90,15 @@ impl Object {
     }
 }
 
-const fn object(f: &'static str, needs: Needs, record: Record) -> Object {
-    Object { f, needs, counting: UNTIMED, record }
+/// A type of request that counts everywhere except in the recovery times.
+const fn untimed(f: &'static str, needs: Needs, record: Record) -> RequestType {
+    RequestType { f, needs, counting: UNTIMED, record }
 }
 
 fn read(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     // If reads are not judged, broadcasts were not recorded for them either.
     if ledger.judges_reads || value.get("messages").is_none() {
-        ledger.reads.take(request, value);
+        ledger.reads.record(request, value);
         ledger.counters.read(request, value);
     }
 }
@@ -98,7 +106,7 @@ fn read(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
 fn add(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
     match value.get("element") {
         Some(element) => ledger.reads.elements.add(request, element),
-        None => ledger.counters.take(request, &value["delta"]),
+        None => ledger.counters.record_add(request, &value["delta"]),
     }
 }
 
@@ -119,7 +127,7 @@ fn charge(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: 
 fn charges(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: &RecordedRequest, value: &Value) {
     let records = value["ledger"].as_array().map_or(&[][..], Vec::as_slice);
     match kind {
-        Kind::Invoke => ledger.payments.seeks(at, client),
+        Kind::Invoke => ledger.payments.request_charges(at, client),
         Kind::Ok => ledger.payments.read(Reading { at, client, server: node }, records),
         Kind::Fail | Kind::Info => {}
     }

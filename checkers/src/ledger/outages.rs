@@ -1,72 +1,73 @@
-//! Outages: each lasts from the first request after an answer until the next answer, at any node.
+//! Measures outages. Each lasts from the first request after an answer until the next answer, at any node.
 //!
-//! The time in which no client waits does not count at its end. After the first answer since the heal, nothing counts: clients then
-//! repeat only what fails.
+//! If no client was waiting towards the end, that time is subtracted. After the first answer since the heal, nothing
+//! counts: clients then repeat only what fails.
 
 use std::collections::BTreeMap;
 
-use super::attempts::{Attempt, Completion};
+use super::attempts::{Completion, OpenRequest};
 use super::faults::{Moment, RecordedFault};
 use crate::op::Names;
 use crate::outage::Outage;
 
-/// Anything shorter is the time that a request takes, in ns.
+/// The shortest outage, in ns. Anything shorter is the normal latency of a request.
 const SHORTEST_NS: u64 = 50_000_000;
-/// How long a system may need to get over a fault that has ended, at least, in ns.
+/// For at least this long after its end, a fault can still be the cause of an outage, in ns.
 const AFTERMATH_NS: u64 = 1_000_000_000;
-/// How many to keep.
+/// How many outages to keep.
 const KEPT: usize = 10_000;
 
 /// The outages so far.
 #[derive(Debug, Default)]
 pub struct Outages {
-    current: Option<Span>,
-    /// How many of its requests are open.
+    current: Option<OutageSpan>,
+    /// How many requests of the current outage are open.
     waiting: u64,
-    past: Vec<Span>,
+    past: Vec<OutageSpan>,
     is_over: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Span {
+struct OutageSpan {
     from: Moment,
     until_ns: u64,
-    /// Whether a node was down or starting at its beginning.
+    /// Whether a node was down or starting when the outage began.
     lacks_node: bool,
 }
 
 impl Outages {
-    /// Takes a request. `lacks_node` says whether some node is down or starting.
-    pub fn sent(&mut self, attempt: &Attempt, lacks_node: impl FnOnce() -> bool) {
-        if !attempt.is_stream && !self.is_over {
-            let from = attempt.sent;
-            self.current.get_or_insert_with(|| Span { from, until_ns: from.time, lacks_node: lacks_node() });
+    /// Records an invocation. `lacks_node` says whether some node is down or starting.
+    pub fn sent(&mut self, request: &OpenRequest, lacks_node: impl FnOnce() -> bool) {
+        if !request.is_watch && !self.is_over {
+            let from = request.sent;
+            self.current.get_or_insert_with(|| OutageSpan { from, until_ns: from.time, lacks_node: lacks_node() });
             self.waiting += 1;
         }
     }
 
-    /// Takes its end.
-    pub fn take(&mut self, Completion { attempt, at, is_answer, .. }: &Completion, healed: Option<Moment>) {
-        let Some(span) = self.current.as_mut().filter(|_| !attempt.is_stream) else { return };
-        let is_its = attempt.sent.index >= span.from.index;
-        self.waiting = self.waiting.saturating_sub(u64::from(is_its));
+    /// Records a completion.
+    pub fn completed(&mut self, Completion { request, at, is_answer, .. }: &Completion, healed: Option<Moment>) {
+        let Some(span) = self.current.as_mut().filter(|_| !request.is_watch) else { return };
+        let is_in_outage = request.sent.index >= span.from.index;
+        self.waiting = self.waiting.saturating_sub(u64::from(is_in_outage));
         if !is_answer {
-            span.until_ns = if is_its { at.time } else { span.until_ns };
+            span.until_ns = if is_in_outage { at.time } else { span.until_ns };
             return;
         }
-        let idle_ns = if self.waiting > 0 { 0 } else { attempt.sent.time.saturating_sub(span.until_ns) };
+        let idle_ns = if self.waiting > 0 { 0 } else { request.sent.time.saturating_sub(span.until_ns) };
         span.until_ns = at.time - idle_ns;
         if span.length_ns() >= SHORTEST_NS && self.past.len() < KEPT {
             self.past.push(*span);
         }
-        (self.current, self.waiting) = (None, 0);
-        self.is_over = healed.is_some_and(|healed| attempt.sent.index > healed.index);
+        self.current = None;
+        self.waiting = 0;
+        self.is_over = healed.is_some_and(|healed| request.sent.index > healed.index);
     }
 
     /// The longest outage of each fault, and the longest without one; the longest first.
     pub fn attributed(&self, faults: &[RecordedFault], names: &Names) -> Vec<Outage> {
         let unended = self.current.iter().filter(|span| span.length_ns() >= SHORTEST_NS).map(|span| (span, false));
-        let mut all: Vec<(&Span, bool)> = self.past.iter().map(|span| (span, true)).chain(unended).collect();
+        let mut all: Vec<(&OutageSpan, bool)> = self.past.iter().map(|span| (span, true)).chain(unended).collect();
         all.sort_by_key(|(span, _)| std::cmp::Reverse(span.length_ns()));
         let mut longest = BTreeMap::new();
         for (rank, (span, has_ended)) in all.into_iter().enumerate() {
@@ -85,12 +86,13 @@ impl Outages {
     }
 }
 
-impl Span {
+impl OutageSpan {
     fn length_ns(&self) -> u64 {
         self.until_ns - self.from.time
     }
 
-    /// The latest fault that was at work when it began, or else the first one during it. An operator's action is the last resort.
+    /// The latest fault that was at work when the outage began, or else the first one during it. An action is the last
+    /// resort.
     fn cause<'f>(&self, faults: &'f [RecordedFault]) -> Option<&'f RecordedFault> {
         // The first request may have been on its way when the fault came.
         let begin_ns = self.from.time + self.length_ns() / 10;
@@ -101,8 +103,8 @@ impl Span {
         let at_work = |fault: &&RecordedFault| {
             fault.ended.is_none_or(|ended| ended.time >= recently_ns) || self.lacks_node && fault.has_killed
         };
-        let mut suspects = earlier.into_iter().rev().filter(at_work).chain(later);
-        suspects.clone().find(|fault| fault.action.is_none()).or_else(|| suspects.next())
+        let mut candidates = earlier.into_iter().rev().filter(at_work).chain(later);
+        candidates.clone().find(|fault| fault.action.is_none()).or_else(|| candidates.next())
     }
 }
 

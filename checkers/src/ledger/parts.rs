@@ -1,4 +1,5 @@
-//! The service of each key, lock and log: its last success before the heal, and what became of the attempts after it.
+//! Tracks whether each key, lock and log is served again: its last success before the heal, and the outcomes of the
+//! requests after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +7,17 @@ use super::attempts::{Access, Completion, Part};
 use super::faults::Moment;
 use crate::op::{Kind, Node};
 
-/// How many parts to tell apart.
+/// How many keys, locks and logs to track.
 const PARTS_MAX: usize = 100_000;
 /// How many different errors to keep for each.
 const ERRORS_MAX: usize = 3;
 
-/// All parts of a system.
+/// All keys, locks and logs of a system.
 #[derive(Debug, Default)]
 pub struct Parts {
-    /// Whether there were more than it tells apart.
+    /// Whether there were more than [`PARTS_MAX`].
     pub has_dropped: bool,
-    /// What is known of each.
+    /// The state of each key, lock and log.
     pub all: BTreeMap<Part, PartState>,
     /// The first success of a request from after the heal, ns.
     pub back_ns: Option<u64>,
@@ -24,74 +25,74 @@ pub struct Parts {
     pub rewrite: Option<Moment>,
 }
 
-/// One part.
+/// The state of one key, lock or log.
 #[derive(Debug, Default)]
 pub struct PartState {
-    /// Its reads and its writes.
-    accesses: [Service; 2],
+    /// The outcomes of reads and of writes, indexed by [`Access`].
+    accesses: [AccessOutcomes; 2],
     /// For a lock: when the last lease ends that may have been granted, ns.
     leased_until_ns: u64,
 }
 
-/// The reads of a part, or its writes.
+/// The outcomes of the reads, or of the writes, of one key, lock or log.
 #[derive(Debug, Default)]
-pub struct Service {
+pub struct AccessOutcomes {
     /// The last success of a request from before the heal.
     pub last_success: Option<Moment>,
     /// Whether a request from after the heal has succeeded.
     pub is_back: bool,
-    /// Whether one has failed, if only because of a lease.
+    /// Whether a request from after the heal has failed, if only because of a lease.
     pub was_tried: bool,
     /// The failures after the heal that no lease explains.
     pub failures: Option<Failures>,
 }
 
-/// Attempts in vain.
+/// The failed requests after the heal.
 #[derive(Debug)]
 pub struct Failures {
-    /// From when on the part was owed, ns.
+    /// From when on the system had to serve these requests, ns.
     pub owed_ns: u64,
-    /// When the first one was sent, ns.
+    /// When the first failed request was sent, ns.
     pub since_ns: u64,
-    /// The ends of the first one and of the last one, with their errors.
+    /// The completions of the first and the last failed request, with their errors.
     pub first: (Moment, Option<String>),
     pub last: (Moment, Option<String>),
-    /// How many there were.
+    /// How many requests failed.
     pub count: u64,
-    /// Where they went.
+    /// The nodes that received them.
     pub nodes: BTreeSet<Node>,
     /// The first few different errors.
     pub errors: Vec<String>,
 }
 
 impl Parts {
-    /// Takes the end of a request.
-    pub fn take(&mut self, completion: &Completion, healed: Option<Moment>) {
-        let Completion { attempt, at, kind, .. } = completion;
-        let healed = healed.filter(|healed| attempt.sent.index > healed.index);
+    /// Records the completion of a request.
+    pub fn completed(&mut self, completion: &Completion, healed: Option<Moment>) {
+        let Completion { request, at, kind, .. } = completion;
+        let healed = healed.filter(|healed| request.sent.index > healed.index);
         if healed.is_some() && completion.is_success {
             self.back_ns.get_or_insert(at.time);
         }
-        for (part, access) in &attempt.parts {
+        for (part, access) in &request.parts {
             // A transfer may find its account empty, and a request of a description may mean anything.
             let is_served = completion.is_success || completion.is_answer && matches!(part, Part::Requests(_));
             let Some(state) = self.state(part) else { continue };
-            let lease_ns = attempt.lease.as_ref().map_or(0, |(_, lease_ns)| *lease_ns);
+            let lease_ns = request.lease.as_ref().map_or(0, |(_, lease_ns)| *lease_ns);
             // A new leader may begin every lease again.
             let owed_ns = healed.map(|healed| state.leased_until_ns.max(healed.time.saturating_add(lease_ns)));
-            let service = &mut state.accesses[*access as usize];
+            let outcomes = &mut state.accesses[*access as usize];
             match (owed_ns, is_served) {
-                (None, true) => service.last_success = Some(*at),
+                (None, true) => outcomes.last_success = Some(*at),
                 (None, false) => {}
-                (Some(_), true) => service.is_back = true,
-                (Some(owed_ns), false) => service.fail(completion, owed_ns),
+                (Some(_), true) => outcomes.is_back = true,
+                (Some(owed_ns), false) => outcomes.fail(completion, owed_ns),
             }
         }
-        if let Some((lock, lease_ns)) = attempt.lease.as_ref().filter(|_| *kind != Kind::Fail)
+        if let Some((lock, lease_ns)) = request.lease.as_ref().filter(|_| *kind != Kind::Fail)
             && let Some(state) = self.state(lock)
         {
             state.leased_until_ns = state.leased_until_ns.max(at.time.saturating_add(*lease_ns));
-            // It was on its way while the others were refused.
+            // A request from before the heal may have got the lock, which explains why the later ones were refused.
             state.accesses[Access::Write as usize].failures.take_if(|_| healed.is_none());
         }
     }
@@ -107,26 +108,26 @@ impl Parts {
 }
 
 impl PartState {
-    /// Its reads or its writes.
-    pub fn of(&self, access: Access) -> &Service {
+    /// The outcomes of the reads, or of the writes.
+    pub fn of(&self, access: Access) -> &AccessOutcomes {
         &self.accesses[access as usize]
     }
 
-    /// The last success before the heal: of such an access, or else of the other.
+    /// The last success before the heal, preferably of this kind of access.
     pub fn last_success(&self, access: Access) -> Option<Moment> {
-        self.of(access).last_success.or_else(|| self.accesses.iter().find_map(|service| service.last_success))
+        self.of(access).last_success.or_else(|| self.accesses.iter().find_map(|outcomes| outcomes.last_success))
     }
 }
 
-impl Service {
-    fn fail(&mut self, Completion { attempt, at, error, .. }: &Completion, owed_ns: u64) {
+impl AccessOutcomes {
+    fn fail(&mut self, Completion { request, at, error, .. }: &Completion, owed_ns: u64) {
         self.was_tried = true;
-        if attempt.sent.time < owed_ns {
+        if request.sent.time < owed_ns {
             return;
         }
         let failures = self.failures.get_or_insert_with(|| Failures {
             owed_ns,
-            since_ns: attempt.sent.time,
+            since_ns: request.sent.time,
             first: (*at, error.clone()),
             last: (*at, None),
             count: 0,
@@ -135,7 +136,7 @@ impl Service {
         });
         failures.last = (*at, error.clone());
         failures.count += 1;
-        failures.nodes.insert(attempt.node);
+        failures.nodes.insert(request.node);
         let is_new = |error: &String| failures.errors.len() < ERRORS_MAX && !failures.errors.contains(error);
         let new = error.clone().filter(is_new);
         failures.errors.extend(new);

@@ -1,6 +1,8 @@
-//! Payments: the charges that clients requested, the replies, and the final ledger of the payment service.
+//! Records payments: the charges that clients requested, the replies, and the payment service's final list of charges,
+//! which its protocol calls the `ledger`.
 //!
-//! A charge is identified by card and amount. If a customer buys the same thing twice, both charges are counted together.
+//! A charge is identified by card and amount. If a customer buys the same thing twice, both charges are counted
+//! together.
 
 use std::collections::BTreeMap;
 
@@ -24,32 +26,32 @@ pub struct Purchase {
 /// The requests and charges of one purchase.
 #[derive(Clone, Debug, Default)]
 pub struct Account {
-    /// Requests for it.
+    /// How many requests there were for this purchase.
     pub asked: u64,
     /// Requests that were acknowledged.
     pub acknowledged: u64,
-    /// Requests that were acknowledged after the last reading began. It need not show them.
+    /// Requests that were acknowledged after the last read of the charges began, so that it need not show them.
     pub late: u64,
     /// Requests that definitely failed.
     pub failed: u64,
-    /// How often the ledger contains it.
+    /// How often the service's list of charges contains the purchase.
     pub charged: u64,
     /// Whether a fault was in force during a request.
     pub disturbed: bool,
     /// How many faults had begun when the first request was made.
     faults_before: u64,
-    /// The first lines about it.
+    /// The first lines about the purchase.
     pub lines: Vec<PurchaseLine>,
 }
 
 /// A line about a purchase.
 #[derive(Clone, Debug)]
 pub struct PurchaseLine {
-    /// Which line.
+    /// The line of the history.
     pub at: Moment,
-    /// Its author.
+    /// The client or node that the line is from.
     pub who: Author,
-    /// Its content.
+    /// What the line records.
     pub what: LineKind,
 }
 
@@ -73,18 +75,18 @@ pub enum LineKind {
     Failed(u64),
     /// The outcome is unknown.
     Unsure(u64),
-    /// The ledger records it, at this position and with this key.
+    /// The service has recorded the charge, at this position and with this key.
     Charged(u64, Option<String>),
 }
 
-/// A reading of the ledger.
+/// A read of the service's list of charges.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
-    /// Which line.
+    /// The line of the reply.
     pub at: Moment,
     /// The client that read it.
     pub client: u32,
-    /// The node whose ledger it is.
+    /// The node that replied.
     pub server: Node,
 }
 
@@ -93,13 +95,13 @@ pub struct Reading {
 pub struct PaymentLedger {
     /// By purchase.
     pub accounts: BTreeMap<Purchase, Account>,
-    /// The last reading of the ledger.
+    /// The last read of the list of charges.
     pub reading: Option<Reading>,
-    /// By client: the line of its request for the ledger.
-    seeking: BTreeMap<u32, u64>,
-    /// By client: the first parts of the ledger that it is reading.
+    /// By client: the line of its request for the list of charges.
+    open_reads: BTreeMap<u32, u64>,
+    /// By client: the first parts of the list that it is reading.
     parts: BTreeMap<u32, Vec<Purchase>>,
-    /// Charges acknowledged since the first request for the ledger, with their lines.
+    /// Charges acknowledged since the first request for the list, with their lines.
     late: Vec<(Purchase, u64)>,
 }
 
@@ -117,10 +119,10 @@ impl Account {
 }
 
 impl PaymentLedger {
-    /// Takes a client's request for a charge, or its reply, with the current state of faults.
+    /// Records a client's request for a charge, or its reply, with the current state of faults.
     pub fn request(&mut self, kind: Kind, at: Moment, who: Author, value: &Value, fault_state: FaultState) {
         let Some((purchase, number)) = purchase(value).zip(value.get("charge").and_then(Value::as_u64)) else { return };
-        if kind == Kind::Ok && (self.reading.is_some() || !self.seeking.is_empty()) {
+        if kind == Kind::Ok && (self.reading.is_some() || !self.open_reads.is_empty()) {
             self.late.push((purchase.clone(), at.index));
         }
         let account = self.accounts.entry(purchase).or_default();
@@ -147,7 +149,7 @@ impl PaymentLedger {
         account.note(PurchaseLine { at, who, what });
     }
 
-    /// The server reported a charge. A repeated report after a restart is not a second charge.
+    /// Records a server's report of a charge. A repeated report after a restart is not a second charge.
     pub fn charged(&mut self, at: Moment, server: Node, value: &Value) {
         let Some(purchase) = purchase(value) else { return };
         let position = value.get("pos").and_then(Value::as_u64).unwrap_or_default();
@@ -159,20 +161,20 @@ impl PaymentLedger {
         }
     }
 
-    /// A client requests the ledger.
-    pub fn seeks(&mut self, at: Moment, client: u32) {
-        self.seeking.insert(client, at.index);
+    /// Records a client's request for the list of charges.
+    pub fn request_charges(&mut self, at: Moment, client: u32) {
+        self.open_reads.insert(client, at.index);
     }
 
-    /// A client has read a part of the ledger, and more will follow.
+    /// Records a part of the list of charges, after which more will follow.
     pub fn read_part(&mut self, client: u32, records: &[Value]) {
         self.parts.entry(client).or_default().extend(records.iter().filter_map(purchase));
     }
 
-    /// A client has read the ledger; only the last reading counts.
+    /// Records the reply with the list of charges. Only the last read counts.
     pub fn read(&mut self, reading: Reading, records: &[Value]) {
         self.accounts.values_mut().for_each(|account| (account.charged, account.late) = (0, 0));
-        let asked = self.seeking.remove(&reading.client).unwrap_or(reading.at.index);
+        let asked = self.open_reads.remove(&reading.client).unwrap_or(reading.at.index);
         for (purchase, _) in self.late.iter().filter(|(_, at)| *at > asked) {
             self.accounts.entry(purchase.clone()).or_default().late += 1;
         }

@@ -1,6 +1,7 @@
-//! Reads of a whole node, during the run and at the end.
+//! Records the reads of a node's whole content, during the run and at the end.
 //!
-//! The last read of each node shows its final content. If the history has a `heal`, only reads that began after it count.
+//! The last read of each node shows its final content. If the history has a `heal`, only reads that began after it
+//! count.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use super::requests::RecordedRequest;
 use crate::op::{Kind, Node};
 use crate::text::excerpt;
 
-/// The largest whole number that is exact in every JSON reader.
+/// The largest integer that is exact in every JSON reader.
 const EXACT: f64 = (1_u64 << 53) as f64;
 
 /// The content of a node, as a client read it.
@@ -24,7 +25,7 @@ pub struct Read {
     pub answer: RecordedReply,
     /// The line of the request.
     pub asked: u64,
-    /// Its time, ns.
+    /// The time of the request, ns.
     pub asked_ns: u64,
     /// What was read.
     pub found: ReadValue,
@@ -37,7 +38,7 @@ pub struct Read {
 pub enum ReadValue {
     /// A list of elements.
     Elements(Vec<Id>),
-    /// A whole number.
+    /// An integer.
     Number(i64),
     /// Something else, as JSON.
     Other(String),
@@ -70,7 +71,7 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// All faults are lifted. Earlier reads do not show the final content.
+    /// Records the heal. Earlier reads do not show the final content.
     pub fn healed(&mut self, at: u64) {
         if self.healed.is_none() {
             self.healed = Some(at);
@@ -83,14 +84,14 @@ impl Reads {
         self.healed.is_none_or(|healed| asked > healed)
     }
 
-    /// A client has read a part of a node's content, and more will follow.
+    /// Records a part of a node's content, after which more will follow.
     pub fn read_part(&mut self, client: u32, list: &[Value]) {
         let read = list.iter().filter_map(|value| self.elements.read(value));
         self.parts.entry(client).or_default().extend(read);
     }
 
-    /// A client's read of a whole node ended.
-    pub fn take(&mut self, request: &RecordedRequest, value: &Value) {
+    /// Records a client's read, or its reply.
+    pub fn record(&mut self, request: &RecordedRequest, value: &Value) {
         let before = self.parts.remove(&request.client);
         let asked = request.asked.index;
         match request.kind {
@@ -130,7 +131,7 @@ impl Reads {
     }
 }
 
-/// The value as a whole number, however it is written.
+/// The value as an integer, even if it is written like `3.0`.
 pub fn whole(value: &Value) -> Option<i64> {
     let written_otherwise = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT);
     value.as_i64().or_else(|| written_otherwise().map(|number| number as i64))

@@ -1,9 +1,10 @@
-//! Which nodes left each kind of request without an answer before the heal, and why. This explains a run that tested too little.
+//! Records which nodes left each kind of request without an answer before the heal, and why. This explains a run that
+//! tested too little.
 
 use std::collections::BTreeMap;
 
 use super::bits::Bits;
-use super::service::Reply;
+use super::reply::Reply;
 use crate::op::Node;
 
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ impl Refusals {
     }
 
     /// Whether only nodes that accepted no write at all have refused this kind, as followers do.
-    pub fn are_only_of_idle_nodes(&self, kind: usize) -> bool {
+    pub fn are_only_at_non_writers(&self, kind: usize) -> bool {
         self.refusing.get(&kind).is_some_and(|nodes| !nodes.iter().any(|node| self.writing.contains(node.at())))
     }
 }

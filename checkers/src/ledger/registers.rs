@@ -1,4 +1,4 @@
-//! Operations on registers, key by key, with their replies.
+//! Records the operations on registers, key by key, with their replies.
 //!
 //! An operation takes 56 bytes. Values are numbers; other values (a string, a negative number) are mapped to numbers.
 
@@ -13,7 +13,7 @@ use crate::linearizability::operation::NEVER;
 use crate::op::{Kind, NULL, Node};
 
 /// Numbers from here on represent other values. No number in a history is this large.
-const WORDS: u64 = 1 << 60;
+const FIRST_INTERNED: u64 = 1 << 60;
 
 /// An access to a register. In a read without a reply the value means nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,14 +28,15 @@ pub enum Access {
     Append(u64),
     /// The register held a different value: a refused compare-and-set, or a read that did not find this value.
     Differs(u64),
-    /// A refused request to make it this value; nothing happened.
+    /// A write of this value was refused, and had no effect.
     Refused(u64),
     /// Nothing happened.
     Nothing,
 }
 
 impl Access {
-    /// The access of a client's op; `field` has the fields of its value. `None` if one is missing, or if `f` is no access.
+    /// The access of a client's op; `field` has the fields of its value. `None` if one is missing, or if `f` is no
+    /// access.
     pub fn of(f: &str, mut field: impl FnMut(&'static str) -> Option<u64>) -> Option<Self> {
         Some(match f {
             "read" => Self::Read(field("value").unwrap_or(NULL)),
@@ -53,9 +54,9 @@ impl Access {
 pub struct RegisterRequest {
     /// The access, with its result.
     pub access: Access,
-    /// Its call, as a position among the calls and returns of the register.
+    /// The position of the operation's call among the calls and returns of the register.
     pub call: u32,
-    /// Its return; [`NEVER`] if it is unknown whether it took effect.
+    /// The position of the operation's return; [`NEVER`] if it is unknown whether it took effect.
     pub end: u32,
     /// The client.
     pub client: u32,
@@ -70,12 +71,12 @@ pub struct RegisterRequest {
 /// All operations on one register.
 #[derive(Debug, Default)]
 pub struct RegisterHistory {
-    /// Its key.
+    /// The register's key.
     pub key: u64,
     /// The operations, in the order of their calls.
     pub requests: Vec<RegisterRequest>,
     /// How many calls and returns there were.
-    places: u32,
+    positions: u32,
 }
 
 /// All registers.
@@ -85,17 +86,17 @@ pub struct RegisterLedger {
     pub all: Vec<RegisterHistory>,
     /// What a refusal reveals.
     pub refusals: Refusals,
-    /// Their initial value.
+    /// The initial value of each register.
     pub initially: Option<u64>,
     by_key: BTreeMap<u64, usize>,
     /// By client: the register and position of its open operation.
     open: BTreeMap<u32, (usize, usize)>,
-    words: Vec<Value>,
-    by_word: BTreeMap<String, u64>,
+    interned: Vec<Value>,
+    by_text: BTreeMap<String, u64>,
 }
 
 impl RegisterLedger {
-    /// Takes the settings in the header.
+    /// Reads the settings from the header.
     pub fn begin(&mut self, header: Option<&Header>) {
         self.refusals = header.map(|header| header.refusals).unwrap_or_default();
         self.initially = header.and_then(|header| header.initially.as_ref()).map(|value| self.number(value));
@@ -105,15 +106,15 @@ impl RegisterLedger {
     pub fn number(&mut self, value: &Value) -> u64 {
         match value {
             Value::Null => return NULL,
-            Value::Number(number) if number.as_u64().is_some_and(|number| number < WORDS) => {
+            Value::Number(number) if number.as_u64().is_some_and(|number| number < FIRST_INTERNED) => {
                 return number.as_u64().unwrap_or_default();
             }
             _ => {}
         }
-        let words = &mut self.words;
-        *self.by_word.entry(identity(value)).or_insert_with(|| {
-            words.push(value.clone());
-            WORDS + words.len() as u64 - 1
+        let interned = &mut self.interned;
+        *self.by_text.entry(identity(value)).or_insert_with(|| {
+            interned.push(value.clone());
+            FIRST_INTERNED + interned.len() as u64 - 1
         })
     }
 
@@ -134,28 +135,30 @@ impl RegisterLedger {
     pub fn value(&self, number: u64) -> Value {
         match number {
             NULL => Value::Null,
-            WORDS.. => self.words[(number - WORDS) as usize].clone(),
+            FIRST_INTERNED.. => self.interned[(number - FIRST_INTERNED) as usize].clone(),
             _ => Value::from(number),
         }
     }
 
-    /// A client starts an operation on the register with this key. If it had another one open, the outcome of that stays unknown.
+    /// Records the invocation of an operation on the register with this key. If the client had another one open, the
+    /// outcome of that stays unknown.
     pub fn asked(&mut self, at: Moment, client: u32, node: Node, key: u64, access: Access) {
         let all = &mut self.all;
         let register = *self.by_key.entry(key).or_insert_with(|| {
             all.push(RegisterHistory { key, ..RegisterHistory::default() });
             all.len() - 1
         });
-        let RegisterHistory { requests, places, .. } = &mut self.all[register];
+        let RegisterHistory { requests, positions, .. } = &mut self.all[register];
         self.open.insert(client, (register, requests.len()));
-        requests.push(RegisterRequest { access, call: *places, end: NEVER, client, node, asked: at, answered: at });
-        *places += 1;
+        requests.push(RegisterRequest { access, call: *positions, end: NEVER, client, node, asked: at, answered: at });
+        *positions += 1;
     }
 
-    /// A client's operation has completed. Returns when it started. A reply without a request is ignored.
+    /// Records the completion of a client's operation, and returns its invocation. A reply without a request is
+    /// ignored.
     pub fn ended(&mut self, at: Moment, client: u32, kind: Kind, answer: Access) -> Option<Moment> {
         let (register, request) = self.open.remove(&client)?;
-        let RegisterHistory { requests, places, .. } = &mut self.all[register];
+        let RegisterHistory { requests, positions, .. } = &mut self.all[register];
         let request = &mut requests[request];
         request.answered = at;
         request.access = match (kind, request.access, answer) {
@@ -174,8 +177,8 @@ impl RegisterLedger {
             (Kind::Fail, ..) => Access::Nothing,
             (Kind::Info | Kind::Invoke, ..) => return Some(request.asked),
         };
-        request.end = *places;
-        *places += 1;
+        request.end = *positions;
+        *positions += 1;
         Some(request.asked)
     }
 }
@@ -188,11 +191,11 @@ impl RegisterHistory {
     }
 
     /// The line of the call or return at this position.
-    pub fn line(&self, place: u32) -> Moment {
-        match self.request(place) {
+    pub fn line(&self, position: u32) -> Moment {
+        match self.request(position) {
             Some(request) => request.asked,
             None => {
-                let ended = self.requests.iter().find(|request| request.end == place);
+                let ended = self.requests.iter().find(|request| request.end == position);
                 ended.expect("each place is a call or a return").answered
             }
         }

@@ -7,29 +7,29 @@ use crate::op::Node;
 /// One node of a replicated system.
 #[derive(Debug, Default)]
 pub struct ReplicaHistory {
-    /// Its log.
+    /// The node's replicated log.
     pub log: ReplicatedLog,
-    /// Its current term, if this life has reported one.
+    /// The node's current term, if this incarnation has reported one.
     pub term: Option<u64>,
-    /// The highest term that it entered or voted in.
+    /// The highest term that the node entered or voted in.
     pub highest: Option<u64>,
-    /// The term that this life leads, if any.
+    /// The term that this incarnation leads, if any.
     pub leads: Option<u64>,
-    /// The commit index of this life.
+    /// The commit index of this incarnation.
     pub committed: u64,
 }
 
-/// All of them.
+/// The terms and logs of all nodes.
 #[derive(Debug, Default)]
 pub struct Replicas {
     replicas: Vec<ReplicaHistory>,
-    silent: ReplicaHistory,
+    empty: ReplicaHistory,
 }
 
 impl Replicas {
-    /// A node. Without any reports it has an empty log.
+    /// The state of a node. Without any reports, it has an empty log.
     pub fn get(&self, node: Node) -> &ReplicaHistory {
-        self.replicas.get(node.at()).unwrap_or(&self.silent)
+        self.replicas.get(node.at()).unwrap_or(&self.empty)
     }
 
     /// All nodes that have reported anything or restarted, and perhaps others.
@@ -37,8 +37,8 @@ impl Replicas {
         (0..self.replicas.len()).map(|at| Node(at as u16))
     }
 
-    /// Takes a node's report, after the checkers have seen it.
-    pub fn take(&mut self, node: Node, what: &ReportContent) {
+    /// Applies a node's report, after the checkers have seen it.
+    pub fn record(&mut self, node: Node, what: &ReportContent) {
         let replica = self.get_mut(node);
         match *what {
             ReportContent::Leads(term) => (replica.term, replica.leads) = (Some(term), Some(term)),
@@ -60,13 +60,14 @@ impl Replicas {
         }
     }
 
-    /// A later life of a node begins.
+    /// Records that a node has restarted.
     pub fn restarted(&mut self, node: Node) {
         let replica = self.get_mut(node);
         replica.log.restarted();
         // The node may have stored a later term and crashed before it reported that.
         replica.term = None;
-        (replica.leads, replica.committed) = (None, 0);
+        replica.leads = None;
+        replica.committed = 0;
     }
 
     fn get_mut(&mut self, node: Node) -> &mut ReplicaHistory {
@@ -79,6 +80,7 @@ impl Replicas {
 
 impl ReplicaHistory {
     fn now_in(&mut self, term: u64, leads: Option<u64>) {
-        (self.term, self.leads) = (Some(term), leads);
+        self.term = Some(term);
+        self.leads = leads;
     }
 }

@@ -1,27 +1,28 @@
 //! A node's replicated log, rebuilt from its reports: the entry at each index, now and at earlier moments.
 //!
-//! A restarted node may have written entries that it never reported, and its last reports may be lost. So after a restart its
-//! log is unknown until it reports the end of the log: its last entry, with the hash of everything up to it, or that the log is
-//! empty. Removed entries are kept, because at the end we check what a leader's log held when it was elected.
+//! A restarted node may have written entries that it never reported, and its last reports may be lost. So after a
+//! restart its log is unknown until it reports the end of the log: its last entry, with the hash of everything up to
+//! it, or that the log is empty. Removed entries are kept, because at the end we check what a leader's log held when it
+//! was elected.
 
 use std::ops::RangeInclusive;
 
 /// An entry of a log, as a node reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// From 1.
+    /// The entry's index, from 1.
     pub index: u64,
-    /// The term that created it.
+    /// The term in which the entry was created.
     pub term: u64,
     /// The hash of all entries from the first to this one.
     pub hash: u64,
 }
 
-/// A moment in the life of a log.
+/// Identifies a log as it was at some moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogVersion {
     /// How many times entries had been removed by then.
-    cuts: usize,
+    truncations: usize,
     /// The last index at that time, if known.
     pub end: Option<u64>,
 }
@@ -35,12 +36,12 @@ pub struct ReplicatedLog {
     entries: Vec<(u64, u64)>,
     /// The last index; `None` after a restart until the node reports it.
     end: Option<u64>,
-    cuts: Vec<Cut>,
+    truncations: Vec<Truncation>,
 }
 
 /// Entries that were removed together: all from this index on.
 #[derive(Debug)]
-struct Cut {
+struct Truncation {
     from: u64,
     /// The index of the first known entry among them.
     first: u64,
@@ -49,7 +50,7 @@ struct Cut {
 
 impl Default for ReplicatedLog {
     fn default() -> Self {
-        Self { first: 1, entries: Vec::new(), end: Some(0), cuts: Vec::new() }
+        Self { first: 1, entries: Vec::new(), end: Some(0), truncations: Vec::new() }
     }
 }
 
@@ -72,73 +73,73 @@ impl ReplicatedLog {
         (first..=last).map_while(|index| self.known(index))
     }
 
-    /// The node appended this entry, which is now its last one.
+    /// Appends an entry, which is now the last one.
     pub fn append(&mut self, entry: Entry) {
         let is_known = self.known(entry.index) == Some(entry);
         if self.end.is_none() && !is_known {
-            // The entries before it may differ from those that an earlier life reported.
-            self.cut(self.first);
+            // The entries before it may differ from those that an earlier incarnation reported.
+            self.remove_from(self.first);
         }
-        self.cut(entry.index);
+        self.remove_from(entry.index);
         if entry.index.checked_sub(self.first) != Some(self.entries.len() as u64) {
-            self.cut(self.first);
+            self.remove_from(self.first);
             self.first = entry.index;
         }
         self.entries.push((entry.term, entry.hash));
         self.end = Some(entry.index);
     }
 
-    /// The node removed all entries from this index on.
+    /// Removes all entries from this index on.
     pub fn truncate(&mut self, from: u64) {
-        self.cut(if self.end.is_none() { self.first } else { from });
+        self.remove_from(if self.end.is_none() { self.first } else { from });
         let before = from.saturating_sub(1);
         self.end = Some(self.end.map_or(before, |end| end.min(before)));
     }
 
-    /// A snapshot replaces the entries up to this one. If the log has this entry, the later entries stay; otherwise the
-    /// whole log is replaced.
+    /// Replaces the entries up to this one by a snapshot. If the log has this entry, the later entries stay; otherwise
+    /// the whole log is replaced.
     pub fn snapshot(&mut self, entry: Entry) {
         let known = self.known(entry.index);
         let is_within_what_is_unknown = known.is_none() && self.end >= Some(entry.index);
         if is_within_what_is_unknown || known == Some(entry) {
             return;
         }
-        self.cut(self.first.min(entry.index));
+        self.remove_from(self.first.min(entry.index));
         self.first = entry.index;
         self.entries.push((entry.term, entry.hash));
         self.end = self.end.map(|_| entry.index);
     }
 
-    /// A later life begins.
+    /// Records a restart, after which the end of the log is unknown.
     pub fn restarted(&mut self) {
         self.end = None;
     }
 
     /// The log as it is now.
     pub fn version(&self) -> LogVersion {
-        LogVersion { cuts: self.cuts.len(), end: self.end }
+        LogVersion { truncations: self.truncations.len(), end: self.end }
     }
 
     /// The entry at an index in this version, if known.
     pub fn entry_in(&self, version: LogVersion, index: u64) -> Option<Entry> {
         version.end.filter(|end| index <= *end)?;
-        let later = self.cuts[version.cuts..].iter().find(|cut| cut.from <= index);
-        later.map_or_else(|| self.known(index), |cut| nth(cut.first, &cut.entries, index))
+        let later = self.truncations[version.truncations..].iter().find(|truncation| truncation.from <= index);
+        later.map_or_else(|| self.known(index), |truncation| nth(truncation.first, &truncation.entries, index))
     }
 
     fn known(&self, index: u64) -> Option<Entry> {
         nth(self.first, &self.entries, index)
     }
 
-    /// Removes all entries from this index on.
-    fn cut(&mut self, from: u64) {
+    /// Moves all entries from this index on to the record of removed entries.
+    fn remove_from(&mut self, from: u64) {
         let known = self.entries.len();
         let stay = usize::try_from(from.saturating_sub(self.first)).map_or(known, |stay| stay.min(known));
         // Unknown entries are removed too: they may become known later, but were not known then. If the end is unknown,
         // anything may be there.
         if stay < known || from < self.first || self.end.is_none_or(|end| end >= from) {
             let entries = self.entries.split_off(stay);
-            self.cuts.push(Cut { from, first: from.max(self.first), entries });
+            self.truncations.push(Truncation { from, first: from.max(self.first), entries });
         }
     }
 }
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_life_never_told_stays_unknown_of_it() {
+    fn what_an_earlier_incarnation_never_reported_stays_unknown() {
         let mut log = ReplicatedLog::default();
         log.restarted();
         log.truncate(3);
@@ -209,20 +210,20 @@ mod tests {
 
     #[test]
     fn after_a_start_nothing_is_known_until_the_log_says_where_it_ends() {
-        let lived = || {
+        let restarted_log = || {
             let mut log = ReplicatedLog::default();
             (1..=3).for_each(|index| log.append(entry(index, index)));
             log.restarted();
             log
         };
-        assert_eq!((lived().end(), lived().entry(2)), (None, None));
-        let mut same = lived();
+        assert_eq!((restarted_log().end(), restarted_log().entry(2)), (None, None));
+        let mut same = restarted_log();
         same.append(entry(3, 3));
         assert_eq!((same.end(), same.entry(2)), (Some(3), Some(entry(2, 2))));
-        let mut other = lived();
+        let mut other = restarted_log();
         other.append(entry(4, 4));
         assert_eq!((other.end(), other.entry(3), other.entry(4)), (Some(4), None, Some(entry(4, 4))));
-        let mut empty = lived();
+        let mut empty = restarted_log();
         empty.truncate(1);
         assert_eq!((empty.end(), empty.entry(1)), (Some(0), None));
     }

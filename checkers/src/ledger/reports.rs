@@ -1,8 +1,7 @@
 //! The events of a node other than its broadcasts and deliveries: elections, changes to its replicated log, exits and
-//! misbehaviour. The pass over the history parses each such line into a [`NodeReport`] and hands it to the checkers.
+//! misbehaviour. The judge parses each such line into a [`NodeReport`] and hands it to the checkers.
 //!
-//! Terms, votes and entries are as in Raft. A *delivery log* is the numbered sequence of messages that a node has
-//! delivered across its restarts.
+//! Terms, votes and entries are as in Raft.
 
 use super::faults::Moment;
 use super::nodes::ExitCause;
@@ -103,7 +102,7 @@ pub enum ReportContent {
     Nonsense(String),
 }
 
-/// An error in a delivery log.
+/// An error in a node's [delivery log](super::delivery_log).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogError {
     /// A position had a different message before.

@@ -1,4 +1,4 @@
-//! Requests of clients: when each was sent, and how many of each kind succeeded.
+//! Pairs clients' invocations with their completions, and counts how many requests of each kind succeeded.
 
 use std::collections::BTreeMap;
 
@@ -12,56 +12,56 @@ pub const NEVER: u64 = u64::MAX;
 /// How many kinds of requests to count.
 const KINDS: usize = 64;
 
-/// A client's request, or its completion.
+/// One op of a client's request: its invocation or its completion.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordedRequest {
-    /// Its type.
+    /// The type of this op.
     pub kind: Kind,
-    /// When it was sent.
+    /// The line of the request's invocation.
     pub asked: Moment,
-    /// The current line.
+    /// The line of this op.
     pub at: Moment,
     /// The client.
     pub client: u32,
     /// The node; [`Node::UNNAMED`] if the history does not say.
     pub node: Node,
-    /// Whether it was sent after the heal. Never in a history without one.
+    /// Whether the request was sent after the heal. False in a history without one.
     pub is_after_heal: bool,
 }
 
-/// Where a type of request counts.
+/// The statistics in which a type of request counts.
 #[derive(Clone, Copy, Debug)]
 pub struct Counting {
-    /// Among the open requests. Otherwise each of its lines stands for itself.
+    /// Whether a completion is paired with its invocation. Otherwise each of its lines stands for itself.
     pub is_paired: bool,
-    /// In the counts of the verdict.
+    /// Whether the request counts in the totals of the verdict.
     pub in_verdict: bool,
-    /// In the statistics of each kind.
+    /// Whether the request counts in the statistics of each kind.
     pub by_kind: bool,
-    /// In the times of recovery, which know it by this number.
+    /// How the request is identified, if it counts for the recovery times.
     pub recovery: Option<Number>,
 }
 
-/// The number of a request.
+/// Where the number comes from that identifies a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Number {
-    /// The line of its invocation.
+    /// The line of the request's invocation.
     Line,
-    /// This field of its value.
+    /// This field of the request's value.
     Field(&'static str),
 }
 
 impl Counting {
-    /// Everywhere.
+    /// A request that counts in all statistics.
     pub const FULLY: Self = Self { is_paired: true, in_verdict: true, by_kind: true, recovery: Some(Number::Line) };
 }
 
 /// How many requests of a kind there were.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Count {
-    /// Sent.
+    /// How many were sent.
     pub asked: u64,
-    /// Completed with `ok`.
+    /// How many completed with `ok`.
     pub ok: u64,
 }
 
@@ -88,13 +88,13 @@ impl RequestLedger {
         }
     }
 
-    /// All faults are lifted in this line.
+    /// Records the line of the heal.
     pub fn heal(&mut self, at: u64) {
         self.healed.get_or_insert(at);
     }
 
     /// Finds the request that this line completes. A reply without a request counts as its own request.
-    pub fn take(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> RecordedRequest {
+    pub fn pair(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> RecordedRequest {
         let (asked, node) = match kind {
             Kind::Invoke => {
                 self.open.insert(client, (at, node));

@@ -1,4 +1,4 @@
-//! The resources that locks guard: what clients loaded, and what they stored on that basis.
+//! Records the resources that locks guard: what clients loaded, and what they stored on that basis.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub struct Load {
     pub node: Node,
     /// The resource.
     pub key: Id,
-    /// Its value; `None` for null, the first one.
+    /// The loaded value; `None` for null, the initial one.
     pub value: Option<Id>,
 }
 
@@ -49,10 +49,11 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Takes a client's load, or its reply.
+    /// Records a client's load, or its reply.
     pub fn load(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Ok {
-            let (key, loaded) = (self.values.place(&value["key"]), &value["value"]);
+            let key = self.values.place(&value["key"]);
+            let loaded = &value["value"];
             let value = (!loaded.is_null()).then(|| self.values.place(loaded));
             let load = Load { line: request.at.index, node: request.node, key, value };
             self.loads.push(load);
@@ -60,10 +61,11 @@ impl Resources {
         }
     }
 
-    /// Takes a client's store, or its reply.
+    /// Records a client's store, or its reply.
     pub fn store(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Invoke {
-            let (key, value) = (self.values.place(&value["key"]), self.values.place(&value["value"]));
+            let key = self.values.place(&value["key"]);
+            let value = self.values.place(&value["value"]);
             let base = self.bases.remove(&(request.client, key));
             self.stores.insert(request.at.index, Store { request: *request, key, value, base });
         } else if let Some(store) = self.stores.get_mut(&request.asked.index) {

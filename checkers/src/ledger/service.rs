@@ -1,4 +1,4 @@
-//! The service that clients got: how many requests of each kind were answered, before and after the heal.
+//! Counts how many requests of each kind were answered: before the first fault, under faults, and after the heal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::faults::Moment;
 use super::refusals::Refusals;
+use super::reply::Reply;
 use crate::linearizability::hashing::NumberMap;
 use crate::op::{ERROR_CODE, Event, Kind, Names, Node, Op};
 
@@ -37,28 +38,18 @@ const KINDS: [&str; 24] = [
     "generate",
 ];
 const READS: usize = 6;
-/// How many kinds to tell apart.
+/// How many kinds of requests to distinguish.
 const KINDS_MAX: usize = 256;
 
-/// What became of some requests.
+/// The outcomes of some requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Replies {
-    /// Sent.
+    /// How many were sent.
     pub asked: u64,
-    /// Succeeded, or refused because of the data: a failed comparison, a conflict, a held lock.
+    /// How many got an answer, as in [`Reply::is_answer`].
     pub answered: u64,
-    /// Succeeded. A read that finds no such key has.
+    /// How many succeeded, as in [`Reply::is_success`].
     pub succeeded: u64,
-}
-
-/// What a reply is worth. [`Replies`] counts the same.
-#[derive(Clone, Copy, Debug)]
-pub struct Reply {
-    pub is_answer: bool,
-    pub is_success: bool,
-    pub is_write: bool,
-    /// The position of the request's kind.
-    pub kind: usize,
 }
 
 /// The replies to each kind of request.
@@ -68,15 +59,15 @@ pub struct ByKind(Vec<(RequestKind, Replies)>);
 /// A kind of request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestKind {
-    /// The `f` of its ops.
+    /// The `f` of the request's ops.
     pub f: String,
-    /// Whether it changes nothing.
+    /// Whether the request changes nothing.
     pub only_reads: bool,
 }
 
 /// The replies to each kind in each [`Period`]: first [`KINDS`], then the kinds that checkers want, as they occur.
 #[derive(Debug)]
-struct Kinds(Vec<(RequestKind, [Replies; 3])>);
+struct RepliesByKind(Vec<(RequestKind, [Replies; 3])>);
 
 /// The part of a run in which a request was sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,13 +75,13 @@ pub enum Period {
     /// Before the first fault.
     #[default]
     Calm,
-    /// From then until the heal.
+    /// From the first fault until the heal.
     Faulty,
     /// After the heal.
     Healed,
 }
 
-/// The service in a whole history.
+/// The service that clients got in a whole history.
 #[derive(Debug, Default)]
 pub struct Service {
     /// The line of the heal.
@@ -107,7 +98,7 @@ pub struct Service {
     pub unread: BTreeSet<u32>,
     /// The times in which the harness or a node waited for a processor: from and to, ns.
     pub late: Vec<(u64, u64)>,
-    /// A final request of a description's own workload that no node answered, in words.
+    /// A final request of a description's custom workload that no node answered, in words.
     pub unanswered_final: Option<String>,
     /// The running nodes whose `ready` command failed after the heal, each with the reason.
     pub failed_checks: Vec<(Node, String)>,
@@ -125,7 +116,7 @@ pub struct Service {
     pub maybe_silent: Vec<Node>,
     /// The nodes that served a read before the first fault.
     pub read_in_calm: BTreeSet<Node>,
-    /// Those that served one from then until the heal.
+    /// The nodes that served a read between the first fault and the heal.
     pub read_under_faults: BTreeSet<Node>,
     /// The node that last served a read after the heal, and how often that has changed.
     pub last_reader: Option<Node>,
@@ -133,7 +124,7 @@ pub struct Service {
     /// The nodes that got a read after the heal, and whether they served any.
     pub read_after_heal: BTreeMap<Node, bool>,
     pub refusals: Refusals,
-    kinds: Kinds,
+    kinds: RepliesByKind,
     now: Period,
     /// By client: the kind of its open request, and when it was sent.
     open: NumberMap<(usize, Period)>,
@@ -145,8 +136,8 @@ impl Service {
         ByKind(self.kinds.0.iter().map(|(kind, replies)| (kind.clone(), replies[period as usize])).collect())
     }
 
-    /// How many of these requests show that the system serves. A description's own writes may all be refused for good reasons, as
-    /// when nothing is left to sell.
+    /// How many of these requests show that the system serves. A description's custom writes may all be refused for
+    /// good reasons, as when nothing is left to sell.
     pub fn served(&self, replies: Replies) -> u64 {
         if self.has_own_requests { replies.answered } else { replies.succeeded }
     }
@@ -166,14 +157,14 @@ impl Service {
         self.open.get(&client).is_some_and(|(kind, _)| self.refusals.error(*kind).is_none())
     }
 
-    /// A fault begins.
+    /// Records that a fault has begun.
     pub fn disturbed(&mut self) {
         if self.now == Period::Calm {
             self.now = Period::Faulty;
         }
     }
 
-    /// All faults are lifted.
+    /// Records a heal.
     pub fn heal(&mut self, at: Moment) {
         self.healed.get_or_insert(at);
         self.now = Period::Healed;
@@ -187,7 +178,7 @@ impl Service {
         self.returned.or(self.healed)
     }
 
-    /// A client sends a request that is not of a kind that every history may have.
+    /// Records the invocation of a request whose kind is not one of [`KINDS`].
     pub fn asked(&mut self, client: u32, f: &str, only_reads: bool) {
         if KINDS.contains(&f) && !self.has_own_requests {
             return;
@@ -214,8 +205,8 @@ impl Service {
         overlaps.fold(0, u64::saturating_add)
     }
 
-    /// Takes a client's op. Returns what it is worth, if it ends a request.
-    pub fn take(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
+    /// Records a client's op. If it completes a request, returns its classification.
+    pub fn record(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
         if op.kind == Kind::Invoke {
             if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_own_requests) {
                 self.open(client, kind);
@@ -253,37 +244,37 @@ impl Service {
 }
 
 impl ByKind {
-    /// Each kind.
+    /// Each kind with its replies.
     pub fn iter(&self) -> impl Iterator<Item = (&RequestKind, Replies)> {
         self.0.iter().map(|(kind, replies)| (kind, *replies))
     }
 
-    /// All requests.
+    /// The replies to all requests.
     pub fn all(&self) -> Replies {
         self.sum(|_| true)
     }
 
-    /// The requests that change nothing.
+    /// The replies to the requests that change nothing.
     pub fn reads(&self) -> Replies {
         self.sum(|kind| kind.only_reads)
     }
 
-    /// All others.
+    /// The replies to the requests that change something.
     pub fn writes(&self) -> Replies {
         self.sum(|kind| !kind.only_reads)
     }
 
-    /// These and those of another period.
+    /// The sum of these replies and those of another period.
     pub fn and(&self, other: &Self) -> Self {
         Self(self.0.iter().zip(&other.0).map(|((kind, these), (_, those))| (kind.clone(), these.and(*those))).collect())
     }
 
-    /// All but some kinds.
+    /// These replies without some kinds.
     pub fn without(&self, is_left_out: impl Fn(&str) -> bool) -> Self {
         Self(self.0.iter().filter(|(kind, _)| !is_left_out(&kind.f)).cloned().collect())
     }
 
-    /// A kind in a sentence. Requests with the same `f` may read or write, as transactions do.
+    /// The name of a kind for a sentence. Requests with the same `f` may read or write, as transactions do.
     pub fn name(&self, kind: &RequestKind) -> String {
         let is_mixed = self.iter().any(|(other, of)| other.f == kind.f && other != kind && of.asked > 0);
         match (is_mixed, kind.only_reads) {
@@ -308,7 +299,7 @@ impl Replies {
     }
 }
 
-impl Default for Kinds {
+impl Default for RepliesByKind {
     fn default() -> Self {
         let kind = |(at, f): (usize, &str)| RequestKind { f: f.to_owned(), only_reads: at < READS };
         Self(KINDS.into_iter().enumerate().map(|named| (kind(named), Default::default())).collect())

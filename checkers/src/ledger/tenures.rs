@@ -1,4 +1,5 @@
-//! Who led when, who did a leader's work, and who followed whom. The times are those at which the lines arrived.
+//! Records who led when, who did a leader's work, and who followed whom. The times are those at which the lines
+//! arrived.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,9 +16,10 @@ pub struct Tenures {
     pub all: Vec<Tenure>,
     pub shifts: Vec<Shift>,
     pub followings: Vec<Following>,
-    /// By node and group: what has not ended.
-    open: BTreeMap<Node, BTreeMap<Option<String>, Open>>,
-    /// The times in which a daemon was starting without its node, until its next report. Nothing shows when it is ready.
+    /// By node and group: the tenure, work and following that have not ended.
+    open: BTreeMap<Node, BTreeMap<Option<String>, OpenPeriods>>,
+    /// The times in which a daemon was starting without its node, until its next report. Nothing shows when it is
+    /// ready.
     restarts: Vec<Range<u64>>,
     /// By node: the position in `restarts` of the time that has not ended.
     restarting: BTreeMap<Node, usize>,
@@ -33,7 +35,7 @@ pub struct Tenure {
     pub began: Moment,
     pub last_claim: Moment,
     pub ended: Option<Moment>,
-    /// Whether it ended with its program, whose last lines may be lost.
+    /// Whether the tenure ended with its program, whose last lines may be lost.
     pub is_cut: bool,
 }
 
@@ -42,7 +44,7 @@ pub struct Shift {
     pub node: Node,
     pub group: Option<String>,
     pub works: Vec<Moment>,
-    /// Whether it ended only because the node claimed to lead again after a silence, without stepping down.
+    /// Whether this period ended only because the node claimed to lead again after a silence, without stepping down.
     pub is_end_assumed: bool,
 }
 
@@ -50,7 +52,7 @@ pub struct Shift {
 pub struct Following {
     pub node: Node,
     pub group: Option<String>,
-    /// `None` if it knows of no leader.
+    /// `None` if the node knows of no leader.
     pub leader: Option<Node>,
     pub term: Option<u64>,
     pub began: Moment,
@@ -59,7 +61,7 @@ pub struct Following {
 
 /// Positions in the lists of [`Tenures`].
 #[derive(Default)]
-struct Open {
+struct OpenPeriods {
     tenure: Option<usize>,
     shift: Option<usize>,
     following: Option<usize>,
@@ -71,7 +73,7 @@ impl Ledger {
         self.guarantees.as_ref().map_or(LEADER_OVERLAP_DEFAULT_US * 1_000, Guarantees::leader_overlap_ns)
     }
 
-    /// Follows the tenures through a report.
+    /// Updates the tenures with a report.
     pub fn record_tenure(&mut self, report: &NodeReport) {
         let NodeReport { node, at, .. } = *report;
         self.tenures.has_step_down |= matches!(report.what, ReportContent::StepsDown(_));
@@ -102,10 +104,10 @@ impl Ledger {
                     ended: None,
                 });
             }
-            ReportContent::Exited(..) => tenures.end_life(node, at),
+            ReportContent::Exited(..) => tenures.end_incarnation(node, at),
             ReportContent::ProcessExited { steps_down: false, .. } => tenures.await_restart(node, at),
             ReportContent::ProcessExited { .. } | ReportContent::LeaderCut => {
-                tenures.end_life(node, at);
+                tenures.end_incarnation(node, at);
                 tenures.await_restart(node, at);
             }
             _ => {}
@@ -144,8 +146,8 @@ impl Tenures {
         self.followings.push(following);
     }
 
-    /// Ends all that a node's program had begun.
-    pub fn end_life(&mut self, node: Node, at: Moment) {
+    /// Ends a node's tenures and followings, because its program has exited.
+    pub fn end_incarnation(&mut self, node: Node, at: Moment) {
         for open in self.open.remove(&node).unwrap_or_default().into_values() {
             if let Some(position) = open.tenure {
                 self.all[position].ended = Some(at);
@@ -222,7 +224,7 @@ impl Tenures {
 }
 
 impl Tenure {
-    /// `u64::MAX` if it has not ended.
+    /// When the tenure ended; `u64::MAX` if it has not.
     pub fn ended_ns(&self) -> u64 {
         self.ended.map_or(u64::MAX, |at| at.time)
     }

@@ -1,11 +1,8 @@
-//! Records what clients saw of Kafka-style *topics*, for the checkers of Maelstrom's kafka workload. Clients send
+//! Records what clients saw of Kafka-style topics, for the checkers of Maelstrom's kafka workload. Clients send
 //! messages to a topic, poll them by offset, and commit how far they have read.
 //!
 //! A topic keeps the message at each offset, not the result of each poll. It does keep the gaps in polls, because a
 //! message may turn out to be there. Anomalies are only collected here; the checkers decide which are violations.
-//!
-//! A *line* is an index into the history. A `RecordedRequest` is one op of a client: `at` is its own line, and `asked`
-//! that of its invocation. The *heal* is the point at which the run lifts its faults.
 //!
 //! `Topics` has one method for each kind of op. It gets the op's value, which in a reply includes the request's fields:
 //!
@@ -38,7 +35,7 @@ pub struct OffsetEntry {
     /// The node that acknowledged it.
     pub node: Node,
     /// The nodes that ever returned it at this offset, one bit each. The last bit represents all nodes from 64 on.
-    pub witnesses: u64,
+    pub shown_by_nodes: u64,
     /// Whether a poll ever returned it at this offset.
     pub is_polled: bool,
 }
@@ -48,8 +45,8 @@ pub struct OffsetEntry {
 pub struct Conflict {
     /// The first line that shows it there.
     pub line: u64,
-    /// The nodes that showed it there, as in [`OffsetEntry::witnesses`].
-    pub witnesses: u64,
+    /// The nodes that showed it there, as in [`OffsetEntry::shown_by_nodes`].
+    pub shown_by_nodes: u64,
 }
 
 /// A message of a topic.
@@ -190,7 +187,7 @@ pub struct Topics {
     pub topics: BTreeMap<String, TopicHistory>,
     /// Interns the JSON value of each message as an `Id`.
     pub values: Values,
-    /// Replies with offsets that are not whole numbers: line and node.
+    /// Replies with offsets that are not integers: line and node.
     pub strange: Vec<(u64, Node)>,
     /// How many sends were acknowledged with an offset.
     pub given: u64,
@@ -369,11 +366,11 @@ pub fn before(commits: &[Commit], line: u64) -> Option<Commit> {
 impl TopicHistory {
     /// A message that one of `nodes` (one bit each) showed at the offset of `entry`, with its first line there.
     pub fn shown_by(&self, nodes: u64, offset: i64, entry: &OffsetEntry) -> Option<(Id, u64)> {
-        if entry.witnesses & nodes != 0 {
+        if entry.shown_by_nodes & nodes != 0 {
             return Some((entry.message, entry.line));
         }
         let mut others = self.conflicts.range((offset, Id(0))..=(offset, Id(u32::MAX)));
-        let (&(_, message), conflict) = others.find(|(_, conflict)| conflict.witnesses & nodes != 0)?;
+        let (&(_, message), conflict) = others.find(|(_, conflict)| conflict.shown_by_nodes & nodes != 0)?;
         Some((message, conflict.line))
     }
 
@@ -444,17 +441,18 @@ impl TopicHistory {
 
     /// Records that a line shows a message at an offset. The first message keeps the offset; any other is a conflict.
     fn observe(&mut self, offset: i64, message: Id, line: u64, node: Node) {
-        let witness = 1 << node.at().min(63);
+        let node_bit = 1 << node.at().min(63);
         let mut is_new_offset = false;
         let entry = self.entries.entry(offset).or_insert_with(|| {
             is_new_offset = true;
-            OffsetEntry { message, line, acknowledged: NEVER, node, witnesses: 0, is_polled: false }
+            OffsetEntry { message, line, acknowledged: NEVER, node, shown_by_nodes: 0, is_polled: false }
         });
         if entry.message == message {
-            entry.witnesses |= witness;
+            entry.shown_by_nodes |= node_bit;
         } else {
             is_new_offset = !self.conflicts.contains_key(&(offset, message));
-            self.conflicts.entry((offset, message)).or_insert(Conflict { line, witnesses: 0 }).witnesses |= witness;
+            self.conflicts.entry((offset, message)).or_insert(Conflict { line, shown_by_nodes: 0 }).shown_by_nodes |=
+                node_bit;
         }
 
         if is_new_offset {

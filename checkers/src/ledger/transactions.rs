@@ -1,13 +1,10 @@
-//! Stores the transactions of a history for the Elle-style isolation checker, in a few bytes for each micro-operation
-//! (a read, write or append of one key). A `Scalar` is an interned JSON value.
+//! Stores the transactions of a history for the Elle-style isolation checker, in a few bytes for each micro-operation.
 //!
 //! All reads of a list should be prefixes of the longest one, so a read is kept as its length. Only a read that is no
 //! such prefix is kept whole. Transactions are numbered in the order in which they end, and their micro-operations in
 //! one sequence.
 //!
-//! `History::record` is called for each op of a transaction, and `close` at the end. A `RecordedRequest` is that op:
-//! `at` is its own line, and `asked` that of its invocation. `MicroOps` is its parsed value: `ops` has pairs of a key
-//! and an action, and `elements` the contents of all lists that were read.
+//! The judge calls [`History::record`] for each op of a transaction, and [`History::close`] at the end.
 
 pub mod micro_ops;
 
@@ -44,7 +41,7 @@ pub struct History {
     /// By name: the position of a key in `keys`.
     key_numbers: NumberMap<u32>,
     /// By client: its open request.
-    open: NumberMap<Open>,
+    open: NumberMap<PendingTransaction>,
     /// The buffers of completed requests, reused to save allocations.
     spare_buffers: Vec<Vec<(Scalar, Action)>>,
 }
@@ -85,7 +82,7 @@ pub enum Access {
     Write(Scalar),
     /// A read of anything but a list.
     Read(Scalar),
-    /// A read of the first so many elements of [`Key::longest`].
+    /// A read of this many elements from the front of [`Key::longest`].
     Prefix(u32),
     /// A read of any other list, which [`History::list`] returns.
     Divergent(u32),
@@ -106,7 +103,7 @@ pub struct Key {
 
 /// A transaction that awaits its completion.
 #[derive(Debug)]
-struct Open {
+struct PendingTransaction {
     request: RecordedRequest,
     sent_after: u32,
     /// The requested micro-operations, if the invocation lists them.
@@ -142,12 +139,14 @@ impl History {
         let sent_after = self.transactions.len() as u32;
 
         // If the client goes on without a reply, the outcome of its previous transaction is unknown.
-        if let Some(abandoned) = self.open.insert(request.client, Open { request: *request, sent_after, ops }) {
+        if let Some(abandoned) =
+            self.open.insert(request.client, PendingTransaction { request: *request, sent_after, ops })
+        {
             self.abandon(&abandoned);
         }
     }
 
-    fn complete(&mut self, request: &RecordedRequest, open: Option<&Open>, line: Option<&MicroOps>) {
+    fn complete(&mut self, request: &RecordedRequest, open: Option<&PendingTransaction>, line: Option<&MicroOps>) {
         let sent_after = open.map_or(NONE, |open| open.sent_after);
         let asked = open.and_then(|open| open.ops.as_deref());
 
@@ -176,9 +175,9 @@ impl History {
         }
     }
 
-    /// The history ends. The outcome of open requests is unknown.
+    /// Ends the history. The outcome of open requests is unknown.
     pub fn close(&mut self) {
-        let mut open: Vec<Open> = std::mem::take(&mut self.open).into_values().collect();
+        let mut open: Vec<PendingTransaction> = std::mem::take(&mut self.open).into_values().collect();
         open.sort_by_key(|open| open.request.asked.index);
         for request in &open {
             self.abandon(request);
@@ -216,7 +215,7 @@ impl History {
         }
     }
 
-    fn abandon(&mut self, open: &Open) {
+    fn abandon(&mut self, open: &PendingTransaction) {
         self.push_writes_only(&open.request, Kind::Info, open.sent_after, open.ops.as_deref());
     }
 

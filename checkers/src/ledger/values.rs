@@ -1,4 +1,4 @@
-//! Values in requests: elements of a set, messages of a log. Each distinct value gets its own position.
+//! Interns the values in requests, such as elements of a set or messages of a log. Each distinct value gets an [`Id`].
 //!
 //! Most values are numbers, and are looked up like messages. Any other JSON works too, and is compared as JSON.
 
@@ -10,7 +10,7 @@ use super::messages::{Id, Messages};
 use crate::op::Node;
 use crate::text::shortened;
 
-/// All values that are not whole numbers below this one are numbered from here on.
+/// Integers below this stand for themselves. All other values are numbered from here on.
 const TEXTS: u64 = 1 << 63;
 
 /// A value as JSON, with the keys of objects in order, so that equal values have equal texts.
@@ -37,7 +37,7 @@ impl Default for Values {
 }
 
 impl Values {
-    /// The position of a value, if it is known.
+    /// The id of a value, if it is known.
     #[inline]
     pub fn find(&mut self, value: &Value) -> Option<Id> {
         let number = match value.as_u64().filter(|number| *number < TEXTS) {
@@ -47,10 +47,10 @@ impl Values {
         self.numbers.find(number)
     }
 
-    /// The position of a value; a new value gets a new one.
+    /// The id of a value. A new value gets the next free one.
     pub fn place(&mut self, value: &Value) -> Id {
         match value.as_u64().filter(|number| *number < TEXTS) {
-            Some(number) => self.place_of_number(number),
+            Some(number) => self.intern_number(number),
             None => {
                 let text = identity(value);
                 let next = TEXTS + self.texts.len() as u64;
@@ -58,13 +58,13 @@ impl Values {
                     self.texts.push(shortened(text));
                     next
                 });
-                self.place_of_number(number)
+                self.intern_number(number)
             }
         }
     }
 
-    /// The position of a number.
-    pub fn place_of_number(&mut self, number: u64) -> Id {
+    /// The id of a number. A new number gets the next free one.
+    pub fn intern_number(&mut self, number: u64) -> Id {
         self.numbers.find_or_insert(number, Node(0))
     }
 

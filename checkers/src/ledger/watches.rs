@@ -1,9 +1,7 @@
-//! Records what clients saw of an etcd-style store, for the checkers of watches. Each `put` or `remove` is a *change*
-//! with a revision. *Watchers* poll streams of these changes, and a *listing* shows all keys at one revision.
+//! Records what clients saw of an etcd-style store, for the checkers of watches. Each `put` or `remove` is a [`Change`]
+//! with a revision. Watchers poll these changes, and a [`Listing`] shows all keys at one revision.
 //!
-//! Each request of a watcher names the revision that it expects next, so every reply can be judged by itself. A *line*
-//! is an index into the history. A `RecordedRequest` is one op: `at` is its own line, and `asked` that of its
-//! invocation.
+//! Each request of a watcher names the revision that it expects next, so every reply can be judged by itself.
 //!
 //! The values of replies look like this. `open` asks for a new stream, and an event is `[revision, key, value]`.
 //!
@@ -158,7 +156,7 @@ impl Watches {
             watcher.previous = replied.index;
             // Note at which revision each change was seen, to compare that with what other clients saw.
             for change in &changes {
-                self.changes.sight(*change, reply);
+                self.changes.observe(*change, reply);
             }
             self.batches.push(Batch {
                 line: replied.index,

@@ -1,7 +1,7 @@
-//! The values that an operation on a register could have found instead, in the whole history.
+//! Finds the values that an operation on a register could have observed instead, in the whole history.
 //!
-//! A value is possible if the history has a valid order once the operation has found it. If the history has another violation
-//! later on, only the part before that one counts.
+//! A value is possible if the history has a valid order once the operation has found it. If the history has another
+//! violation later on, only the part before that one counts.
 
 use std::collections::BTreeSet;
 
@@ -9,26 +9,30 @@ use super::core::until;
 use super::operation::{Action, NEVER, Object, TimedOperation, renumber};
 use super::{SearchResult, search};
 
-/// The effort for all searches together: about a second.
-const EFFORT: u64 = 100_000_000;
-/// The effort to prepare a search, for each operation.
-const COPY: u64 = 20;
+/// The budget for all searches together: about a second.
+const BUDGET: u64 = 100_000_000;
+/// The cost of preparing a search, for each operation.
+const COPY_COST: u64 = 20;
 
-/// The possible values for the operation `wrong`; `None` if it takes too long to find them, or an earlier violation leaves none.
+/// The possible values for the operation `wrong`; `None` if it takes too long to find them, or an earlier violation
+/// leaves none.
 pub fn alternatives(operations: &[TimedOperation], wrong: &TimedOperation) -> Option<Vec<u32>> {
-    let finding = |value: u32| match wrong.action {
+    let observing = |value: u32| match wrong.action {
         Action::Cas(_, to) => Action::Cas(value, to),
         _ => Action::Read(value),
     };
-    let mut trials = Trials { operations, call: wrong.call, left: EFFORT };
-    // It keeps its effect, whatever it finds.
-    let free = wrong.action.makes().map(Action::Write);
-    let mut ends = Vec::from_iter(operations.iter().map(|one| one.end).filter(|end| (wrong.end..NEVER).contains(end)));
+    let mut trials = Trials { operations, call: wrong.call, budget: BUDGET };
+    // The operation keeps its effect, whatever it observes. Bisect for the longest part of the history that has an
+    // order then.
+    let unconditional = wrong.action.makes().map(Action::Write);
+    let mut ends =
+        Vec::from_iter(operations.iter().map(|operation| operation.end).filter(|end| (wrong.end..NEVER).contains(end)));
     ends.sort_unstable();
-    let (mut valid, mut invalid) = (0, ends.len());
+    let mut valid = 0;
+    let mut invalid = ends.len();
     let mut tried = invalid.checked_sub(1)?;
     while valid < invalid {
-        if trials.has_order(free, ends[tried])? {
+        if trials.has_order(unconditional, ends[tried])? {
             valid = tried + 1
         } else {
             invalid = tried
@@ -36,41 +40,47 @@ pub fn alternatives(operations: &[TimedOperation], wrong: &TimedOperation) -> Op
         tried = usize::midpoint(valid, invalid);
     }
     let end = ends[valid.checked_sub(1)?];
+
     let mut values = Vec::new();
     for value in candidates(operations, wrong) {
-        values.extend(trials.has_order(Some(finding(value)), end)?.then_some(value));
+        if trials.has_order(Some(observing(value)), end)? {
+            values.push(value);
+        }
     }
     Some(values)
 }
 
 /// The values that had been written, and not certainly replaced.
 fn candidates(operations: &[TimedOperation], wrong: &TimedOperation) -> BTreeSet<u32> {
-    let changes = || operations.iter().filter(|one| !one.action.is_read() && one.call != wrong.call);
-    let latest_call = changes().filter(|one| one.end < wrong.call).map(|one| one.call).max();
-    let standing = changes().filter(|one| one.call < wrong.end && Some(one.end) > latest_call);
-    standing.filter_map(|one| one.action.makes()).chain(latest_call.is_none().then_some(0)).collect()
+    let changes = || operations.iter().filter(|operation| !operation.action.is_read() && operation.call != wrong.call);
+    let latest_call = changes().filter(|operation| operation.end < wrong.call).map(|operation| operation.call).max();
+    let standing = changes().filter(|operation| operation.call < wrong.end && Some(operation.end) > latest_call);
+    standing.filter_map(|operation| operation.action.makes()).chain(latest_call.is_none().then_some(0)).collect()
 }
 
+/// Searches variations of a history, with one operation replaced, within a shared budget.
 struct Trials<'a> {
     operations: &'a [TimedOperation],
     /// The call of the operation that is replaced.
     call: u32,
-    left: u64,
+    budget: u64,
 }
 
 impl Trials<'_> {
-    /// Whether the history up to this return has a valid order, with this action in place of the operation, or without it.
+    /// Whether the history up to this return has a valid order, with this action in place of the operation, or without
+    /// it.
     fn has_order(&mut self, action: Option<Action>, end: u32) -> Option<bool> {
-        self.left = self.left.checked_sub(COPY * self.operations.len() as u64)?;
+        self.budget = self.budget.checked_sub(COPY_COST * self.operations.len() as u64)?;
         let mut operations = until(self.operations, end);
-        let at = operations.iter().position(|one| one.call == self.call)?;
+        let at = operations.iter().position(|operation| operation.call == self.call)?;
         match action {
             Some(action) => operations[at].action = action,
             None => drop(operations.remove(at)),
         }
+
         renumber(&mut operations);
-        let found;
-        (found, self.left) = search(&Object::Register, &operations, self.left);
-        (found != SearchResult::Unknown).then_some(found == SearchResult::Order)
+        let result;
+        (result, self.budget) = search(&Object::Register, &operations, self.budget);
+        (result != SearchResult::Unknown).then_some(result == SearchResult::Order)
     }
 }

@@ -5,7 +5,7 @@
 use super::operation::{Action, NEVER, Object, TimedOperation};
 
 /// The limit of steps: enough for any ten operations, and for more if few of them are open at a time.
-const STEPS: u64 = 10_000_000;
+const STEPS_MAX: u64 = 10_000_000;
 
 /// The content of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,21 +16,21 @@ pub enum ObjectState {
     Text(Vec<u8>),
 }
 
-/// Whether there is an order of all completed operations, with any of the others, in which every reply is right. `None` if that
-/// takes too long.
+/// Whether there is an order of all completed operations, with any of the others, in which every reply is right. `None`
+/// if that takes too long.
 pub fn has_order(object: &Object, operations: &[TimedOperation]) -> Option<bool> {
-    let mut trial = Trial { object, asked: None, found: Vec::new(), steps: STEPS };
-    let found = trial.goes_on(&mut operations.to_vec(), &object.initially(), None);
-    (found || trial.steps > 0).then_some(found)
+    let mut enumeration = Enumeration { object, probed: None, states: Vec::new(), steps: STEPS_MAX };
+    let found = enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
+    (found || enumeration.steps > 0).then_some(found)
 }
 
-/// All possible contents of the object at the moment an operation took effect, given all orders of the others. `None` if that
-/// takes too long.
+/// All possible contents of the object at the moment an operation took effect, given all orders of the others. `None`
+/// if that takes too long.
 pub fn possible(object: &Object, operations: &[TimedOperation], call: u32) -> Option<Vec<ObjectState>> {
-    let mut trial = Trial { object, asked: Some(call), found: Vec::new(), steps: STEPS };
-    trial.goes_on(&mut operations.to_vec(), &object.initially(), None);
-    trial.found.sort();
-    (trial.steps > 0).then_some(trial.found)
+    let mut enumeration = Enumeration { object, probed: Some(call), states: Vec::new(), steps: STEPS_MAX };
+    enumeration.can_complete(&mut operations.to_vec(), &object.initially(), None);
+    enumeration.states.sort();
+    (enumeration.steps > 0).then_some(enumeration.states)
 }
 
 impl Object {
@@ -49,52 +49,59 @@ impl Object {
     }
 }
 
-struct Trial<'a> {
+struct Enumeration<'a> {
     object: &'a Object,
     /// The call of the operation whose possible contents we want.
-    asked: Option<u32>,
+    probed: Option<u32>,
     /// The contents in the orders found so far.
-    found: Vec<ObjectState>,
+    states: Vec<ObjectState>,
     steps: u64,
 }
 
-impl Trial<'_> {
-    /// Whether the remaining operations have an order from here on. If we want the possible contents, this tries all orders.
-    fn goes_on(&mut self, left: &mut Vec<TimedOperation>, held: &ObjectState, answer: Option<&ObjectState>) -> bool {
-        let returning = left.iter().map(|operation| operation.end).filter(|end| *end != NEVER).min();
+impl Enumeration<'_> {
+    /// Whether the remaining operations have an order, starting from `state`. If we want the possible contents, this
+    /// tries all orders.
+    fn can_complete(
+        &mut self,
+        remaining: &mut Vec<TimedOperation>,
+        state: &ObjectState,
+        probed_state: Option<&ObjectState>,
+    ) -> bool {
+        let returning = remaining.iter().map(|operation| operation.end).filter(|end| *end != NEVER).min();
         let Some(first_end) = returning else {
-            if let Some(answer) = answer.filter(|answer| !self.found.contains(answer)) {
-                self.found.push(answer.clone());
+            if let Some(probed_state) = probed_state.filter(|probed_state| !self.states.contains(probed_state)) {
+                self.states.push(probed_state.clone());
             }
-            return self.asked.is_none();
+            return self.probed.is_none();
         };
-        self.steps = self.steps.saturating_sub(left.len() as u64);
-        for at in 0..left.len() {
+
+        self.steps = self.steps.saturating_sub(remaining.len() as u64);
+        for at in 0..remaining.len() {
             // An operation can't come before one that returned before its call.
-            if left[at].call > first_end || self.steps == 0 {
+            if remaining[at].call > first_end || self.steps == 0 {
                 continue;
             }
-            let is_asked = self.asked == Some(left[at].call);
-            let after = if is_asked { Some(held.clone()) } else { self.apply(held, left[at].action) };
+            let is_probed = self.probed == Some(remaining[at].call);
+            let after = if is_probed { Some(state.clone()) } else { self.apply(state, remaining[at].action) };
             let Some(after) = after else { continue };
-            let operation = left.remove(at);
-            let goes_on = self.goes_on(left, &after, if is_asked { Some(held) } else { answer });
-            left.insert(at, operation);
-            if goes_on {
+            let operation = remaining.remove(at);
+            let can_complete = self.can_complete(remaining, &after, if is_probed { Some(state) } else { probed_state });
+            remaining.insert(at, operation);
+            if can_complete {
                 return true;
             }
         }
         false
     }
 
-    fn apply(&self, held: &ObjectState, action: Action) -> Option<ObjectState> {
+    fn apply(&self, state: &ObjectState, action: Action) -> Option<ObjectState> {
         let operand = |number| self.object.operand(number);
         match action {
-            Action::Read(value) => (*held == operand(value)).then(|| held.clone()),
-            Action::Differs(value) => (*held != operand(value)).then(|| held.clone()),
+            Action::Read(value) => (*state == operand(value)).then(|| state.clone()),
+            Action::Differs(value) => (*state != operand(value)).then(|| state.clone()),
             Action::Write(value) => Some(operand(value)),
-            Action::Cas(from, to) => (*held == operand(from)).then(|| operand(to)),
-            Action::Append(value) => match (held, operand(value)) {
+            Action::Cas(from, to) => (*state == operand(from)).then(|| operand(to)),
+            Action::Append(value) => match (state, operand(value)) {
                 (ObjectState::Text(text), ObjectState::Text(more)) => {
                     Some(ObjectState::Text([text.as_slice(), &more].concat()))
                 }

@@ -1,37 +1,38 @@
-//! Registers in which every value is written at most once: we need no search to decide whether there is an order.
+//! Decides linearizability without a search, for registers in which every value is written at most once.
 //!
-//! An operation that saw a value took effect after its write and before the next change. So the operations on one value stand together in
-//! every order, and those of two values do where a compare-and-set leads from one to the other. That makes chains. Within a chain the order
-//! is given. Of two chains one has to come first if one of its operations had returned before one of the other was called; there is an order
-//! unless that holds both ways for some two of them (Gibbons and Korach 1997, "Testing shared memories").
+//! An operation that saw a value took effect after its write and before the next change. So the operations on one value
+//! stand together in every order, and those of two values do where a compare-and-set leads from one to the other. That
+//! makes chains. Within a chain the order is given. Of two chains one has to come first if one of its operations had
+//! returned before one of the other was called; there is an order unless that holds both ways for some two of them
+//! (Gibbons and Korach 1997, "Testing shared memories").
 
 use super::operation::{Action, NEVER, TimedOperation};
-use super::states::INDIFFERENT;
+use super::states::UNOBSERVED;
 
-/// Whether there is an order; `None` if some value may have been written twice, or somebody found something else than he expected.
+/// Whether there is an order; `None` if some value may have been written twice, or a compare-and-set was refused.
 pub fn has_order(operations: &[TimedOperation]) -> Option<bool> {
     let mut values = Values::of(operations)?;
-    Some(values.are_written(operations) && values.are_compared_once(operations) && values.chains_fit(operations))
+    Some(values.are_written(operations) && values.are_replaced_once(operations) && values.chains_fit(operations))
 }
 
-/// Places begin with 1 here: before them the first value was written.
+/// The position at which the initial value was written. This module shifts all other positions by 1.
 const BEGINNING: u32 = 0;
 /// No operation.
-const NOBODY: u32 = u32::MAX;
+const NO_OPERATION: u32 = u32::MAX;
 
 /// What was done with a value.
 #[derive(Clone)]
-struct Value {
-    /// The operation that wrote it.
+struct ValueUses {
+    /// The operation that wrote the value.
     writer: u32,
-    /// The compare-and-set that replaced it.
+    /// The compare-and-set that replaced the value.
     next: u32,
-    /// Whether it has to have been there.
+    /// Whether an operation has observed the value.
     is_seen: bool,
     reads: Span,
 }
 
-/// Some operations: the first return among them, and the last call.
+/// The first return and the last call among some operations.
 #[derive(Clone, Copy)]
 struct Span {
     first_end: u32,
@@ -50,22 +51,23 @@ impl Span {
         self.last_call = self.last_call.max(other.last_call);
     }
 
-    /// Adds what takes effect later; whether it can.
-    fn go_on(&mut self, later: Span) -> bool {
-        let can = later.first_end > self.last_call;
+    /// Adds operations that take effect later. Returns whether their times allow that.
+    fn append(&mut self, later: Span) -> bool {
+        let is_possible = later.first_end > self.last_call;
         self.widen(later);
-        can
+        is_possible
     }
 }
 
-struct Values(Vec<Value>);
+struct Values(Vec<ValueUses>);
 
 impl Values {
     fn of(operations: &[TimedOperation]) -> Option<Values> {
-        let unknown = Value { writer: NOBODY, next: NOBODY, is_seen: false, reads: EMPTY };
+        let unknown = ValueUses { writer: NO_OPERATION, next: NO_OPERATION, is_seen: false, reads: EMPTY };
         let operands = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
-        let last = operations.iter().filter_map(operands).filter(|value| *value != INDIFFERENT).max();
+        let last = operations.iter().filter_map(operands).filter(|value| *value != UNOBSERVED).max();
         let mut values = vec![unknown; last.unwrap_or(0) as usize + 1];
+
         for (at, operation) in operations.iter().enumerate() {
             let action = operation.action;
             if action.is_read() {
@@ -76,8 +78,9 @@ impl Values {
                 }
                 continue;
             }
-            let made = action.makes().filter(|value| *value != 0 && *value != INDIFFERENT)?;
-            let value = values.get_mut(made as usize).filter(|value| value.writer == NOBODY)?;
+
+            let made = action.makes().filter(|value| *value != 0 && *value != UNOBSERVED)?;
+            let value = values.get_mut(made as usize).filter(|value| value.writer == NO_OPERATION)?;
             value.writer = at as u32;
             if let Action::Cas(from, _) = action {
                 values.get_mut(from as usize)?.is_seen |= operation.returned();
@@ -86,7 +89,8 @@ impl Values {
         Some(Values(values))
     }
 
-    /// Whether each value that was seen was written. A compare-and-set that never returned saw what it expected, if what it wrote was seen.
+    /// Whether each value that was seen was written. A compare-and-set that never returned saw what it expected, if
+    /// what it wrote was seen.
     fn are_written(&mut self, operations: &[TimedOperation]) -> bool {
         let mut seen: Vec<usize> = (1..self.0.len()).filter(|value| self.0[*value].is_seen).collect();
         while let Some(value) = seen.pop() {
@@ -101,23 +105,24 @@ impl Values {
         true
     }
 
-    /// Notes which value replaced which; whether no value was replaced twice.
-    fn are_compared_once(&mut self, operations: &[TimedOperation]) -> bool {
+    /// Records which compare-and-set replaced each value. Returns whether no value was replaced twice.
+    fn are_replaced_once(&mut self, operations: &[TimedOperation]) -> bool {
         (1..self.0.len()).all(|value| {
-            let Value { writer, is_seen, .. } = self.0[value];
+            let ValueUses { writer, is_seen, .. } = self.0[value];
             match operations.get(writer as usize) {
                 Some(TimedOperation { action: Action::Cas(from, _), end, .. }) if is_seen || *end != NEVER => {
-                    std::mem::replace(&mut self.0[*from as usize].next, writer) == NOBODY
+                    std::mem::replace(&mut self.0[*from as usize].next, writer) == NO_OPERATION
                 }
                 _ => true,
             }
         })
     }
 
+    /// Whether each chain is consistent, and the chains can be put in an order.
     fn chains_fit(&self, operations: &[TimedOperation]) -> bool {
         let mut chains = Vec::with_capacity(operations.len());
-        let mut compared = 0;
-        for (value, Value { writer, is_seen, .. }) in self.0.iter().enumerate() {
+        let mut replaced = 0;
+        for (value, ValueUses { writer, is_seen, .. }) in self.0.iter().enumerate() {
             let first = match operations.get(*writer as usize) {
                 None if value == 0 => Span { first_end: BEGINNING, last_call: BEGINNING },
                 Some(write) if matches!(write.action, Action::Write(_)) && (*is_seen || write.returned()) => {
@@ -126,22 +131,22 @@ impl Values {
                 _ => continue,
             };
             let Some((chain, length)) = self.chain(value, first, operations) else { return false };
-            compared += length;
+            replaced += length;
             chains.push(chain);
         }
         // Values that replace each other in a circle are in no chain.
-        compared == self.0.iter().filter(|value| value.next != NOBODY).count() && are_apart(&chains)
+        replaced == self.0.iter().filter(|value| value.next != NO_OPERATION).count() && can_be_ordered(&chains)
     }
 
     /// The chain that begins with this value, and how many others follow in it; `None` if it contradicts itself.
     fn chain(&self, mut value: usize, mut chain: Span, operations: &[TimedOperation]) -> Option<(Span, usize)> {
         for length in 0.. {
-            let Value { next, reads, .. } = self.0[value];
-            if !chain.go_on(reads) {
+            let ValueUses { next, reads, .. } = self.0[value];
+            if !chain.append(reads) {
                 return None;
             }
             let Some(next) = operations.get(next as usize) else { return Some((chain, length)) };
-            if !chain.go_on(Span::of(next)) {
+            if !chain.append(Span::of(next)) {
                 return None;
             }
             value = next.action.makes()? as usize;
@@ -151,18 +156,18 @@ impl Values {
 }
 
 /// Whether no two chains have to come before each other.
-fn are_apart(chains: &[Span]) -> bool {
+fn can_be_ordered(chains: &[Span]) -> bool {
     let last = chains.iter().map(|chain| chain.last_call).max().unwrap_or(BEGINNING) as usize;
-    // By place: the last call in any chain that had a return by then.
+    // By position: the last call in any chain that had a return by then.
     let mut reach = vec![BEGINNING; last + 1];
     for chain in chains.iter().filter(|chain| chain.first_end as usize <= last) {
         reach[chain.first_end as usize] = chain.last_call;
     }
-    for place in 1..reach.len() {
-        reach[place] = reach[place].max(reach[place - 1]);
+    for position in 1..reach.len() {
+        reach[position] = reach[position].max(reach[position - 1]);
     }
     chains.iter().all(|chain| match chain.first_end.min(chain.last_call) {
         BEGINNING => true,
-        place => reach[place as usize - 1] <= chain.first_end,
+        position => reach[position as usize - 1] <= chain.first_end,
     })
 }

@@ -1,17 +1,19 @@
-//! Replaces a write and the reads of its value by one write, if they all overlap.
+//! Merges each cluster, a write and the reads of its value that all overlap, into one write.
 //!
-//! The end of a partition releases many such *clusters* at once (Gibbons and Korach 1997), and the search would try each subset of
-//! them. The new write lasts for the time that they have in common. Wherever it takes effect, the whole cluster can, so an order of
-//! the result is one of the original.
+//! The end of a partition releases many clusters at once (Gibbons and Korach 1997), and the search would try each
+//! subset of them. The new write lasts for the time that they have in common. Wherever it takes effect, the whole
+//! cluster can, so an order of the result is one of the original.
 //!
-//! The converse holds too: in any order, a cluster takes effect without anything in between, beginning before its first return and
-//! ending after its last call. The exception is a refused compare-and-set, which can stand in between and rely on that value.
+//! The converse holds too: in any order, a cluster takes effect without anything in between, beginning before its first
+//! return and ending after its last call. The exception is a refused compare-and-set, which can stand in between and
+//! rely on that value.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::operation::{Action, TimedOperation};
 
-/// The operations of a register with its clusters merged, in the order of their calls. Each keeps a position of the original.
+/// The operations of a register with its clusters merged, in the order of their calls. Each keeps a position of the
+/// original.
 pub(super) fn merged(operations: &[TimedOperation]) -> Vec<TimedOperation> {
     let mut writes: BTreeMap<u32, TimedOperation> = BTreeMap::new();
     // Values that are there at first, written twice, or compared.
@@ -32,6 +34,7 @@ pub(super) fn merged(operations: &[TimedOperation]) -> Vec<TimedOperation> {
             write.end = write.end.min(read.end);
         }
     }
+
     writes.retain(|value, write| write.call < write.end && !shared.contains(value));
     let is_merged =
         |action| matches!(action, Action::Read(value) | Action::Write(value) if writes.contains_key(&value));

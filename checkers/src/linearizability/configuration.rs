@@ -1,41 +1,40 @@
-//! A configuration: one possible course of events so far.
+//! The unit of the search: one possible course of events so far.
 //!
-//! It consists of the state of the object, the open operations that still must take effect (duties), and those that can still
-//! change the state (options). Given the same state, one configuration beats another if it has no more duties, no fewer options,
-//! and has used no more of the operations that never returned.
+//! Given the same state, one [`Configuration`] dominates another if it has no more required operations, no fewer
+//! available ones, and has used no more of the operations that never returned.
 
 use super::slots::Slots;
 
 /// One possible course of events so far.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Configuration<S> {
-    /// The state.
+    /// The state of the object.
     pub state: u32,
     /// Open operations that must take effect before they return.
-    pub duties: S,
+    pub required: S,
     /// Open operations that may change the state.
-    pub options: S,
-    /// The operations that it used although they never returned.
-    pub spent: Spent,
+    pub available: S,
+    /// The operations that have taken effect in this configuration although they never returned.
+    pub used: UsedUnanswered,
 }
 
 impl<S: Slots> Configuration<S> {
     /// The configuration after the operation in this slot has returned.
     pub fn without(mut self, slot: usize) -> Self {
-        self.duties.remove(slot);
-        self.options.remove(slot);
+        self.required.remove(slot);
+        self.available.remove(slot);
         self
     }
 }
 
-/// The used operations that never returned: their kinds in rising order, each as often as it was used.
+/// The used operations that never returned: the numbers of their effects in rising order, each as often as it was used.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub struct Spent(Vec<u32>);
+pub struct UsedUnanswered(Vec<u32>);
 
-impl Spent {
-    /// How often this kind was used.
-    pub fn count(&self, kind: u32) -> usize {
-        self.0.iter().filter(|other| **other == kind).count()
+impl UsedUnanswered {
+    /// How often this effect was used.
+    pub fn count(&self, effect: u32) -> usize {
+        self.0.iter().filter(|other| **other == effect).count()
     }
 
     /// How many were used in all.
@@ -44,20 +43,20 @@ impl Spent {
     }
 
     /// Adds one use.
-    pub fn add(&mut self, kind: u32) {
-        let at = self.0.partition_point(|other| *other <= kind);
-        self.0.insert(at, kind);
+    pub fn add(&mut self, effect: u32) {
+        let at = self.0.partition_point(|other| *other <= effect);
+        self.0.insert(at, effect);
     }
 
-    /// Removes one use of this kind.
-    pub fn forgive(&mut self, kind: u32) {
-        if let Ok(at) = self.0.binary_search(&kind) {
+    /// Removes one use of this effect.
+    pub fn remove_one(&mut self, effect: u32) {
+        if let Ok(at) = self.0.binary_search(&effect) {
             self.0.remove(at);
         }
     }
 
-    /// The kinds, each repeated as often as it was used.
-    pub fn kinds(&self) -> &[u32] {
+    /// The effects, each repeated as often as it was used.
+    pub fn effects(&self) -> &[u32] {
         &self.0
     }
 
@@ -67,14 +66,14 @@ impl Spent {
     }
 
     /// Whether `other` used all of these too.
-    pub fn is_within(&self, other: &Spent) -> bool {
+    pub fn is_within(&self, other: &UsedUnanswered) -> bool {
         let mut others = other.0.iter();
-        self.0.len() <= other.0.len() && self.0.iter().all(|kind| others.any(|other| other == kind))
+        self.0.len() <= other.0.len() && self.0.iter().all(|effect| others.any(|other| other == effect))
     }
 
-    /// Renumbers the kinds. Drops those without a new number, which have no effect any more.
+    /// Renumbers the effects. Drops those without a new number, which no longer matter.
     pub fn renumber(&mut self, numbers: &[Option<u32>]) {
-        self.0 = self.0.iter().filter_map(|kind| numbers[*kind as usize]).collect();
+        self.0 = self.0.iter().filter_map(|effect| numbers[*effect as usize]).collect();
         self.0.sort_unstable();
     }
 }

@@ -1,5 +1,5 @@
-//! A fast hash for a few small numbers. It does not resist attacks: a malicious history could only make the search longer, and
-//! the search has its own limit.
+//! A fast hash for a few small numbers. It does not resist attacks: a malicious history could only make the search
+//! longer, and the search has its own limit.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};

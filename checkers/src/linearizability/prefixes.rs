@@ -1,14 +1,15 @@
 //! The states of a text: the prefixes of the texts that are read.
 //!
-//! A text matters only as long as some read may return it, or a text that it grows into. So a state is a prefix of at least one
-//! read, and all other texts share one state. The reads are sorted, so reads with the same prefix are neighbours, and a state is
-//! identified by the first of them and by its length. Texts are compared once and never hashed.
+//! A text matters only as long as some read may return it, or a text that it grows into. So a state is a prefix of at
+//! least one read, and all other texts share one state. The reads are sorted, so reads with the same prefix are
+//! neighbours, and a state is identified by the first of them and by its length. Texts are compared once and never
+//! hashed.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::operation::{Action, TimedOperation};
-use super::states::{INDIFFERENT, Outlook, States};
+use super::states::{Outlook, States, UNOBSERVED};
 
 /// The states of a text.
 pub struct Prefixes<'a> {
@@ -17,16 +18,16 @@ pub struct Prefixes<'a> {
     reads: Vec<(&'a [u8], u32)>,
     states: Vec<Prefix>,
     /// States by the first of their reads and their length.
-    known: BTreeMap<(u32, u32), u32>,
+    state_numbers: BTreeMap<(u32, u32), u32>,
     /// The state after an append, by state and text.
     appended: BTreeMap<(u32, u32), u32>,
 }
 
-/// A prefix: the reads that have it, its length, and when the last of them returns.
+/// A prefix: the range `first..end` of the reads that have it, its length, and when the last of them returns.
 #[derive(Clone, Copy)]
 struct Prefix {
     first: u32,
-    behind: u32,
+    end: u32,
     length: u32,
     seen_until: u32,
 }
@@ -41,11 +42,12 @@ impl<'a> Prefixes<'a> {
         let mut reads: Vec<_> = operations.iter().filter_map(read).collect();
         reads.sort_unstable_by(|a, b| a.0.cmp(b.0).then(b.1.cmp(&a.1)));
         reads.dedup_by_key(|(text, _)| *text);
-        let (states, known, appended) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        let mut prefixes = Prefixes { texts, reads, states, known, appended };
+
+        let mut prefixes =
+            Prefixes { texts, reads, states: Vec::new(), state_numbers: BTreeMap::new(), appended: BTreeMap::new() };
         let empty = prefixes.state(0, prefixes.reads.len() as u32, 0);
-        let mut state = |text: u32| prefixes.grown(empty, &texts[text as usize]);
-        let turned = operations.iter().map(|operation| {
+        let mut state = |text: u32| prefixes.after_append(empty, &texts[text as usize]);
+        let translated = operations.iter().map(|operation| {
             let action = match operation.action {
                 Action::Read(text) => Action::Read(state(text)),
                 Action::Write(text) => Action::Write(state(text)),
@@ -53,32 +55,33 @@ impl<'a> Prefixes<'a> {
             };
             TimedOperation { action, ..*operation }
         });
-        let turned = turned.collect();
-        (prefixes, turned)
+        let translated = translated.collect();
+        (prefixes, translated)
     }
 
     /// The state for this prefix.
-    fn state(&mut self, first: u32, behind: u32, length: u32) -> u32 {
-        if first >= behind && length > 0 {
-            return INDIFFERENT;
+    fn state(&mut self, first: u32, end: u32, length: u32) -> u32 {
+        if first >= end && length > 0 {
+            return UNOBSERVED;
         }
-        if let Some(state) = self.known.get(&(first, length)) {
+        if let Some(state) = self.state_numbers.get(&(first, length)) {
             return *state;
         }
-        let seen_until = self.reads[first as usize..behind as usize].iter().map(|(_, end)| *end).max().unwrap_or(0);
+        let seen_until =
+            self.reads[first as usize..end as usize].iter().map(|(_, returned)| *returned).max().unwrap_or(0);
         let state = self.states.len() as u32;
-        self.states.push(Prefix { first, behind, length, seen_until });
-        self.known.insert((first, length), state);
+        self.states.push(Prefix { first, end, length, seen_until });
+        self.state_numbers.insert((first, length), state);
         state
     }
 
     /// The state after appending this text.
-    fn grown(&mut self, state: u32, text: &[u8]) -> u32 {
-        if state == INDIFFERENT {
-            return INDIFFERENT;
+    fn after_append(&mut self, state: u32, text: &[u8]) -> u32 {
+        if state == UNOBSERVED {
+            return UNOBSERVED;
         }
-        let Prefix { first, behind, length, .. } = self.states[state as usize];
-        let candidates = &self.reads[first as usize..behind as usize];
+        let Prefix { first, end, length, .. } = self.states[state as usize];
+        let candidates = &self.reads[first as usize..end as usize];
         let order = |read: &(&[u8], u32)| -> Ordering {
             let rest = &read.0[length as usize..];
             rest[..rest.len().min(text.len())].cmp(text)
@@ -99,7 +102,7 @@ impl States for Prefixes<'_> {
                     return Some(*after);
                 }
                 let texts = self.texts;
-                let after = self.grown(state, &texts[text as usize]);
+                let after = self.after_append(state, &texts[text as usize]);
                 self.appended.insert((state, text), after);
                 Some(after)
             }
@@ -107,16 +110,16 @@ impl States for Prefixes<'_> {
         }
     }
 
-    fn settle(&self, state: u32, now: u32) -> u32 {
-        if state != INDIFFERENT && self.states[state as usize].seen_until < now { INDIFFERENT } else { state }
+    fn merge_if_unobserved(&self, state: u32, now: u32) -> u32 {
+        if state != UNOBSERVED && self.states[state as usize].seen_until < now { UNOBSERVED } else { state }
     }
 
-    fn indifferent_is_worst(&self) -> bool {
+    fn unobserved_is_worst(&self) -> bool {
         true
     }
 
     /// An append may lead to any state at any time.
     fn outlook(&mut self, _state: u32, _now: u32) -> Outlook {
-        Outlook { needed: 0, made: 0 }
+        Outlook { last_needed_at: 0, next_written_at: 0 }
     }
 }

@@ -23,7 +23,7 @@ pub trait Slots: Clone + Default + Eq + Hash {
 }
 
 /// The slots of one word.
-fn of_word(mut word: u64) -> impl Iterator<Item = usize> {
+fn set_bits(mut word: u64) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let slot = word.trailing_zeros() as usize;
         word &= word.wrapping_sub(1);
@@ -59,13 +59,13 @@ impl Slots for u64 {
 
     #[inline]
     fn iter(&self) -> impl Iterator<Item = usize> {
-        of_word(*self)
+        set_bits(*self)
     }
 
     #[inline]
     fn retain(&mut self, mut keeps: impl FnMut(usize) -> bool) -> bool {
         let before = *self;
-        for slot in of_word(before) {
+        for slot in set_bits(before) {
             if !keeps(slot) {
                 *self &= !(1 << slot);
             }
@@ -76,9 +76,9 @@ impl Slots for u64 {
 
 /// Any number of slots. The last word is never zero, so that equal sets are equal lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Many(Vec<u64>);
+pub struct WideSlots(Vec<u64>);
 
-impl Many {
+impl WideSlots {
     fn word(&self, at: usize) -> u64 {
         self.0.get(at).copied().unwrap_or(0)
     }
@@ -90,7 +90,7 @@ impl Many {
     }
 }
 
-impl Slots for Many {
+impl Slots for WideSlots {
     fn has(&self, slot: usize) -> bool {
         self.word(slot / 64).has(slot % 64)
     }
@@ -119,7 +119,7 @@ impl Slots for Many {
     }
 
     fn iter(&self) -> impl Iterator<Item = usize> {
-        self.0.iter().enumerate().flat_map(|(at, word)| of_word(*word).map(move |slot| 64 * at + slot))
+        self.0.iter().enumerate().flat_map(|(at, word)| set_bits(*word).map(move |slot| 64 * at + slot))
     }
 
     fn retain(&mut self, mut keeps: impl FnMut(usize) -> bool) -> bool {
@@ -142,7 +142,7 @@ mod tests {
 
     /// Applies the same steps to a set of slots and to one of the standard library.
     fn agree<S: Slots>(steps: &[(usize, bool)], others: &[usize]) {
-        let (mut set, mut twin) = (S::default(), BTreeSet::new());
+        let (mut set, mut naive) = (S::default(), BTreeSet::new());
         for (slot, is_in) in steps {
             if *is_in {
                 set.insert(*slot)
@@ -150,26 +150,26 @@ mod tests {
                 set.remove(*slot)
             }
             if *is_in {
-                twin.insert(*slot)
+                naive.insert(*slot)
             } else {
-                twin.remove(slot)
+                naive.remove(slot)
             };
         }
         let mut other = S::default();
         others.iter().for_each(|slot| other.insert(*slot));
-        assert!(set.iter().eq(twin.iter().copied()));
-        let all_in = twin.iter().all(|slot| others.contains(slot));
+        assert!(set.iter().eq(naive.iter().copied()));
+        let all_in = naive.iter().all(|slot| others.contains(slot));
         assert_eq!(set.is_within(&other, &S::default()), all_in);
         assert_eq!(set.is_within(&S::default(), &other), all_in);
         let mut odd = set.clone();
-        assert_eq!(odd.retain(|slot| slot % 2 == 1), twin.iter().any(|slot| slot % 2 == 0));
-        assert!(odd.iter().eq(twin.iter().copied().filter(|slot| slot % 2 == 1)));
+        assert_eq!(odd.retain(|slot| slot % 2 == 1), naive.iter().any(|slot| slot % 2 == 0));
+        assert!(odd.iter().eq(naive.iter().copied().filter(|slot| slot % 2 == 1)));
         set.subtract(&other);
-        twin.retain(|slot| !others.contains(slot));
-        assert!(set.iter().eq(twin.iter().copied()));
-        let mut again = S::default();
-        twin.iter().for_each(|slot| again.insert(*slot));
-        assert!(set == again && twin.iter().all(|slot| set.has(*slot)));
+        naive.retain(|slot| !others.contains(slot));
+        assert!(set.iter().eq(naive.iter().copied()));
+        let mut rebuilt = S::default();
+        naive.iter().for_each(|slot| rebuilt.insert(*slot));
+        assert!(set == rebuilt && naive.iter().all(|slot| set.has(*slot)));
     }
 
     proptest! {
@@ -179,10 +179,10 @@ mod tests {
             others in prop::collection::vec(0_usize..64, 0..40),
         ) {
             agree::<u64>(&steps, &others);
-            agree::<Many>(&steps, &others);
+            agree::<WideSlots>(&steps, &others);
             let far = |slot: &usize| slot * 7;
             let steps: Vec<_> = steps.iter().map(|(slot, is_in)| (far(slot), *is_in)).collect();
-            agree::<Many>(&steps, &others.iter().map(far).collect::<Vec<_>>());
+            agree::<WideSlots>(&steps, &others.iter().map(far).collect::<Vec<_>>());
         }
     }
 }

@@ -3,44 +3,44 @@
 use super::operation::{Action, NEVER, TimedOperation};
 
 /// Represents all states that no later operation can distinguish.
-pub const INDIFFERENT: u32 = u32::MAX;
+pub const UNOBSERVED: u32 = u32::MAX;
 
 /// How an object changes, and how long its states matter. `now` is a position in the order of all calls and returns.
 pub trait States {
     /// The state after an action; `None` if it is not possible in this one.
     fn step(&mut self, state: u32, action: Action) -> Option<u32>;
 
-    /// The state itself, or [`INDIFFERENT`] once no operation will read it any more.
-    fn settle(&self, state: u32, now: u32) -> u32;
+    /// The state itself, or [`UNOBSERVED`] once no operation will read it any more.
+    fn merge_if_unobserved(&self, state: u32, now: u32) -> u32;
 
-    /// Whether every state permits everything that [`INDIFFERENT`] permits. This fails if an operation found "any value but
-    /// this".
-    fn indifferent_is_worst(&self) -> bool;
+    /// Whether every state permits everything that [`UNOBSERVED`] permits. This fails if an operation found "any value
+    /// but this".
+    fn unobserved_is_worst(&self) -> bool;
 
-    /// Until when this state is needed, and when the next operation is called that may lead to it. Needed is what must be there at some
-    /// moment before that call.
+    /// The next call of an operation that may lead to this state, and until when the state is needed before that call.
     fn outlook(&mut self, state: u32, now: u32) -> Outlook;
 }
 
-/// What a state has to expect.
+/// When a state is next written, and until when it is needed before that.
 #[derive(Clone, Copy)]
 pub struct Outlook {
-    /// The last call of an operation that needs the state, and returns before the state can be reached by an operation called later.
-    pub needed: u32,
+    /// The last call of an operation that needs the state, and returns before the state can be reached by an operation
+    /// called later.
+    pub last_needed_at: u32,
     /// The next call of an operation that leads to the state.
-    pub made: u32,
+    pub next_written_at: u32,
 }
 
 /// The states of a register: its values.
 pub struct RegisterStates {
     /// By value: until when an operation may read it.
     seen_until: Vec<u32>,
-    /// By value: what it has to expect between two calls of operations that write it. `made` is the second one.
+    /// By value: its outlook between each two calls of operations that write it. `next_written_at` is the second one.
     outlooks: Vec<Outlook>,
     /// By value: where its outlooks begin, and which was asked for last.
     begins: Vec<u32>,
     latest: Vec<u32>,
-    is_compared: bool,
+    has_refused_cas: bool,
 }
 
 impl RegisterStates {
@@ -51,41 +51,48 @@ impl RegisterStates {
             Action::Read(value) | Action::Differs(value) | Action::Write(value) | Action::Append(value) => value,
         };
         let count =
-            operations.iter().map(operands).filter(|value| *value != INDIFFERENT).max().unwrap_or(0) as usize + 1;
-        let (mut begins, mut outlooks) = (vec![1; count + 1], Vec::new());
-        let made = |operation: &TimedOperation| operation.action.makes().filter(|value| *value != INDIFFERENT);
-        operations.iter().filter_map(made).for_each(|value| begins[value as usize] += 1);
+            operations.iter().map(operands).filter(|value| *value != UNOBSERVED).max().unwrap_or(0) as usize + 1;
+
+        // Each value gets one outlook for each of its writes, and one for the time after the last.
+        let mut begins = vec![1; count + 1];
+        let mut outlooks = Vec::new();
+        let written = |operation: &TimedOperation| operation.action.makes().filter(|value| *value != UNOBSERVED);
+        operations.iter().filter_map(written).for_each(|value| begins[value as usize] += 1);
         let mut sum = 0;
         for begin in &mut begins {
             sum += std::mem::replace(begin, sum);
         }
-        outlooks.resize(sum as usize, Outlook { needed: 0, made: NEVER });
+        outlooks.resize(sum as usize, Outlook { last_needed_at: 0, next_written_at: NEVER });
+
         let mut latest = begins[..count].to_vec();
         for operation in operations {
-            if let Some(value) = made(operation) {
+            if let Some(value) = written(operation) {
                 let at = &mut latest[value as usize];
-                outlooks[*at as usize].made = operation.call;
+                outlooks[*at as usize].next_written_at = operation.call;
                 *at += 1;
             }
         }
         latest.copy_from_slice(&begins[..count]);
-        let mut values = RegisterStates { seen_until: vec![0; count], outlooks, begins, latest, is_compared: false };
+
+        // Record until when each value is needed.
+        let mut values =
+            RegisterStates { seen_until: vec![0; count], outlooks, begins, latest, has_refused_cas: false };
         for TimedOperation { action, call, end } in operations {
             if *end != NEVER {
                 if let Action::Differs(value) = action {
-                    values.is_compared = true;
+                    values.has_refused_cas = true;
                     raise(&mut values.seen_until[*value as usize], *end);
                 }
                 if let Some(value) = action.needs() {
                     raise(&mut values.seen_until[value as usize], *end);
                     let outlook = values.find(value, *call);
-                    if *end < outlook.made {
-                        outlook.needed = *call;
+                    if *end < outlook.next_written_at {
+                        outlook.last_needed_at = *call;
                     }
                 }
             }
         }
-        values.follow_lost(operations);
+        values.extend_for_unanswered_cas(operations);
         values
     }
 
@@ -93,19 +100,19 @@ impl RegisterStates {
     #[inline]
     fn find(&mut self, value: u32, now: u32) -> &mut Outlook {
         let at = &mut self.latest[value as usize];
-        while self.outlooks[*at as usize].made <= now {
+        while self.outlooks[*at as usize].next_written_at <= now {
             *at += 1;
         }
-        while *at > self.begins[value as usize] && self.outlooks[*at as usize - 1].made > now {
+        while *at > self.begins[value as usize] && self.outlooks[*at as usize - 1].next_written_at > now {
             *at -= 1;
         }
         &mut self.outlooks[*at as usize]
     }
 
-    /// A lost compare-and-set needs its expected value for as long as its new value matters.
-    fn follow_lost(&mut self, operations: &[TimedOperation]) {
-        let lost = operations.iter().filter(|operation| !operation.returned());
-        let mut steps: Vec<(u32, u32)> = lost
+    /// An unanswered compare-and-set needs its expected value for as long as its new value matters.
+    fn extend_for_unanswered_cas(&mut self, operations: &[TimedOperation]) {
+        let unanswered = operations.iter().filter(|operation| !operation.returned());
+        let mut steps: Vec<(u32, u32)> = unanswered
             .filter_map(|operation| match operation.action {
                 Action::Cas(from, to) => Some((to, from)),
                 _ => None,
@@ -133,8 +140,8 @@ impl RegisterStates {
     }
 }
 
-fn raise(place: &mut u32, to: u32) {
-    *place = (*place).max(to);
+fn raise(value: &mut u32, to: u32) {
+    *value = (*value).max(to);
 }
 
 impl States for RegisterStates {
@@ -150,16 +157,16 @@ impl States for RegisterStates {
     }
 
     #[inline]
-    fn settle(&self, state: u32, now: u32) -> u32 {
-        if state != INDIFFERENT && self.seen_until[state as usize] < now { INDIFFERENT } else { state }
+    fn merge_if_unobserved(&self, state: u32, now: u32) -> u32 {
+        if state != UNOBSERVED && self.seen_until[state as usize] < now { UNOBSERVED } else { state }
     }
 
-    fn indifferent_is_worst(&self) -> bool {
-        !self.is_compared
+    fn unobserved_is_worst(&self) -> bool {
+        !self.has_refused_cas
     }
 
     #[inline]
     fn outlook(&mut self, state: u32, now: u32) -> Outlook {
-        if state == INDIFFERENT { Outlook { needed: 0, made: 0 } } else { *self.find(state, now) }
+        if state == UNOBSERVED { Outlook { last_needed_at: 0, next_written_at: 0 } } else { *self.find(state, now) }
     }
 }

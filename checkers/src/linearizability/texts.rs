@@ -1,8 +1,8 @@
 //! Removes operations on a text from a history.
 //!
-//! An appended text shows in every later read. If all texts begin with the same byte and have it nowhere else, a text is a list
-//! of elements. Then we can remove one element everywhere: its append, and its occurrence in every read. Otherwise, and for plain
-//! writes, we also remove all reads that contain the text.
+//! An appended text shows in every later read. If all texts begin with the same byte and have it nowhere else, a text
+//! is a list of elements. Then we can remove one element everywhere: its append, and its occurrence in every read.
+//! Otherwise, and for plain writes, we also remove all reads that contain the text.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -13,19 +13,21 @@ use super::operation::{Action, Object, TimedOperation};
 pub fn without(
     object: &Object,
     operations: &[TimedOperation],
-    gone: Range<usize>,
+    range: Range<usize>,
 ) -> Option<(Object, Vec<TimedOperation>)> {
     let Object::Text(texts) = object else { return None };
     let text = |number: u32| texts[number as usize].as_slice();
-    let left: Vec<TimedOperation> = [&operations[..gone.start], &operations[gone.end..]].concat();
+    let remaining: Vec<TimedOperation> = [&operations[..range.start], &operations[range.end..]].concat();
     let written = |operation: &TimedOperation| match operation.action {
         Action::Write(number) | Action::Append(number) => Some(text(number)).filter(|text| !text.is_empty()),
         _ => None,
     };
-    let staying: BTreeSet<&[u8]> = left.iter().filter_map(written).collect();
+    let staying: BTreeSet<&[u8]> = remaining.iter().filter_map(written).collect();
     let delimiter = delimiter(operations.iter().filter_map(written));
-    let (mut elements, mut others) = (BTreeSet::new(), BTreeSet::new());
-    for operation in &operations[gone] {
+
+    let mut elements = BTreeSet::new();
+    let mut others = BTreeSet::new();
+    for operation in &operations[range] {
         match operation.action {
             // Every read contains the empty text: the earlier content may show again.
             Action::Write(number) => drop(others.insert(text(number))),
@@ -38,9 +40,10 @@ pub fn without(
         }
     }
     elements.retain(|element| !others.contains(element));
+
     let mut texts = texts.clone();
-    let mut smaller = Vec::with_capacity(left.len());
-    for operation in left {
+    let mut smaller = Vec::with_capacity(remaining.len());
+    for operation in remaining {
         let Action::Read(number) = operation.action else {
             smaller.push(operation);
             continue;
@@ -49,12 +52,13 @@ pub fn without(
         if others.iter().any(|other| memchr::memmem::find(read, other).is_some()) {
             continue;
         }
-        let short = delimiter.map_or_else(|| read.to_vec(), |delimiter| erased(read, delimiter, &elements));
-        if short.len() == read.len() {
+        let shortened =
+            delimiter.map_or_else(|| read.to_vec(), |delimiter| without_elements(read, delimiter, &elements));
+        if shortened.len() == read.len() {
             smaller.push(operation);
         } else {
             smaller.push(TimedOperation { action: Action::Read(texts.len() as u32), ..operation });
-            texts.push(short);
+            texts.push(shortened);
         }
     }
     Some((Object::Text(texts), smaller))
@@ -68,16 +72,16 @@ fn delimiter<'a>(mut texts: impl Iterator<Item = &'a [u8]>) -> Option<u8> {
 }
 
 /// A text without these elements.
-fn erased(text: &[u8], delimiter: u8, elements: &BTreeSet<&[u8]>) -> Vec<u8> {
-    let mut short = Vec::with_capacity(text.len());
+fn without_elements(text: &[u8], delimiter: u8, elements: &BTreeSet<&[u8]>) -> Vec<u8> {
+    let mut shortened = Vec::with_capacity(text.len());
     let mut rest = text;
     while !rest.is_empty() {
         let next = rest[1..].iter().position(|byte| *byte == delimiter).map_or(rest.len(), |at| at + 1);
-        let (element, behind) = rest.split_at(next);
+        let (element, after) = rest.split_at(next);
         if !elements.contains(element) {
-            short.extend_from_slice(element);
+            shortened.extend_from_slice(element);
         }
-        rest = behind;
+        rest = after;
     }
-    short
+    shortened
 }

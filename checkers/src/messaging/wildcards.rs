@@ -65,7 +65,7 @@ impl Wildcards {
         let Some((one, many)) = self.symbols() else { return false };
         let mut filter = filter.peekable();
 
-        // By number of levels: whether the filter so far matches so many of the group.
+        // By number of levels: whether the filter so far matches that many levels of the group.
         let mut matched = vec![false; group.len() + 1];
         matched[0] = true;
         while let Some(level) = filter.next() {

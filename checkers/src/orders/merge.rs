@@ -1,9 +1,9 @@
 //! Merges delivery sequences into a single order, or shows why that is impossible.
 //!
-//! We merge the sequences from their beginnings: a message can go next if it is first in every remaining sequence that contains
-//! it. If no message can go, the rest contains a circle: the first message of one sequence comes after the first message of
-//! another, and so on. This is the topological sorting of Kahn 1962, applied to chains. It takes O(1) per delivery and 2 bytes
-//! per message.
+//! We merge the sequences from their beginnings: a message can go next if it is first in every remaining sequence that
+//! contains it. If no message can go, the rest contains a cycle: the first message of one sequence comes after the
+//! first message of another, and so on. This is the topological sorting of Kahn 1962, applied to chains. It takes O(1)
+//! per delivery and 2 bytes per message.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,24 +15,24 @@ use crate::op::Node;
 pub struct Sequence<'a> {
     /// The node.
     pub node: Node,
-    /// The part that it shares with other nodes.
+    /// The prefix that the node shares with other nodes.
     pub common: &'a [Id],
-    /// The rest.
-    pub own: &'a [Id],
+    /// The node's deliveries after that prefix.
+    pub suffix: &'a [Id],
 }
 
-/// An edge of a circle: this node delivered the first message before the second.
+/// An edge of a cycle: this node delivered the first message before the second.
 pub type Edge = (Id, Id, Node);
 
-/// A shortest circle at the point where merging stops; `None` if the sequences can be merged. All positions of messages are
-/// below `messages`.
+/// A shortest cycle at the point where merging stops; `None` if the sequences can be merged. All positions of messages
+/// are below `messages`.
 pub fn circle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
     let firsts = merged(sequences, messages);
     let left: Vec<(usize, Id)> =
         firsts.iter().enumerate().filter_map(|(at, first)| Some((at, sequences[at].get(*first)?))).collect();
-    let behind = behind(sequences, &firsts, &left);
-    let circles = left.iter().filter_map(|(start, _)| way_back(*start, &behind));
-    let shortest = circles.min_by_key(Vec::len)?;
+    let blockers = blockers(sequences, &firsts, &left);
+    let cycles = left.iter().filter_map(|(start, _)| shortest_cycle(*start, &blockers));
+    let shortest = cycles.min_by_key(Vec::len)?;
     let first = |at: usize| sequences[at].get(firsts[at]).expect("a sequence of a circle is not at its end");
     let next = shortest.iter().skip(1).chain(shortest.first());
     // The first message of each sequence comes after the first message of the next one.
@@ -44,13 +44,13 @@ pub fn circle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> 
 
 impl Sequence<'_> {
     fn len(&self) -> usize {
-        self.common.len() + self.own.len()
+        self.common.len() + self.suffix.len()
     }
 
     fn get(&self, at: usize) -> Option<Id> {
         match at.checked_sub(self.common.len()) {
             None => Some(self.common[at]),
-            Some(at) => self.own.get(at).copied(),
+            Some(at) => self.suffix.get(at).copied(),
         }
     }
 }
@@ -85,37 +85,37 @@ fn merged(sequences: &[Sequence<'_>], messages: usize) -> Vec<usize> {
 }
 
 /// For each sequence: the sequences in which its first message comes after another one.
-fn behind(sequences: &[Sequence<'_>], firsts: &[usize], left: &[(usize, Id)]) -> Vec<Vec<usize>> {
+fn blockers(sequences: &[Sequence<'_>], firsts: &[usize], left: &[(usize, Id)]) -> Vec<Vec<usize>> {
     let mut of: BTreeMap<Id, Vec<usize>> = BTreeMap::new();
     left.iter().for_each(|(at, first)| of.entry(*first).or_default().push(*at));
-    let mut behind = vec![Vec::new(); sequences.len()];
+    let mut blockers = vec![Vec::new(); sequences.len()];
     for (at, _) in left {
         let sequence = &sequences[*at];
         for id in (firsts[*at] + 1..sequence.len()).filter_map(|place| sequence.get(place)) {
-            of.get(&id).into_iter().flatten().for_each(|blocked| behind[*blocked].push(*at));
+            of.get(&id).into_iter().flatten().for_each(|blocked| blockers[*blocked].push(*at));
         }
     }
-    behind
+    blockers
 }
 
 /// A shortest path from `start` back to itself, by breadth-first search.
-fn way_back(start: usize, next: &[Vec<usize>]) -> Option<Vec<usize>> {
-    let mut came: BTreeMap<usize, usize> = BTreeMap::new();
+fn shortest_cycle(start: usize, next: &[Vec<usize>]) -> Option<Vec<usize>> {
+    let mut predecessors: BTreeMap<usize, usize> = BTreeMap::new();
     let mut waiting = VecDeque::from([start]);
-    while let Some(at) = waiting.pop_front().filter(|_| !came.contains_key(&start)) {
+    while let Some(at) = waiting.pop_front().filter(|_| !predecessors.contains_key(&start)) {
         for to in &next[at] {
-            came.entry(*to).or_insert_with(|| {
+            predecessors.entry(*to).or_insert_with(|| {
                 waiting.push_back(*to);
                 at
             });
         }
     }
-    let mut way = vec![*came.get(&start)?];
-    while way.last() != Some(&start) {
-        way.push(came[way.last().expect("it has one place at least")]);
+    let mut path = vec![*predecessors.get(&start)?];
+    while path.last() != Some(&start) {
+        path.push(predecessors[path.last().expect("it has one place at least")]);
     }
-    way.reverse();
-    Some(way)
+    path.reverse();
+    Some(path)
 }
 
 #[cfg(test)]
@@ -124,12 +124,12 @@ mod tests {
     use crate::ledger::messages::Id;
     use crate::op::Node;
 
-    /// The circle among these sequences, each split somewhere, as `n1: 0 < 1`.
+    /// The cycle among these sequences, each split somewhere, as `n1: 0 < 1`.
     fn found(sequences: &[&[u32]]) -> Option<Vec<String>> {
         let ids: Vec<Vec<Id>> = sequences.iter().map(|sequence| sequence.iter().map(|id| Id(*id)).collect()).collect();
         let split = ids.iter().enumerate().map(|(at, ids)| {
-            let (common, own) = ids.split_at(ids.len().min(at));
-            Sequence { node: Node(at as u16), common, own }
+            let (common, suffix) = ids.split_at(ids.len().min(at));
+            Sequence { node: Node(at as u16), common, suffix }
         });
         let arcs = circle(&split.collect::<Vec<_>>(), 10)?;
         Some(arcs.iter().map(|(m, m2, node)| format!("n{}: {} < {}", node.0 + 1, m.0, m2.0)).collect())
@@ -143,13 +143,13 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_told_step_by_step() {
+    fn a_cycle_is_reported_step_by_step() {
         let steps = found(&[&[9, 0, 1], &[9, 1, 5, 2], &[2, 6, 0]]).expect("0 < 1 < 2 < 0");
         assert_eq!(steps, ["n1: 0 < 1", "n2: 1 < 2", "n3: 2 < 0"]);
     }
 
     #[test]
-    fn the_shorter_of_two_circles_is_told() {
+    fn the_shorter_of_two_cycles_is_reported() {
         let long: [&[u32]; 4] = [&[0, 1], &[1, 2], &[2, 3], &[3, 0]];
         assert_eq!(found(&long).map(|steps| steps.len()), Some(4));
         let both: [&[u32]; 5] = [&[0, 1], &[1, 2], &[2, 3], &[3, 0], &[2, 0]];

@@ -1,11 +1,7 @@
-//! Chooses the faults to show in a *witness*, the steps of a history that prove a violation, and puts them into words.
+//! Chooses the faults to show in a witness, and puts them into words.
 //!
-//! A run has many faults, so we guess the few that are most likely the cause. A *change* is a fault that adds, removes,
-//! replaces, upgrades or downgrades a node. A *call fault* tampers with one call between processes; its `hit` records
-//! that call. A *backend* is a node that serves no clients, such as the storage behind a gateway.
-//!
-//! A `RecordedFault` has a name (`f`), and targets one `node` (perhaps only one `process` of it), several `nodes`, or
-//! `links`. An `index` is a line of the history. The *heal* is the point at which the run lifts its faults.
+//! A run has many faults, so we guess the few that are most likely the cause. Changes of members or versions are chosen
+//! separately, because their result outlasts them.
 
 use crate::faults::{CallHit, FaultKind};
 use crate::ledger::faults::{Moment, RecordedFault};
@@ -17,8 +13,8 @@ use crate::verdict::Step;
 /// How many faults a witness shows, besides one change of members or versions.
 const SHOWN: usize = 2;
 
-/// The faults at these nodes between the first of these steps and the last, and the change that most likely matters, in
-/// their order.
+/// The steps to add to a witness, in order: the faults at its nodes between its first step and its last, and the change
+/// of members or versions that most likely matters.
 pub(super) fn steps(
     faults: &[RecordedFault],
     nodes: &[Node],
@@ -53,8 +49,8 @@ impl Scope<'_> {
         let in_force = faults.iter().filter(|fault| self.overlaps(fault));
         let mut shown = Vec::from_iter(in_force.filter(|fault| !fault.kind.is_change() && self.is_relevant(fault)));
 
-        // With backends, most faults are relevant. Prefer those in force at a step, then those among the backends,
-        // which keep the data.
+        // If some roles serve no clients, such as the storage behind a gateway, most faults are relevant. Prefer those
+        // in force at a step, then those among such backends, which keep the data.
         if self.members.roles.iter().any(|role| !role.serves) {
             shown.sort_by_key(|fault| (!self.is_at_step(fault), !fault.concerns(|node| !self.members.serves(node))));
         }
@@ -96,7 +92,7 @@ impl Scope<'_> {
             return self.steps.iter().any(|step| hit.at_ns <= step.time);
         }
 
-        // No witness names backends, but any of them may be the cause.
+        // No witness names the nodes that serve no clients, but any of them may be the cause.
         fault.concerns(|node| self.names(node) || !self.members.serves(node))
             && (fault.kind != FaultKind::Call || fault.may_have_harmed())
     }
@@ -124,7 +120,7 @@ impl RecordedFault {
         self.began.index <= to.index && self.ended.is_none_or(|ended| ended.index >= from.index)
     }
 
-    /// What a change does to its node.
+    /// What a change of members or versions does to its node.
     fn effect(&self) -> &'static str {
         match self.f.as_str() {
             "leave" => "it leaves here, and its disk is erased",

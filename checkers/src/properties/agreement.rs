@@ -1,9 +1,9 @@
 //! Agreement and uniform agreement.
 //!
-//! *Agreement*: if a correct node delivers a message, every correct node does. *Uniform agreement*: if any node, faulty
-//! or not, delivers it, every correct node does. Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011,
-//! modules 3.2 and 3.3, RB4 and URB4. If the system's `ok` promises delivery ("acknowledged for ever"), an acknowledged
-//! message counts as delivered by some node. Nodes that only send owe no deliveries.
+//! Under agreement, if a correct node delivers a message, every correct node does. Under uniform agreement, the same
+//! follows if any node delivers it, faulty or not. Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011,
+//! modules 3.2 and 3.3, RB4 and URB4. If the system's `ok` promises delivery, an acknowledged message counts as
+//! delivered by some node. Nodes that only send owe no deliveries.
 //!
 //! Both are judged at the end, once the healed system has had time to settle. A violation is a message
 //! that some correct node never delivered. Some violations are marked as consequences of others:
@@ -11,9 +11,9 @@
 //! - the message violates agreement, and therefore uniform agreement too;
 //! - strict FIFO order is promised, and the node lacks an earlier message of the same sender.
 //!
-//! The *ledger* holds the facts of the history, with one bit per node and message for "ever delivered". We work on
-//! *words* of 64 messages: bit b of word w is the message with id 64 * w + b. If deliveries are read from log files,
-//! lines may be missing. A node then *lacks* a message only if that is proven; [`Absences`] counts the other cases.
+//! Sets of messages are bit sets, processed one `u64` at a time: bit b of word w is the message with id 64 * w + b. If
+//! deliveries are read from log files, lines may be missing. A message then counts as undelivered only if that is
+//! proven; [`Absences`] counts the other cases.
 
 use std::collections::BTreeMap;
 
@@ -26,18 +26,18 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property, listed};
 use crate::tally::{Rank, Tally};
 
-/// Which deliveries oblige the correct nodes.
+/// Whose deliveries every correct node has to match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Obliges {
+enum Scope {
     /// Deliveries at correct nodes: plain agreement.
-    Correct,
+    CorrectNodes,
     /// Deliveries at any node: uniform agreement.
-    Any,
+    AllNodes,
 }
 
-/// Judges agreement, uniform or not: all at the end.
+/// Checks agreement or uniform agreement, at the end of the history.
 struct Agreement {
-    obliges: Obliges,
+    scope: Scope,
     /// The earliest message that each node lacks from each incarnation of a sender. The key is the node, the sender,
     /// and where that incarnation's messages begin in the sender's order.
     first_missing: BTreeMap<(Node, Node, u32), FirstMissing>,
@@ -53,18 +53,18 @@ struct FirstMissing {
 
 /// A checker of agreement.
 pub fn agreement() -> Box<dyn Property> {
-    Box::new(Agreement { obliges: Obliges::Correct, first_missing: BTreeMap::new() })
+    Box::new(Agreement { scope: Scope::CorrectNodes, first_missing: BTreeMap::new() })
 }
 
 /// A checker of uniform agreement.
 pub fn uniform_agreement() -> Box<dyn Property> {
-    Box::new(Agreement { obliges: Obliges::Any, first_missing: BTreeMap::new() })
+    Box::new(Agreement { scope: Scope::AllNodes, first_missing: BTreeMap::new() })
 }
 
 /// A message that some correct node lacks.
 struct Missing {
     id: Id,
-    /// One such node, preferably one without an earlier violation.
+    /// A node that lacks the message, preferably one without an earlier violation.
     node: Node,
     cause: Option<Cause>,
 }
@@ -74,7 +74,7 @@ struct Missing {
 enum Cause {
     /// The node exited by itself.
     Exited,
-    /// FIFO order holds it back behind this message.
+    /// FIFO order holds the missing message back behind this earlier one.
     HeldBack(Message),
     /// The node has skipped this earlier message too.
     Skipped(Message),
@@ -141,25 +141,25 @@ impl Agreement {
     /// The messages of a word that every correct node must deliver.
     fn owed(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
         let by_correct = delivered_by(&nodes.correct, word, end);
-        match self.obliges {
-            Obliges::Correct if end.ledger.memories.is_some() => {
+        match self.scope {
+            Scope::CorrectNodes if end.ledger.memories.is_some() => {
                 let is_kept = |id: Id| nodes.correct.iter().any(|node| end.ledger.binds_others(*node, id, u64::MAX));
                 ones(by_correct)
                     .filter(|bit| is_kept(Id((64 * word + bit) as u32)))
                     .fold(0, |bits, bit| bits | 1 << bit)
             }
-            Obliges::Correct => by_correct,
-            Obliges::Any => by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end),
+            Scope::CorrectNodes => by_correct,
+            Scope::AllNodes => by_correct | delivered_by(&nodes.others, word, end) | acknowledged(word, end),
         }
     }
 
     /// The messages of a word that a fault could have lost: for agreement, those that met a fault; for uniform
     /// agreement, those that a faulty node delivered.
     fn at_risk(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
-        match self.obliges {
-            Obliges::Correct if nodes.receivers < 2 => 0,
-            Obliges::Correct => end.ledger.disturbed.word(word),
-            Obliges::Any => delivered_by(&nodes.others, word, end),
+        match self.scope {
+            Scope::CorrectNodes if nodes.receivers < 2 => 0,
+            Scope::CorrectNodes => end.ledger.disturbed.word(word),
+            Scope::AllNodes => delivered_by(&nodes.others, word, end),
         }
     }
 
@@ -172,10 +172,10 @@ impl Agreement {
         let Some(place) = end.ledger.place(id) else { return };
 
         // `place.after` counts the sender's earlier messages, and `place.first` those of its earlier incarnations.
-        let this = FirstMissing { predecessors: place.after, number: end.ledger.messages.get(id).number };
+        let candidate = FirstMissing { predecessors: place.after, number: end.ledger.messages.get(id).number };
         for node in nodes_lacking(id, nodes, end) {
-            let first = self.first_missing.entry((node, place.sender, place.first)).or_insert(this);
-            *first = this.min(*first);
+            let first = self.first_missing.entry((node, place.sender, place.first)).or_insert(candidate);
+            *first = candidate.min(*first);
         }
     }
 
@@ -189,10 +189,9 @@ impl Agreement {
             (_, Some(_)) => causes.find(|(_, cause)| cause.is_none()).unwrap_or(first),
         };
 
-        let cause = cause.or_else(|| self.implied(id, nodes, end));
+        let cause = cause.or_else(|| self.implied_by_agreement(id, nodes, end));
         let rank = if cause.is_some() { Rank::Consequence } else { Rank::First };
         let sender = end.ledger.messages.get(id).sender;
-        // The tally counts every violation, but keeps only a few: those with the lowest ids, and consequences last.
         tally.add(Some(sender), rank, id.at() as u64, || Missing { id, node, cause });
     }
 
@@ -220,10 +219,10 @@ impl Agreement {
     }
 
     /// The cause, if this message already violates agreement, and therefore uniform agreement too.
-    fn implied(&self, id: Id, nodes: &Nodes, end: &Ending<'_>) -> Option<Cause> {
-        let implied =
-            self.obliges == Obliges::Any && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).ever(id));
-        implied.then_some(Cause::Agreement)
+    fn implied_by_agreement(&self, id: Id, nodes: &Nodes, end: &Ending<'_>) -> Option<Cause> {
+        let is_implied =
+            self.scope == Scope::AllNodes && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).ever(id));
+        is_implied.then_some(Cause::Agreement)
     }
 }
 
@@ -238,7 +237,7 @@ fn nodes_lacking<'a>(id: Id, nodes: &'a Nodes, end: &'a Ending<'_>) -> impl Iter
         .filter(move |node| provably_missing(*node, word, bit, &mut Absences::default(), end) != 0)
 }
 
-/// Those of a word's `messages` that a node lacks. Unproven cases are counted in `absences`.
+/// The subset of a word's `messages` that a node provably never delivered. Unproven cases are counted in `absences`.
 fn provably_missing(node: Node, word: usize, messages: u64, absences: &mut Absences, end: &Ending<'_>) -> u64 {
     let state = end.ledger.nodes.get(node);
     let delivered = end.ledger.consumers.peers(node).fold(0, |any, peer| any | end.ledger.nodes.get(peer).word(word));
@@ -261,7 +260,7 @@ fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {
     nodes.iter().fold(0, |any, node| any | end.ledger.nodes.get(*node).word(word))
 }
 
-/// The messages of a word that were acknowledged for ever.
+/// The messages of a word whose acknowledgement promises their delivery.
 fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
     let messages = &end.ledger.messages;
     let ids = 64 * word..messages.len().min(64 * word + 64);
@@ -269,7 +268,7 @@ fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
 }
 
 impl Missing {
-    /// Explains the violation with a sentence and the lines of the history (*points*) that show it.
+    /// Builds the witness of the missing message.
     fn into_proof(self, nodes: &Nodes, end: &Ending<'_>) -> Proof {
         let entry = end.ledger.messages.get(self.id);
         let message = end.message(self.id);
@@ -307,7 +306,8 @@ impl Missing {
     }
 }
 
-/// Why all correct nodes owe a message, as a clause and a point: a node delivered it, or else it was acknowledged.
+/// Why all correct nodes owe a message, as a clause and an op of the witness: a node delivered it, or else it was
+/// acknowledged.
 fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (String, Point) {
     let number = end.ledger.messages.get(id).number;
     let message = end.message(id);

@@ -1,16 +1,12 @@
-//! Judges a replicated log, whose nodes report the index of each entry that they apply, and explains its violations.
+//! Checks a replicated log, whose nodes report the index of each entry that they apply, and explains its violations.
 //!
-//! A [`Comparison`] has already compared the nodes index by index. Each of its [`Anomaly`]s is a pair of *steps* (a
-//! node applied an entry, installed a snapshot or reported a hash of its state), of which `wrong` contradicts `other`.
-//! A *batch* is what one node applied at one index. This file decides which property each anomaly violates.
+//! A [`Comparison`] has already compared the nodes index by index. Each [`Anomaly`] is a pair of reports (an applied
+//! entry, an installed snapshot or a state hash), of which `wrong` contradicts `other`. This file decides which
+//! property each anomaly violates.
 //!
-//! The broadcast checkers see the same entries as deliveries of messages, without indexes. Their result is the *plain*
-//! finding, which this file keeps, replaces or puts in doubt. The *ledger* holds the facts of the history; its `logs`
-//! are the programs' text logs, from which steps may be read, and which may lack lines.
-//!
-//! `Comparison::finding` is called for each property at the end. A `Finding` has a tally of violations, and a count of
-//! the events that `exercised` the property. Its `doubt` makes a violation inconclusive, and its `unknown` the lack of
-//! one. `tally.add(None, Rank::First, order, ..)` adds a violation that has no sender and follows from no other one.
+//! The broadcast checkers see the same entries as deliveries of messages, without indexes. `Comparison::finding` takes
+//! their result at the end, and keeps it, replaces it or puts it in doubt. Reports may have been read from the
+//! programs' text logs, which can lack lines.
 
 use std::collections::BTreeSet;
 
@@ -40,23 +36,23 @@ pub const PROPERTIES: [&str; 7] = [
     "no-duplication",
 ];
 
-/// Puts the steps of a replicated log into words.
-struct Wording<'a> {
+/// Describes the reports about a replicated log, for a witness.
+struct Explainer<'a> {
     end: &'a Ending<'a>,
-    /// The commands and state hashes that steps refer to by number.
+    /// The commands and state hashes that reports refer to by number.
     texts: Vec<&'a str>,
 }
 
 impl Comparison {
-    /// The finding for a property. `plain` is what its checker found without indexes.
-    pub fn finding(&self, property: &str, plain: Finding, end: &Ending<'_>) -> Finding {
+    /// The finding for a property. `by_message_ids` is what its checker found without indexes.
+    pub fn finding(&self, property: &str, by_message_ids: Finding, end: &Ending<'_>) -> Finding {
         // `count` takes a filter on senders, so this counts all violations.
-        let has_violation = plain.tally.count(|_| true) > 0;
+        let has_violation = by_message_ids.tally.count(|_| true) > 0;
         // `applied.entries` counts only the deliveries that came with an index.
         let has_unindexed_deliveries = end.deliveries > end.ledger.applied.entries;
 
         match property {
-            // These need to know which message an entry is.
+            // These properties need to know which message an entry is.
             "validity" | "no-creation" | "fifo-order" | "causal-order"
                 if !has_unindexed_deliveries && self.lacks_message_ids() =>
             {
@@ -67,16 +63,18 @@ impl Comparison {
             }
             // The members of a consumer group each have only some indexes.
             "agreement" | "uniform-agreement" if !end.ledger.consumers.groups.is_empty() => {
-                plain.or_unknown(self.lacks_message_ids().then_some("no entry has the id of a message"))
+                by_message_ids.or_unknown(self.lacks_message_ids().then_some("no entry has the id of a message"))
             }
             // A certain violation by message ids stands. Otherwise indexes may show more.
             "agreement" | "uniform-agreement"
-                if !has_violation || plain.doubt.is_some() || !has_unindexed_deliveries && self.lacks_message_ids() =>
+                if !has_violation
+                    || by_message_ids.doubt.is_some()
+                    || !has_unindexed_deliveries && self.lacks_message_ids() =>
             {
-                self.agreement(property == "agreement", plain, end)
+                self.agreement(property == "agreement", by_message_ids, end)
             }
             // This property's own checker compares the commits that nodes report, so its violation stands.
-            "state-machine-safety" if has_violation => plain,
+            "state-machine-safety" if has_violation => by_message_ids,
             _ if PROPERTIES.contains(&property) => {
                 let mut finding = self.safety(property, end);
                 if has_unindexed_deliveries {
@@ -86,9 +84,9 @@ impl Comparison {
             }
             // A snapshot may hold entries that nobody reported, or nodes differ at some index.
             "fifo-order" | "causal-order" if self.unreported.is_some() || !self.disputed.is_empty() => {
-                Finding { doubt: Some("it is not known which entries each node's state has".into()), ..plain }
+                Finding { doubt: Some("it is not known which entries each node's state has".into()), ..by_message_ids }
             }
-            _ => plain,
+            _ => by_message_ids,
         }
     }
 
@@ -122,8 +120,8 @@ impl Comparison {
             "stable-log" | "no-duplication" => self.batches.entries.len().saturating_sub(1) as u64,
             _ => self.compared,
         };
-        let wording = Wording::new(end);
-        Finding::of_safety(tally.map(|anomaly| wording.proof(anomaly)), exercised).noting(self.notes(property))
+        let explainer = Explainer::new(end);
+        Finding::of_safety(tally.map(|anomaly| explainer.proof(anomaly)), exercised).noting(self.notes(property))
     }
 
     /// Notes for the verdict on what could not be checked.
@@ -150,7 +148,7 @@ impl Comparison {
 
     /// Agreement by indexes, which also covers entries without a sender or a unique id. With `only_correct`, an entry
     /// is owed only if a correct node applied it; otherwise this is uniform agreement.
-    fn agreement(&self, only_correct: bool, plain: Finding, end: &Ending<'_>) -> Finding {
+    fn agreement(&self, only_correct: bool, by_message_ids: Finding, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
 
         // Entries applied after the faults were healed may still be on their way, unless the user says that the system
@@ -161,7 +159,7 @@ impl Comparison {
         let is_owed =
             |batch: &Batch| (!only_correct || !ledger.faulty(batch.node)) && (is_in_time(batch) || !has_early_entries);
 
-        let wording = Wording::new(end);
+        let explainer = Explainer::new(end);
         let mut tally = Tally::new();
         let mut unknown = None;
         for node in end.correct() {
@@ -171,11 +169,11 @@ impl Comparison {
             }
             let Some(entry) = self.first_lacking(node, ledger, is_owed) else { continue };
 
-            // The node may have applied the entry in lines that are missing after its last step: in a hole of its text
-            // log, never flushed, or cut off by a kill.
-            let last_line = last_step_line(node, end);
+            // The node may have applied the entry in lines that are missing after its last report: in a hole of its
+            // text log, never flushed, or cut off by a kill.
+            let last_line = last_report_line(node, end);
             let may_lack_lines = ledger.logs.get(node).is_some_and(|log| log.is_unflushed || log.last_cut > last_line);
-            let proof = wording.behind_proof(node, entry);
+            let proof = explainer.behind_proof(node, entry);
             if ledger.logs.gaps.is_after(node, last_line.unwrap_or(0)) {
                 unknown = Some(format!("{}, as far as its log shows; it lacks lines", proof.sentence));
             } else if may_lack_lines || !has_early_entries {
@@ -189,10 +187,10 @@ impl Comparison {
         }
 
         // Finding nothing here must not turn a doubtful violation by message ids into an OK.
-        if tally.count(|_| true) == 0 && plain.doubt.is_some() && plain.tally.count(|_| true) > 0 {
-            return plain;
+        if tally.count(|_| true) == 0 && by_message_ids.doubt.is_some() && by_message_ids.tally.count(|_| true) > 0 {
+            return by_message_ids;
         }
-        let finding = end.finding_of_liveness(tally, plain.exercised.max(self.compared));
+        let finding = end.finding_of_liveness(tally, by_message_ids.exercised.max(self.compared));
         // `finding_of_liveness` doubts violations if a snapshot holds unreported entries, but here its index shows what
         // it covers. So keep only the doubt of `excuse`: the run was too slow or cut short.
         Finding { doubt: end.excuse().map(Into::into), ..finding }.or_unknown(unknown)
@@ -223,12 +221,12 @@ impl Anomaly {
     }
 }
 
-impl<'a> Wording<'a> {
+impl<'a> Explainer<'a> {
     fn new(end: &'a Ending<'a>) -> Self {
         Self { end, texts: end.ledger.applied.texts() }
     }
 
-    /// Explains an anomaly with a sentence and the lines of the history (*points*) that show it.
+    /// Builds the witness of an anomaly.
     fn proof(&self, anomaly: &Anomaly) -> Proof {
         let Anomaly { kind, other, wrong } = *anomaly;
         let (shape, facts) = match kind {
@@ -350,8 +348,8 @@ fn message(step: &Step) -> Option<Message> {
     if let StepKind::Entry(Content::Message(message)) = step.kind { Some(message) } else { None }
 }
 
-/// The line of a node's last step, not counting its starts.
-fn last_step_line(node: Node, end: &Ending<'_>) -> Option<u64> {
+/// The line of a node's last report, not counting its starts.
+fn last_report_line(node: Node, end: &Ending<'_>) -> Option<u64> {
     let steps = end.ledger.applied.nodes.get(&node)?;
     steps.iter().rfind(|step| step.kind != StepKind::Start).map(|step| step.at.index)
 }

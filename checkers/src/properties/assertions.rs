@@ -1,6 +1,6 @@
 //! Assertions hold: no condition that must always hold is false, and no place that must be unreachable is reached.
 //!
-//! That an assertion is never reached says something about many runs, not about one. So it is no violation.
+//! An assertion that is never reached is no violation, because only many runs together can show that it is unreachable.
 
 use std::collections::BTreeSet;
 
@@ -18,16 +18,22 @@ use crate::text::{interned, quoted, shortened};
 
 struct Assertions {
     tally: Tally<(Node, Moment, Value)>,
-    /// The messages of those that could have failed.
+    /// The messages of the assertions that could have failed.
     checked: BTreeSet<String>,
-    /// Those that have, and the number of witnesses.
+    /// The messages of the assertions that have failed.
     failed: BTreeSet<String>,
-    kept: usize,
+    /// The number of witnesses in the tally.
+    witnesses: usize,
 }
 
 /// A checker of `assertions-hold`.
 pub fn assertions_hold() -> Box<dyn Property> {
-    Box::new(Assertions { tally: Tally::keeping_all(), failed: BTreeSet::new(), kept: 0, checked: BTreeSet::new() })
+    Box::new(Assertions {
+        tally: Tally::keeping_all(),
+        failed: BTreeSet::new(),
+        witnesses: 0,
+        checked: BTreeSet::new(),
+    })
 }
 
 impl Property for Assertions {
@@ -39,19 +45,20 @@ impl Property for Assertions {
             _ => return,
         };
         self.checked.insert(value["message"].as_str().unwrap_or_default().to_owned());
+
         // Each message gets a witness, so that an expected failure hides no other.
         let is_new = has_failed && self.failed.insert(value["message"].to_string());
-        if has_failed && !is_new && self.kept >= KEPT {
+        if has_failed && !is_new && self.witnesses >= KEPT {
             self.tally.count_more(None, 1);
         } else if has_failed {
-            self.kept += 1;
+            self.witnesses += 1;
             self.tally.add(None, Rank::First, report.at.index, || (report.node, report.at, value.clone()));
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let unknown = match end.ledger.executions.unread_assertions {
-            0 => (self.kept > SHAPES).then(|| format!("more than {SHAPES} assertions failed")),
+            0 => (self.witnesses > SHAPES).then(|| format!("more than {SHAPES} assertions failed")),
             unread => Some(format!("{unread} of the lines that the SDK wrote could not be read")),
         };
         let finding = Finding::of_safety(
@@ -64,22 +71,27 @@ impl Property for Assertions {
 
 fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
     let text = |key: &str| value[key].as_str().unwrap_or_default();
-    let (name, message) = (end.name(node), quoted(text("message")));
+    let name = end.name(node);
+    let message = quoted(text("message"));
     let what = match text("kind") {
         "always" => format!("found {message} to be false"),
         _ => format!("reached {message}, which must be unreachable"),
     };
-    let place = Some(text("place")).filter(|place| !place.is_empty()).map(|place| format!(" at {place}"));
+
+    let location =
+        Some(text("place")).filter(|location| !location.is_empty()).map(|location| format!(" at {location}"));
     let details = Some(value["details"].to_string()).filter(|details| !["null", "{}"].contains(&details.as_str()));
     let brief = details.as_ref().map(|details| match details.char_indices().nth(200) {
         Some((end, _)) => format!("; details: {}...", &details[..end]),
         None => format!("; details: {details}"),
     });
     let fact = details.map_or("it has no details".to_owned(), |details| details.chars().take(2_000).collect());
-    let (process, place) = (shortened(text("process")), place.unwrap_or_default());
+
+    let process = shortened(text("process"));
+    let location = location.unwrap_or_default();
     let details = Details { is_unreachable: text("kind") != "always", ..Details::default() };
     Proof {
-        sentence: format!("{process} on {name} {what}{place}{}", brief.unwrap_or_default()),
+        sentence: format!("{process} on {name} {what}{location}{}", brief.unwrap_or_default()),
         points: vec![Point::known(at, name, format!("fails an assertion in {process}"), fact).with_details(details)],
         nodes: [node].into_iter().chain(end.processes.iter().copied().filter(|other| *other != node)).collect(),
         messages: Vec::new(),

@@ -8,13 +8,7 @@
 //!
 //! The first two hold for stale reads too, so snapshot isolation is enough for them.
 //!
-//! A [`Record`] collects the transfers and reads, which are judged at the end. `asked` and `at` are the line numbers of
-//! a request and of its reply. The [`Opening`] is what the history says about the initial balances: all of them, only
-//! their total, or nothing.
-//!
-//! `requested` is called for each client op that `wants` names, and `finish` at the end. Its `Finding` has a tally of
-//! violations, and the number of reads that tested the property. `tally.add(None, Rank::First, line, ..)` adds a
-//! violation that concerns no message's sender and follows from no other one.
+//! A [`BankHistory`] collects the transfers and reads, which are checked at the end.
 
 mod record;
 mod survival;
@@ -29,16 +23,16 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
-use record::{Account, Opening, Read, Record};
+use record::{Account, BankHistory, InitialBalances, Read};
 
 /// A checker of one of the three properties, with the requests so far.
 struct Bank {
-    record: Record,
-    judge: fn(&Record, &Opening, &Ending<'_>) -> Finding,
+    record: BankHistory,
+    judge: fn(&BankHistory, &InitialBalances, &Ending<'_>) -> Finding,
 }
 
 /// What is wrong with a read.
-struct Mistake {
+struct WrongRead {
     /// The name of this kind of violation in a verdict.
     shape: &'static str,
     text: String,
@@ -46,17 +40,17 @@ struct Mistake {
 
 /// A checker of `total-constant`.
 pub fn total_constant() -> Box<dyn Property> {
-    Box::new(Bank { record: Record::default(), judge: check_totals })
+    Box::new(Bank { record: BankHistory::default(), judge: check_totals })
 }
 
 /// A checker of `no-overdraft`.
 pub fn no_overdraft() -> Box<dyn Property> {
-    Box::new(Bank { record: Record::default(), judge: check_overdrafts })
+    Box::new(Bank { record: BankHistory::default(), judge: check_overdrafts })
 }
 
 /// A checker of `transfers-survive`.
 pub fn transfers_survive() -> Box<dyn Property> {
-    Box::new(Bank { record: Record::default(), judge: survival::final_balances })
+    Box::new(Bank { record: BankHistory::default(), judge: survival::final_balances })
 }
 
 impl Property for Bank {
@@ -94,29 +88,29 @@ impl Property for Bank {
 }
 
 /// Checks `total-constant`. If the opening total is unknown, the most common total of the reads takes its place.
-fn check_totals(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
+fn check_totals(record: &BankHistory, opening: &InitialBalances, end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
-    let usual = usual_read(record);
-    let Some(total) = opening.total.or(usual.map(Read::total)) else { return Finding::of_safety(tally, 0) };
+    let common = first_read_with_common_total(record);
+    let Some(total) = opening.total.or(common.map(Read::total)) else { return Finding::of_safety(tally, 0) };
 
     // The latest good read. Without a known total, a read with the usual one is the evidence from the start.
-    let mut reference = if opening.total.is_none() { usual } else { None };
+    let mut reference = if opening.total.is_none() { common } else { None };
     // Without a list of accounts, we compare reads with each other. That requires knowing every transfer.
     let compares_accounts = opening.balances.is_none() && !record.lacks_transfer;
     let used: BTreeSet<Account> = record.transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]).collect();
     for read in &record.reads {
-        let mut mistake = misread(record, read, opening, total);
-        if mistake.is_none()
+        let mut wrong_read = check_read(record, read, opening, total);
+        if wrong_read.is_none()
             && compares_accounts
             && let Some(reference) = reference
         {
-            mistake = unexplained_account(record, &used, reference, read)
-                .map(|text| Mistake { shape: "unknown-account", text });
+            wrong_read = unexplained_account(record, &used, reference, read)
+                .map(|text| WrongRead { shape: "unknown-account", text });
         }
 
-        match mistake {
-            Some(mistake) => {
-                tally.add(None, Rank::First, read.at, || total_proof(mistake, read, reference, total, end))
+        match wrong_read {
+            Some(wrong_read) => {
+                tally.add(None, Rank::First, read.at, || total_proof(wrong_read, read, reference, total, end))
             }
             None => reference = Some(read),
         }
@@ -128,24 +122,24 @@ fn check_totals(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding
 }
 
 /// Shows a wrong read beside a good one, in the order of the history.
-fn total_proof(mistake: Mistake, read: &Read, reference: Option<&Read>, total: i128, end: &Ending<'_>) -> Proof {
-    let sentence = format!("in a read of {}, {}", end.name(read.node), mistake.text);
-    let mut points = vec![Point::find(OpRef::Line(read.at), mistake.text)];
+fn total_proof(wrong_read: WrongRead, read: &Read, reference: Option<&Read>, total: i128, end: &Ending<'_>) -> Proof {
+    let sentence = format!("in a read of {}, {}", end.name(read.node), wrong_read.text);
+    let mut points = vec![Point::find(OpRef::Line(read.at), wrong_read.text)];
     if let Some(reference) = reference {
         let position = if reference.at > read.at { 1 } else { 0 };
         points.insert(position, Point::find(OpRef::Line(reference.at), format!("the total is {total}")));
     }
-    proof(mistake.shape, sentence, points, read)
+    proof(wrong_read.shape, sentence, points, read)
 }
 
 /// How many reads ended after a line; 0 if there is no such line.
-fn count_reads_after(record: &Record, line: Option<u64>) -> u64 {
+fn count_reads_after(record: &BankHistory, line: Option<u64>) -> u64 {
     let Some(line) = line else { return 0 };
     record.reads.iter().filter(|read| line < read.at).count() as u64
 }
 
 /// The first read with the most common total.
-fn usual_read(record: &Record) -> Option<&Read> {
+fn first_read_with_common_total(record: &BankHistory) -> Option<&Read> {
     let mut counts: BTreeMap<i128, u64> = BTreeMap::new();
     for read in &record.reads {
         *counts.entry(read.total()).or_default() += 1;
@@ -154,26 +148,29 @@ fn usual_read(record: &Record) -> Option<&Read> {
 }
 
 /// What is wrong with the accounts or the total of a read, if anything.
-fn misread(record: &Record, read: &Read, opening: &Opening, total: i128) -> Option<Mistake> {
-    if let Some(account) = read.blank {
-        return Some(Mistake { shape: "no-balance", text: format!("account {} has no balance", record.name(account)) });
+fn check_read(record: &BankHistory, read: &Read, opening: &InitialBalances, total: i128) -> Option<WrongRead> {
+    if let Some(account) = read.null_account {
+        return Some(WrongRead {
+            shape: "no-balance",
+            text: format!("account {} has no balance", record.name(account)),
+        });
     }
 
     if let Some(opened) = &opening.balances
         && let Some((account, _)) = read.balances.iter().find(|(account, _)| !opened.contains_key(account))
     {
         let text = format!("there is an account {} that nobody opened", record.name(*account));
-        return Some(Mistake { shape: "unknown-account", text });
+        return Some(WrongRead { shape: "unknown-account", text });
     }
 
     if read.total() == total {
         return None;
     }
-    Some(Mistake { shape: "wrong-total", text: format!("the balances add up to {}, not {total}", read.total()) })
+    Some(WrongRead { shape: "wrong-total", text: format!("the balances add up to {}, not {total}", read.total()) })
 }
 
-/// An account with money that only one of two reads has, although it is not among those that transfers use, in words.
-fn unexplained_account(record: &Record, used: &BTreeSet<Account>, earlier: &Read, read: &Read) -> Option<String> {
+/// Describes an account with money that only one of two reads has, although no transfer uses it.
+fn unexplained_account(record: &BankHistory, used: &BTreeSet<Account>, earlier: &Read, read: &Read) -> Option<String> {
     let ((account, balance), verb) = match unused_account_only_in(read, earlier, used) {
         Some(found) => (found, "appears"),
         None => (unused_account_only_in(earlier, read, used)?, "disappears"),
@@ -192,7 +189,7 @@ fn unused_account_only_in(read: &Read, other: &Read, used: &BTreeSet<Account>) -
 }
 
 /// Checks `no-overdraft`.
-fn check_overdrafts(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
+fn check_overdrafts(record: &BankHistory, opening: &InitialBalances, end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
     for read in &record.reads {
         let Some((account, balance)) = read.balances.iter().find(|(_, balance)| *balance < 0) else { continue };
@@ -207,7 +204,7 @@ fn check_overdrafts(record: &Record, opening: &Opening, end: &Ending<'_>) -> Fin
 }
 
 /// Shows a negative balance, and the last debit that can have caused it.
-fn overdraft_proof(record: &Record, read: &Read, account: Account, balance: i64, end: &Ending<'_>) -> Proof {
+fn overdraft_proof(record: &BankHistory, read: &Read, account: Account, balance: i64, end: &Ending<'_>) -> Proof {
     let name = record.name(account);
     let mut points = Vec::new();
     if let Some(debit) = record.transfers.iter().rfind(|debit| debit.from == account && debit.may_precede(read)) {
@@ -220,10 +217,10 @@ fn overdraft_proof(record: &Record, read: &Read, account: Account, balance: i64,
 }
 
 /// The line by which clients had asked for more from some account than it opened with.
-fn first_possible_overdraft(record: &Record, opening: &Opening) -> Option<u64> {
-    let mut left = opening.balances.clone().unwrap_or_default();
+fn first_possible_overdraft(record: &BankHistory, opening: &InitialBalances) -> Option<u64> {
+    let mut remaining = opening.balances.clone().unwrap_or_default();
     for transfer in &record.transfers {
-        let balance = left.entry(transfer.from).or_default();
+        let balance = remaining.entry(transfer.from).or_default();
         *balance = balance.saturating_sub(transfer.amount);
         if *balance < 0 {
             return Some(transfer.asked);

@@ -1,23 +1,17 @@
 //! Atomic batches: each puts and deletes several keys at once, and a scan reads all keys (Härder and Reuter 1983).
 //!
-//! A scan *lacks* a write if it shows neither that write nor one that may have come later. A batch is *certain* if it
-//! was acknowledged, or seen by another scan, before the scan began.
+//! A scan lacks a write if it shows neither that write nor one that may have come later. A batch is certain for a scan
+//! if it was acknowledged, or seen by another scan, before that scan began.
 //!
 //! - Batches are atomic: a scan that shows a part of a batch lacks none of its writes.
 //! - Deletes stay: a scan lacks no delete of a certain batch.
-//! - Batches survive: it lacks no put of a certain batch, and has no value that nobody wrote to its key.
+//! - Batches survive: a scan lacks no put of a certain batch, and has no value that nobody wrote to its key.
 //!
 //! Concurrent batches may take effect in any order. Once a scan has shown their order for a key, later scans have to
 //! keep to it.
 //!
-//! Times are line numbers of the history: a request is invoked in `asked.index` and completes in `at.index`. A batch is
-//! identified by the line of its invocation.
-//!
-//! `requested` records each invocation and completion, then `finish` judges the scans. A batch that puts `a` and
-//! deletes `b` has `"writes": [["a", 1], ["b", null]]`, and a scan returns `"entries": {"a": 1}`.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it.
+//! A batch is identified by the line of its invocation. One that puts `a` and deletes `b` has
+//! `"writes": [["a", 1], ["b", null]]`, and a scan returns `"entries": {"a": 1}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +37,7 @@ enum Promise {
 /// A checker of one of the three properties, with the requests so far.
 struct Batches {
     promise: Promise,
-    /// By the line of their invocation.
+    /// The batches that did not fail, by the line of their invocation.
     batches: BTreeMap<u64, Batch>,
     /// The batches that write each key.
     writers: BTreeMap<String, Vec<u64>>,
@@ -55,7 +49,7 @@ struct Batches {
 struct Batch {
     /// The new value of each key; null for a delete.
     writes: BTreeMap<String, Value>,
-    /// The line by which it had taken effect: its acknowledgement, or the end of a scan that shows it.
+    /// The line by which the batch had taken effect: its acknowledgement, or the end of a scan that shows it.
     certain_at: Option<u64>,
     is_acknowledged: bool,
 }
@@ -66,14 +60,14 @@ struct Scan {
 }
 
 /// A key of a scan that is wrong.
-struct Misread<'a> {
+struct WrongKey<'a> {
     key: &'a str,
-    kind: MisreadKind<'a>,
+    kind: WrongKeyKind<'a>,
 }
 
 /// What is wrong with a key of a scan.
 #[derive(Clone, Copy)]
-enum MisreadKind<'a> {
+enum WrongKeyKind<'a> {
     /// No batch wrote the value to this key.
     Invented,
     /// The scan lacks the write of a batch, but shows that batch at another key.
@@ -130,17 +124,17 @@ impl Property for Batches {
         let mut tested = BTreeSet::new();
         let scans = std::mem::take(&mut self.scans);
         for (at, scan) in scans.iter().enumerate() {
-            let shown = self.shown(scan);
+            let visible_batches = self.visible_batches(scan);
             let previous = scans[..at].iter().rfind(|other| other.request.at.index < scan.request.asked.index);
-            for misread in self.misreads(scan, previous, &shown) {
-                if self.broken_promise(&misread) == self.promise {
-                    tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, &misread, end));
+            for wrong_key in self.wrong_keys(scan, previous, &visible_batches) {
+                if self.broken_promise(&wrong_key) == self.promise {
+                    tally.add(None, Rank::First, scan.request.at.index, || self.proof(scan, &wrong_key, end));
                 }
             }
-            tested.extend(self.tested_by(scan, &shown));
+            tested.extend(self.tested_by(scan, &visible_batches));
 
             // The batches that this scan shows are certain for later scans.
-            for line in shown.into_values() {
+            for line in visible_batches.into_values() {
                 let certain_at = &mut self.batches.get_mut(&line).expect("it is shown").certain_at;
                 *certain_at = Some(certain_at.unwrap_or(u64::MAX).min(scan.request.at.index));
             }
@@ -204,10 +198,10 @@ impl Batches {
     /// The batches that leave a key as the scan has it. With `after`, only that batch and those that may have come
     /// after it.
     fn explanations<'a>(&'a self, key: &'a str, scan: &'a Scan, after: Option<u64>) -> impl Iterator<Item = u64> {
-        let found = scan.entries.get(key).unwrap_or(&Value::Null);
+        let observed = scan.entries.get(key).unwrap_or(&Value::Null);
         self.writers(key, scan)
             .filter(move |(_, batch)| {
-                batch.writes[key] == *found && !after.is_some_and(|line| batch.is_certain_by(line))
+                batch.writes[key] == *observed && !after.is_some_and(|line| batch.is_certain_by(line))
             })
             .map(|(line, _)| line)
     }
@@ -230,8 +224,8 @@ impl Batches {
     }
 
     /// For each key, the batch that the scan shows there, if only one can have left it so.
-    fn shown(&self, scan: &Scan) -> BTreeMap<String, u64> {
-        let mut shown = BTreeMap::from_iter(
+    fn visible_batches(&self, scan: &Scan) -> BTreeMap<String, u64> {
+        let mut visible_batches = BTreeMap::from_iter(
             scan.entries
                 .keys()
                 .filter_map(|key| self.sole_explanation(key, scan, None).map(|batch| (key.clone(), batch))),
@@ -239,16 +233,16 @@ impl Batches {
 
         // A missing key shows a delete only if the scan shows a batch that put it. Otherwise that batch may just be
         // lost.
-        let puts = BTreeSet::from_iter(shown.values().copied());
+        let puts = BTreeSet::from_iter(visible_batches.values().copied());
         for key in self.writers.keys().filter(|key| !scan.entries.contains_key(*key)) {
             let put = self.writers(key, scan).find(|(line, batch)| puts.contains(line) && !batch.writes[key].is_null());
             if let Some((put, _)) = put
                 && let Some(delete) = self.sole_explanation(key, scan, Some(put))
             {
-                shown.insert(key.clone(), delete);
+                visible_batches.insert(key.clone(), delete);
             }
         }
-        shown
+        visible_batches
     }
 
     /// The batch that the previous scan showed at a key, if this scan has gone back to a batch that it had replaced.
@@ -267,29 +261,29 @@ impl Batches {
     }
 
     /// The wrong keys of a scan, for all three properties. `previous` is the last scan that ended before it began.
-    fn misreads<'a>(
+    fn wrong_keys<'a>(
         &'a self,
         scan: &'a Scan,
         previous: Option<&Scan>,
-        shown: &'a BTreeMap<String, u64>,
-    ) -> Vec<Misread<'a>> {
+        visible_batches: &'a BTreeMap<String, u64>,
+    ) -> Vec<WrongKey<'a>> {
         // A key with an invented value is not reported again under another rule.
         let invented = BTreeSet::from_iter(
             scan.entries
                 .keys()
                 .filter(|key| scan.entries[*key].is_null() || self.explanations(key, scan, None).next().is_none()),
         );
-        let mut misreads = Vec::from_iter(invented.iter().map(|key| Misread { key, kind: MisreadKind::Invented }));
+        let mut wrong_keys = Vec::from_iter(invented.iter().map(|key| WrongKey { key, kind: WrongKeyKind::Invented }));
 
         // Each batch that the scan shows must be there in full.
         let mut checked = BTreeSet::new();
-        for (shown_key, &batch) in shown {
+        for (shown_key, &batch) in visible_batches {
             if !checked.insert(batch) {
                 continue;
             }
             for key in self.batches[&batch].writes.keys().filter(|key| !invented.contains(key)) {
-                if self.lacks(key, scan, batch) || self.shows_earlier_batch(key, batch, shown) {
-                    misreads.push(Misread { key, kind: MisreadKind::Partial { batch, shown_key } });
+                if self.lacks(key, scan, batch) || self.shows_earlier_batch(key, batch, visible_batches) {
+                    wrong_keys.push(WrongKey { key, kind: WrongKeyKind::Partial { batch, shown_key } });
                 }
             }
         }
@@ -299,41 +293,37 @@ impl Batches {
             if let Some(batch) = self.latest_certain(key, scan)
                 && self.lacks(key, scan, batch)
             {
-                misreads.push(Misread { key, kind: MisreadKind::Lost { batch } });
+                wrong_keys.push(WrongKey { key, kind: WrongKeyKind::Lost { batch } });
             } else if let Some(previous) = previous
                 && let Some(batch) = self.reverted(key, scan, previous)
             {
-                misreads
-                    .push(Misread { key, kind: MisreadKind::Reverted { batch, seen_at: previous.request.at.index } });
+                wrong_keys
+                    .push(WrongKey { key, kind: WrongKeyKind::Reverted { batch, seen_at: previous.request.at.index } });
             }
         }
-        misreads
+        wrong_keys
     }
 
     /// Whether `key` shows a batch that `batch` has overwritten at another key. Two batches can't each have come after
     /// the other.
-    fn shows_earlier_batch(&self, key: &str, batch: u64, shown: &BTreeMap<String, u64>) -> bool {
-        let Some(other) = shown.get(key) else { return false };
-        *other != batch && self.batches[other].writes.keys().any(|key| shown.get(key) == Some(&batch))
+    fn shows_earlier_batch(&self, key: &str, batch: u64, visible_batches: &BTreeMap<String, u64>) -> bool {
+        let Some(other) = visible_batches.get(key) else { return false };
+        *other != batch && self.batches[other].writes.keys().any(|key| visible_batches.get(key) == Some(&batch))
     }
 
-    /// The property that a misread violates.
-    fn broken_promise(&self, misread: &Misread<'_>) -> Promise {
-        match misread.kind {
-            MisreadKind::Invented => Promise::Survive,
-            MisreadKind::Partial { .. } => Promise::Atomic,
-            MisreadKind::Lost { batch } | MisreadKind::Reverted { batch, .. } => {
-                if self.deletes(batch, misread.key) {
-                    Promise::DeletesStay
-                } else {
-                    Promise::Survive
-                }
+    /// The property that a wrong key violates.
+    fn broken_promise(&self, wrong_key: &WrongKey<'_>) -> Promise {
+        match wrong_key.kind {
+            WrongKeyKind::Invented => Promise::Survive,
+            WrongKeyKind::Partial { .. } => Promise::Atomic,
+            WrongKeyKind::Lost { batch } | WrongKeyKind::Reverted { batch, .. } => {
+                if self.deletes(batch, wrong_key.key) { Promise::DeletesStay } else { Promise::Survive }
             }
         }
     }
 
     /// The batches with which a scan could have broken this promise.
-    fn tested_by(&self, scan: &Scan, shown: &BTreeMap<String, u64>) -> Vec<u64> {
+    fn tested_by(&self, scan: &Scan, visible_batches: &BTreeMap<String, u64>) -> Vec<u64> {
         let certain = self.writers.keys().filter_map(|key| Some((key, self.latest_certain(key, scan)?)));
         // A delete tests nothing unless an earlier batch put the key.
         let was_put = |key: &String, line: u64| {
@@ -346,50 +336,52 @@ impl Batches {
                 .filter(|(key, line)| self.deletes(*line, key) && was_put(key, *line))
                 .map(|(_, line)| line)
                 .collect(),
-            Promise::Atomic => shown.values().copied().filter(|line| self.batches[line].writes.len() > 1).collect(),
+            Promise::Atomic => {
+                visible_batches.values().copied().filter(|line| self.batches[line].writes.len() > 1).collect()
+            }
         }
     }
 
-    /// Explains a misread with a sentence and the lines of the history (*points*) that show it.
-    fn proof(&self, scan: &Scan, misread: &Misread<'_>, end: &Ending<'_>) -> Proof {
-        let key = misread.key;
+    /// Builds the witness of a wrong key.
+    fn proof(&self, scan: &Scan, wrong_key: &WrongKey<'_>, end: &Ending<'_>) -> Proof {
+        let key = wrong_key.key;
         let mut points = Vec::new();
-        let (shape, wrong) = match misread.kind {
-            MisreadKind::Invented => ("invented", "which no batch wrote there".to_owned()),
-            MisreadKind::Partial { batch, shown_key } => {
-                points = self.points_of_lacked_write(scan, misread, batch);
+        let (shape, wrong) = match wrong_key.kind {
+            WrongKeyKind::Invented => ("invented", "which no batch wrote there".to_owned()),
+            WrongKeyKind::Partial { batch, shown_key } => {
+                points = self.points_of_lacked_write(scan, wrong_key, batch);
                 let did = self.batches[&batch].describe(key);
                 ("partial", format!("but {}, and the same batch {did}", scan.describe(shown_key)))
             }
-            MisreadKind::Lost { batch } | MisreadKind::Reverted { batch, .. } => {
-                points = self.points_of_lacked_write(scan, misread, batch);
+            WrongKeyKind::Lost { batch } | WrongKeyKind::Reverted { batch, .. } => {
+                points = self.points_of_lacked_write(scan, wrong_key, batch);
                 let shape = if self.promise == Promise::DeletesStay { "resurrected" } else { "lost" };
                 let though = if scan.entries.contains_key(key) { "though a later" } else { "though a" };
                 (shape, format!("{though} batch {}", self.batches[&batch].describe(key)))
             }
         };
 
-        let found = scan.describe(key);
-        points.push(Point::find(OpRef::Line(scan.request.at.index), format!("it {found}")));
-        let sentence = format!("a scan of {} {found}, {wrong}", end.name(scan.request.node));
+        let observed = scan.describe(key);
+        points.push(Point::find(OpRef::Line(scan.request.at.index), format!("it {observed}")));
+        let sentence = format!("a scan of {} {observed}, {wrong}", end.name(scan.request.node));
         Proof { sentence, points, nodes: vec![scan.request.node], messages: Vec::new(), shape, consequence_of: None }
     }
 
     /// Shows the older write that a scan returned, the write of the batch in `line` that it lacks, and the evidence
     /// that this batch took effect.
-    fn points_of_lacked_write(&self, scan: &Scan, misread: &Misread<'_>, line: u64) -> Vec<Point> {
+    fn points_of_lacked_write(&self, scan: &Scan, wrong_key: &WrongKey<'_>, line: u64) -> Vec<Point> {
         let batch = &self.batches[&line];
-        let name = shortened(misread.key);
+        let name = shortened(wrong_key.key);
 
         let mut points = Vec::new();
-        if let Some(older) = self.explanations(misread.key, scan, None).next()
+        if let Some(older) = self.explanations(wrong_key.key, scan, None).next()
             && older < line
         {
             points.push(Point::find(OpRef::Line(older), format!("the older write of {name}")));
         }
-        points.push(Point::find(OpRef::Line(line), format!("this batch {}", batch.describe(misread.key))));
+        points.push(Point::find(OpRef::Line(line), format!("this batch {}", batch.describe(wrong_key.key))));
 
-        if let MisreadKind::Reverted { seen_at, .. } = misread.kind {
+        if let WrongKeyKind::Reverted { seen_at, .. } = wrong_key.kind {
             points.push(Point::find(OpRef::Line(seen_at), format!("so that batch was the last to write {name}")));
         } else if let Some(certain_at) = batch.certain_at
             && certain_at < scan.request.at.index

@@ -1,27 +1,19 @@
 //! Causal order: if the broadcast of m may have caused that of m', no node delivers m' before m.
 //!
-//! m -> m' if a node broadcast m' after it broadcast or delivered m; this is transitive. *Strict* (the default): if m
-//! -> m', a node delivers m' only after m. *Weak* (gaps allowed): a node that delivers both delivers m first.
-//! Hadzilacos and Toueg 1994 (causal order, uniform); Cachin, Guerraoui and Rodrigues 2011, module 3.9, CRB5; the
-//! lectures, "Causal broadcast".
-//!
-//! The [`Ledger`] holds what the history has shown so far. It lists each sender's messages in a *stream*, and a
-//! message's *rank* is its index there. A message's *place* names its sender, and counts in `after` the messages of
-//! that stream which precede it. A *life* is one incarnation of a node. Deliveries may be read from a program's log
-//! file, which can have *holes* (missing lines).
+//! m -> m' if a node broadcast m' after it broadcast or delivered m; this is transitive. In the strict form (the
+//! default), if m -> m', a node delivers m' only after m. In the weak form (gaps allowed), a node that delivers both
+//! delivers m first. Hadzilacos and Toueg 1994 (causal order, uniform); Cachin, Guerraoui and Rodrigues 2011, module
+//! 3.9, CRB5; the lectures, "Causal broadcast".
 //!
 //! Every message depends on all earlier messages of its sender. So the causal past of a message contains, for each
-//! sender, all messages up to some rank, and one number per sender describes it. A broadcast gets a copy of its node's
-//! numbers, its *frontier*. At a delivery we compare the frontier with the node's own deliveries without gaps. This
-//! takes O(N) per delivery.
+//! sender, all messages up to some rank, and a vector clock describes it. A broadcast gets a copy of its node's clock.
+//! At a delivery we compare that clock with the node's own deliveries without gaps. This takes O(N) per delivery.
 //!
-//! In crash mode `stop` a restarted node has lost its memory, so we ignore its later lives and their broadcasts. If a
-//! sender's messages are only partially ordered, frontiers can't describe their causes, and [`graph`] decides in the
-//! end. It also does if a kill may have cut causes off a log.
+//! In crash mode `stop` a restarted node has lost its memory, so we ignore its later incarnations and their broadcasts.
+//! If a sender's messages are only partially ordered, vector clocks can't describe their causes, and [`graph`] decides
+//! at the end. It also does if a kill may have cut causes off a log.
 //!
-//! `broadcast` and `delivered` are called in each node's own order, after the ledger has recorded the event; `finish`
-//! comes last. A node *reports* its broadcasts if they are lines of the history; otherwise only its clients' requests
-//! order them. A *real system* is an external one, such as etcd. `at()` turns a node or message id into an index.
+//! If the history has no `broadcast` ops of a node, only its clients' requests order its messages.
 
 mod graph;
 mod witness;
@@ -42,41 +34,41 @@ use crate::property::{Delivery, Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use graph::{Causes, Graph};
 
-/// Judges causal order.
+/// Checks causal order.
 struct CausalOrder {
     /// Selects the form: weak if gaps are allowed, otherwise strict.
     gaps: FifoGaps,
     /// The state of each node, by its index.
-    views: Vec<View>,
-    /// The frontier of each message in flight. `add` creates it as zeros, and the last node's `delivered` frees it.
-    frontiers: Flight,
+    nodes: Vec<NodeProgress>,
+    /// The vector clock of each message in flight. `add` creates it as zeros, and the last node's `delivered` frees it.
+    clocks: Flight,
     /// Messages whose sender had delivered another sender's message since its last broadcast. These test more than FIFO
     /// order.
     with_foreign_cause: Bits,
     /// The missing causes of the current delivery: sender and first rank.
     missing_causes: Vec<(Node, u32)>,
-    /// The violations, filed by sender and sorted by history line. Their `Rank` (new, or a consequence) is unrelated to
+    /// The violations, by sender and in the order of the history. Their `Rank` (new, or a consequence) is unrelated to
     /// a message's rank.
     tally: Tally<Inversion>,
     /// How many deliveries put the property to the test: a fault could have reordered a message in
     /// `with_foreign_cause`.
     exercised: u64,
-    /// Whether a node joined unexpectedly and a delivery found its frontier freed. That makes the result unknown.
-    freed_frontier_too_soon: bool,
-    /// How many deliveries lack a cause that may be in a hole of their log. They make the result unknown.
+    /// Whether a node joined unexpectedly and a delivery found its clock freed. That makes the result unknown.
+    freed_clock_too_soon: bool,
+    /// How many deliveries lack a cause that may be among the missing lines of their log. They make the result unknown.
     skips_at_holes: u64,
-    /// All broadcasts and deliveries, in case [`graph`] needs them; `None` once frontiers are known to suffice.
+    /// All broadcasts and deliveries, in case [`graph`] needs them; `None` once vector clocks are known to suffice.
     trace: Option<graph::Trace>,
 }
 
 /// What one node has delivered, and what its next broadcast will depend on.
 #[derive(Default)]
-struct View {
+struct NodeProgress {
     /// By sender: how many of its messages are in the causal past of this node's next broadcast.
     past: Vec<u32>,
-    /// By sender: how many of its messages were delivered here without a gap.
-    reached: Vec<u32>,
-    /// By sender, for the weak form: the most that a delivery here has required.
+    /// By sender: how many of its messages this node has delivered without a gap.
+    delivered_prefix: Vec<u32>,
+    /// By sender, for the weak form: the most that a delivery at this node has required.
     watermarks: Vec<Watermark>,
     /// By sender: the rank of the missing message that was reported last.
     reported: Vec<Option<u32>>,
@@ -109,13 +101,13 @@ struct Inversion {
 pub fn causal_order(gaps: FifoGaps) -> Box<dyn Property> {
     Box::new(CausalOrder {
         gaps,
-        views: Vec::new(),
-        frontiers: Flight::default(),
+        nodes: Vec::new(),
+        clocks: Flight::default(),
         with_foreign_cause: Bits::default(),
         missing_causes: Vec::new(),
         tally: Tally::new(),
         exercised: 0,
-        freed_frontier_too_soon: false,
+        freed_clock_too_soon: false,
         skips_at_holes: 0,
         trace: Some(Default::default()),
     })
@@ -131,9 +123,9 @@ impl Property for CausalOrder {
     }
 
     fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
-        // A message has no place if the history does not show where it belongs in its sender's order.
+        // A message has no position if the history does not show where it belongs in its sender's order.
         let Some(place) = ledger.place(id) else { return };
-        if in_a_later_life(ledger, node) {
+        if has_lost_memory(ledger, node) {
             return;
         }
 
@@ -147,18 +139,18 @@ impl Property for CausalOrder {
             trace.broadcast(node, id);
         }
 
-        // The node's causal past becomes the frontier of the message.
-        self.frontiers.add(ledger, id, node);
-        let view = view_of(&mut self.views, node);
-        view.widen(node.at() + 1);
-        self.frontiers.widen(view.past.len());
-        if let Some(frontier) = self.frontiers.get_mut(id) {
-            frontier[..view.past.len()].copy_from_slice(&view.past);
+        // The node's causal past becomes the vector clock of the message.
+        self.clocks.add(ledger, id, node);
+        let state = state_of(&mut self.nodes, node);
+        state.widen(node.at() + 1);
+        self.clocks.widen(state.past.len());
+        if let Some(clock) = self.clocks.get_mut(id) {
+            clock[..state.past.len()].copy_from_slice(&state.past);
             // The node's own earlier messages are causes, whether it delivered them or not.
-            frontier[node.at()] = place.after;
+            clock[node.at()] = place.after;
         }
 
-        if std::mem::take(&mut view.has_foreign_delivery) {
+        if std::mem::take(&mut state.has_foreign_delivery) {
             self.with_foreign_cause.insert(id.at());
         }
     }
@@ -175,8 +167,8 @@ impl Property for CausalOrder {
             trace.delivered(delivery);
         }
 
-        // Only first deliveries count, and only of messages from a sender's first life. `place.life` grows only when
-        // the sender's order starts over, as after a restart in crash mode `stop`.
+        // Only first deliveries count, and only of messages from a sender's first incarnation. A position's incarnation
+        // grows only when the sender's order starts over, as after a restart in crash mode `stop`.
         let Some(place) = delivery.place else { return };
         if delivery.again || place.life > 0 {
             return;
@@ -187,17 +179,17 @@ impl Property for CausalOrder {
             self.exercised += 1;
         }
 
-        let width = self.frontiers.width().max(place.sender.at() + 1);
-        view_of(&mut self.views, delivery.node).widen(width);
+        let width = self.clocks.width().max(place.sender.at() + 1);
+        state_of(&mut self.nodes, delivery.node).widen(width);
 
-        // A frontier is freed once all known nodes have delivered its message, too soon for an unannounced node.
-        self.freed_frontier_too_soon |= ledger.joined_unannounced
+        // A clock is freed once all known nodes have delivered its message, too soon for an unannounced node.
+        self.freed_clock_too_soon |= ledger.joined_unannounced
             && ledger.stream(place.sender).reporting == Reporting::Reports
-            && self.frontiers.get(delivery.id).is_none();
+            && self.clocks.get(delivery.id).is_none();
 
         let has_all_causes = self.check_delivery(ledger, delivery, place);
         self.extend_past(ledger, delivery, place, has_all_causes);
-        self.frontiers.delivered(ledger, delivery.id);
+        self.clocks.delivered(ledger, delivery.id);
     }
 
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
@@ -207,9 +199,9 @@ impl Property for CausalOrder {
         // Counts the causes that a killed node lacks, and that are unlikely to be among its lost log lines.
         let mut implausible = 0;
 
-        // Where frontiers fall short, the graph's result replaces theirs.
+        // Where vector clocks fall short, the graph's result replaces theirs.
         if let Some(trace) = &self.trace
-            && frontiers_are_insufficient(ledger)
+            && clocks_are_insufficient(ledger)
             && end.deliveries > 0
         {
             // `separate_streams` means that a node logs its broadcasts and its deliveries apart, so their order is
@@ -229,7 +221,7 @@ impl Property for CausalOrder {
             self.tally = outcome.tally;
             self.exercised = outcome.exercised;
             implausible = outcome.implausible;
-            self.freed_frontier_too_soon = false;
+            self.freed_clock_too_soon = false;
         }
 
         let unknown = if ledger.logs.summary.separate_streams {
@@ -237,7 +229,7 @@ impl Property for CausalOrder {
         } else if is_circular {
             Some("by their own reports, nodes delivered each other's messages before they were broadcast")
         } else {
-            self.freed_frontier_too_soon.then_some(UNANNOUNCED)
+            self.freed_clock_too_soon.then_some(UNANNOUNCED)
         };
         let unknown =
             unknown.map(str::to_owned).or(log_holes::unproven(self.skips_at_holes, "the causes of deliveries"));
@@ -252,7 +244,7 @@ impl Property for CausalOrder {
 }
 
 /// Whether the causes of some message can't be described as "the first n messages of each sender".
-fn frontiers_are_insufficient(ledger: &Ledger) -> bool {
+fn clocks_are_insufficient(ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     let logs_broadcasts_and_deliveries_apart = logs.summary.separate_streams;
     let has_sender_that_starts_over = logs.has_sequences();
@@ -277,38 +269,41 @@ fn frontiers_are_insufficient(ledger: &Ledger) -> bool {
 }
 
 /// Whether a node has lost its memory in a restart.
-fn in_a_later_life(ledger: &Ledger, node: Node) -> bool {
+fn has_lost_memory(ledger: &Ledger, node: Node) -> bool {
     ledger.crashes == Crashes::Stop && ledger.nodes.get(node).later_life
 }
 
 /// The view of a node, created on first use.
-fn view_of(views: &mut Vec<View>, node: Node) -> &mut View {
-    if node.at() >= views.len() {
-        views.resize_with(node.at() + 1, View::default);
+fn state_of(nodes: &mut Vec<NodeProgress>, node: Node) -> &mut NodeProgress {
+    if node.at() >= nodes.len() {
+        nodes.resize_with(node.at() + 1, NodeProgress::default);
     }
-    &mut views[node.at()]
+    &mut nodes[node.at()]
 }
 
 /// Returns the index of a sender and, for each sender from there on, how many of its messages must precede `id`.
-/// Without a frontier we only know this for the message's own sender.
+/// Without a vector clock we only know this for the message's own sender.
 #[inline]
-fn required_counts<'a>(frontiers: &'a Flight, id: Id, place: &'a StreamPosition) -> (usize, &'a [u32]) {
-    frontiers.get(id).map_or((place.sender.at(), std::slice::from_ref(&place.after)), |frontier| (0, frontier))
+fn required_counts<'a>(clocks: &'a Flight, id: Id, place: &'a StreamPosition) -> (usize, &'a [u32]) {
+    clocks.get(id).map_or((place.sender.at(), std::slice::from_ref(&place.after)), |clock| (0, clock))
 }
 
 /// Whether no number in `required_counts` exceeds its counterpart. Compares all of them, so that the loop vectorizes.
 #[inline]
-fn within(required_counts: &[u32], reached: &[u32]) -> bool {
-    required_counts.iter().zip(reached).fold(true, |within, (needed, reached)| within & (needed <= reached))
+fn is_covered(required_counts: &[u32], delivered_prefix: &[u32]) -> bool {
+    required_counts
+        .iter()
+        .zip(delivered_prefix)
+        .fold(true, |is_covered, (needed, delivered_prefix)| is_covered & (needed <= delivered_prefix))
 }
 
-impl View {
+impl NodeProgress {
     /// Makes room for `width` senders.
     #[inline]
     fn widen(&mut self, width: usize) {
         if self.past.len() < width {
             self.past.resize(width, 0);
-            self.reached.resize(width, 0);
+            self.delivered_prefix.resize(width, 0);
             self.watermarks.resize(width, Watermark::default());
             self.reported.resize(width, None);
         }
@@ -317,15 +312,15 @@ impl View {
     /// The rank of the first message that `node` lacks among the `needed` first messages of this sender, if any.
     fn first_missing(&mut self, ledger: &Ledger, node: Node, sender: Node, needed: u32) -> Option<u32> {
         let stream = ledger.stream(sender);
-        let reached = &mut self.reached[sender.at()];
+        let delivered_prefix = &mut self.delivered_prefix[sender.at()];
 
         // A message that was reported missing stays so until `extend_past` counts its delivery. That happens only if
         // its sender reports broadcasts, so for other senders we ask the ledger again.
-        let reported = self.reported[sender.at()] == Some(*reached) && stream.reporting == Reporting::Reports;
-        while *reached < needed && !reported && ledger.nodes.has(node, stream.at(*reached)) {
-            *reached += 1;
+        let reported = self.reported[sender.at()] == Some(*delivered_prefix) && stream.reporting == Reporting::Reports;
+        while *delivered_prefix < needed && !reported && ledger.nodes.has(node, stream.at(*delivered_prefix)) {
+            *delivered_prefix += 1;
         }
-        (*reached < needed).then_some(*reached)
+        (*delivered_prefix < needed).then_some(*delivered_prefix)
     }
 }
 
@@ -356,7 +351,7 @@ impl CausalOrder {
         }
     }
 
-    /// The strict form: compares a delivery with the frontier of its message. Returns whether no cause is missing.
+    /// The strict form: compares a delivery with the vector clock of its message. Returns whether no cause is missing.
     #[inline]
     fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
         let lacks_causes = self.lacks_causes(ledger, delivery, place);
@@ -369,17 +364,17 @@ impl CausalOrder {
     /// Whether a node lacks causes of the message that it delivers. If so, they are in `missing_causes`.
     #[inline]
     fn lacks_causes(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
-        let (first, required_counts) = required_counts(&self.frontiers, delivery.id, &place);
-        let view = &mut self.views[delivery.node.at()];
-        if within(required_counts, &view.reached[first..]) {
+        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &place);
+        let state = &mut self.nodes[delivery.node.at()];
+        if is_covered(required_counts, &state.delivered_prefix[first..]) {
             return false;
         }
 
-        // `reached` may lag behind the deliveries, so consult the ledger before calling a cause missing.
+        // `delivered_prefix` may lag behind the deliveries, so consult the ledger before calling a cause missing.
         self.missing_causes.clear();
         for (sender, needed) in (first as u16..).map(Node).zip(required_counts.iter().copied()) {
-            if view.reached[sender.at()] < needed
-                && let Some(rank) = view.first_missing(ledger, delivery.node, sender, needed)
+            if state.delivered_prefix[sender.at()] < needed
+                && let Some(rank) = state.first_missing(ledger, delivery.node, sender, needed)
             {
                 self.missing_causes.push((sender, rank));
             }
@@ -390,19 +385,19 @@ impl CausalOrder {
     /// Reports one of the causes in `missing_causes`. The violation is only a consequence if all were reported before.
     fn report_missing_cause(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sender = ledger.messages.get(delivery.id).sender;
-        let view = &mut self.views[delivery.node.at()];
+        let state = &mut self.nodes[delivery.node.at()];
 
         // A missing message of the sender itself makes the shortest proof. We can't tell here which others the sender
         // had delivered by then, because lines of different nodes race.
-        let unreported = self.missing_causes.iter().filter(|(origin, rank)| view.reported[origin.at()] != Some(*rank));
-        let chosen = unreported.min_by_key(|(origin, _)| *origin != sender).copied();
-        let (cause_sender, cause_rank) = chosen.unwrap_or(self.missing_causes[0]);
+        let unreported = self.missing_causes.iter().filter(|(origin, rank)| state.reported[origin.at()] != Some(*rank));
+        let new_cause = unreported.min_by_key(|(origin, _)| *origin != sender).copied();
+        let (cause_sender, cause_rank) = new_cause.unwrap_or(self.missing_causes[0]);
 
         for (origin, rank) in &self.missing_causes {
-            view.reported[origin.at()] = Some(*rank);
+            state.reported[origin.at()] = Some(*rank);
         }
 
-        let is_consequence = chosen.is_none();
+        let is_consequence = new_cause.is_none();
         let kind = if is_consequence { Rank::Consequence } else { Rank::First };
         self.tally.add(Some(sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
@@ -415,9 +410,9 @@ impl CausalOrder {
 
     /// The weak form: reports a message that is delivered after one of its effects. Missing messages are allowed.
     fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
-        let view = &mut self.views[delivery.node.at()];
+        let state = &mut self.nodes[delivery.node.at()];
         let rank = ledger.rank(delivery.id);
-        let watermark = view.watermarks[place.sender.at()];
+        let watermark = state.watermarks[place.sender.at()];
         if let Some(effect) = watermark.set_by
             && rank.is_some_and(|rank| rank < watermark.required)
         {
@@ -431,8 +426,8 @@ impl CausalOrder {
         }
 
         // From now on, any cause of this message is late.
-        let (first, required_counts) = required_counts(&self.frontiers, delivery.id, &place);
-        for (watermark, &needed) in view.watermarks[first..].iter_mut().zip(required_counts) {
+        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &place);
+        for (watermark, &needed) in state.watermarks[first..].iter_mut().zip(required_counts) {
             if needed > watermark.required {
                 *watermark = Watermark { required: needed, set_by: Some(delivery.id) };
             }
@@ -442,24 +437,24 @@ impl CausalOrder {
     /// Adds a delivered message and its causes to the past of the node's next broadcast.
     #[inline]
     fn extend_past(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, has_all_causes: bool) {
-        let view = &mut self.views[delivery.node.at()];
+        let state = &mut self.nodes[delivery.node.at()];
         let sender = place.sender.at();
 
         // Causes that the node has delivered are in its past already.
         if !has_all_causes {
-            let frontier = self.frontiers.get(delivery.id).unwrap_or(&[]);
-            for (past, needed) in view.past.iter_mut().zip(frontier) {
+            let clock = self.clocks.get(delivery.id).unwrap_or(&[]);
+            for (past, needed) in state.past.iter_mut().zip(clock) {
                 *past = (*past).max(*needed);
             }
         }
 
         // `place.after` is the message's own rank only if its sender reports its broadcasts.
         if ledger.stream(place.sender).reporting == Reporting::Reports {
-            if view.reached[sender] == place.after {
-                view.reached[sender] += 1;
+            if state.delivered_prefix[sender] == place.after {
+                state.delivered_prefix[sender] += 1;
             }
-            view.past[sender] = view.past[sender].max(place.after + 1);
+            state.past[sender] = state.past[sender].max(place.after + 1);
         }
-        view.has_foreign_delivery |= place.sender != delivery.node;
+        state.has_foreign_delivery |= place.sender != delivery.node;
     }
 }

@@ -1,8 +1,11 @@
 //! Commitment: committed entries stay in the log, and are the same at all nodes.
 //!
-//! *Commit order*: within a life, the commit index never falls and never passes the end of the log, and committed entries are
-//! never removed. *State machine safety*: no two nodes commit different entries at the same index. This is gap-free total order,
-//! seen in the logs before any delivery. Ongaro and Ousterhout 2014, figures 2 and 3.
+//! - Commit order: within an incarnation, the commit index never falls and never passes the end of the log, and
+//!   committed entries are never removed.
+//! - State machine safety: no two nodes commit different entries at the same index. This is gap-free total order, seen
+//!   in the logs before any delivery.
+//!
+//! Ongaro and Ousterhout 2014, figures 2 and 3.
 
 use std::collections::BTreeMap;
 
@@ -16,20 +19,20 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Judges commit order.
+/// Checks commit order.
 struct CommitOrder {
-    tally: Tally<Disorder>,
+    tally: Tally<CommitViolation>,
     reports: u64,
 }
 
 /// A violation of commit order.
-struct Disorder {
+struct CommitViolation {
     node: Node,
     at: Moment,
     shape: &'static str,
-    /// The sentence behind the node's name.
+    /// The witness's sentence, without the node's name at its start.
     sentence: String,
-    /// The step behind the node's name.
+    /// What the offending op does, without the node's name at its start.
     step: String,
     subjects: Vec<Subject>,
 }
@@ -42,10 +45,10 @@ pub fn commit_order() -> Box<dyn Property> {
 impl Property for CommitOrder {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let replica = ledger.replicas.get(report.node);
-        let found = match report.what {
+        let violation = match report.what {
             ReportContent::Committed(index) => {
                 self.reports += 1;
-                disorder(replica, index)
+                check_commit_index(replica, index)
             }
             ReportContent::Truncated(from) if from <= replica.committed => {
                 let sentence =
@@ -65,15 +68,23 @@ impl Property for CommitOrder {
             }
             _ => None,
         };
-        if let Some((shape, sentence, step)) = found {
-            let (node, at) = (report.node, report.at);
+
+        if let Some((shape, sentence, step)) = violation {
+            let NodeReport { node, at, .. } = *report;
             let subjects = subjects(&report.what, replica);
-            self.tally.add(None, Rank::First, at.index, || Disorder { node, at, shape, sentence, step, subjects });
+            self.tally.add(None, Rank::First, at.index, || CommitViolation {
+                node,
+                at,
+                shape,
+                sentence,
+                step,
+                subjects,
+            });
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|found| out_of_order(found, end)), self.reports)
+        Finding::of_safety(self.tally.map(|violation| commit_order_proof(violation, end)), self.reports)
     }
 }
 
@@ -90,12 +101,12 @@ fn subjects(report: &ReportContent, replica: &ReplicaHistory) -> Vec<Subject> {
 
 /// Whether a new last entry replaces committed entries.
 fn loses_committed(replica: &ReplicaHistory, entry: Entry) -> bool {
-    let is_other = || replica.log.entry(entry.index).is_some_and(|there| there != entry);
+    let is_other = || replica.log.entry(entry.index).is_some_and(|existing| existing != entry);
     entry.index < replica.committed || entry.index == replica.committed && is_other()
 }
 
 /// What is wrong with a commit index, if anything.
-fn disorder(replica: &ReplicaHistory, index: u64) -> Option<(&'static str, String, String)> {
+fn check_commit_index(replica: &ReplicaHistory, index: u64) -> Option<(&'static str, String, String)> {
     let step = format!("reports entries up to {index} as committed");
     if index < replica.committed {
         let sentence = format!("moved its commit index back from {} to {index}", replica.committed);
@@ -105,34 +116,39 @@ fn disorder(replica: &ReplicaHistory, index: u64) -> Option<(&'static str, Strin
     Some(("commit-past-the-log", format!("committed entries up to {index}, but its log ends at {end}"), step))
 }
 
-fn out_of_order(found: Disorder, end: &Ending<'_>) -> Proof {
-    let name = end.name(found.node);
+fn commit_order_proof(violation: CommitViolation, end: &Ending<'_>) -> Proof {
+    let name = end.name(violation.node);
     Proof {
-        sentence: format!("{name} {}", found.sentence),
+        sentence: format!("{name} {}", violation.sentence),
         points: vec![
-            Point::known(found.at, name, found.step, "the commit index must never fall or pass the end of the log")
-                .about(found.subjects),
+            Point::known(
+                violation.at,
+                name,
+                violation.step,
+                "the commit index must never fall or pass the end of the log",
+            )
+            .about(violation.subjects),
         ],
-        nodes: vec![found.node],
+        nodes: vec![violation.node],
         messages: Vec::new(),
-        shape: found.shape,
+        shape: violation.shape,
         consequence_of: None,
     }
 }
 
-/// Judges state machine safety.
+/// Checks state machine safety.
 struct StateMachineSafety {
     /// By index: the first report of a committed entry.
-    firsts: BTreeMap<u64, Claim>,
-    /// The first report of each different entry.
-    others: BTreeMap<u64, Vec<Claim>>,
-    /// Indices that another node had already committed.
-    shared: u64,
+    first_reports: BTreeMap<u64, CommitReport>,
+    /// By index: the first report of each entry that differs from that one.
+    conflicting: BTreeMap<u64, Vec<CommitReport>>,
+    /// How often a node committed an index that another node had already committed.
+    compared: u64,
 }
 
 /// A node's report of a committed prefix.
 #[derive(Clone, Copy)]
-struct Claim {
+struct CommitReport {
     hash: u64,
     node: Node,
     at: Moment,
@@ -140,7 +156,7 @@ struct Claim {
 
 /// A checker of state machine safety.
 pub fn state_machine_safety() -> Box<dyn Property> {
-    Box::new(StateMachineSafety { firsts: BTreeMap::new(), others: BTreeMap::new(), shared: 0 })
+    Box::new(StateMachineSafety { first_reports: BTreeMap::new(), conflicting: BTreeMap::new(), compared: 0 })
 }
 
 impl Property for StateMachineSafety {
@@ -148,52 +164,56 @@ impl Property for StateMachineSafety {
         let ReportContent::Committed(index) = report.what else { return };
         let replica = ledger.replicas.get(report.node);
         for entry in replica.log.entries(replica.committed.saturating_add(1)..=index) {
-            self.commits(entry.index, Claim { hash: entry.hash, node: report.node, at: report.at });
+            self.record_commit(entry.index, CommitReport { hash: entry.hash, node: report.node, at: report.at });
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
-        let first_bad = self.others.keys().next().copied();
-        for (index, others) in &self.others {
-            let rank = if first_bad == Some(*index) { Rank::First } else { Rank::Consequence };
-            let earlier = first_bad.filter(|first| first != index);
-            for other in others {
-                tally.add(None, rank, *index, || contradiction(*index, [self.firsts[index], *other], earlier, end));
+        let first_conflict = self.conflicting.keys().next().copied();
+        for (index, conflicting) in &self.conflicting {
+            let rank = if first_conflict == Some(*index) { Rank::First } else { Rank::Consequence };
+            let earlier = first_conflict.filter(|first| first != index);
+            for other in conflicting {
+                tally.add(None, rank, *index, || {
+                    conflict_proof(*index, [self.first_reports[index], *other], earlier, end)
+                });
             }
         }
-        Finding::of_safety(tally, self.shared)
+        Finding::of_safety(tally, self.compared)
     }
 }
 
 impl StateMachineSafety {
-    fn commits(&mut self, index: u64, claim: Claim) {
-        let first = *self.firsts.entry(index).or_insert(claim);
-        self.shared += u64::from(first.node != claim.node);
-        if first.hash == claim.hash {
+    fn record_commit(&mut self, index: u64, commit: CommitReport) {
+        let first = *self.first_reports.entry(index).or_insert(commit);
+        if first.node != commit.node {
+            self.compared += 1;
+        }
+        if first.hash == commit.hash {
             return;
         }
-        let others = self.others.entry(index).or_default();
-        if others.iter().all(|other| other.hash != claim.hash) {
-            others.push(claim);
+        let conflicting = self.conflicting.entry(index).or_default();
+        if conflicting.iter().all(|other| other.hash != commit.hash) {
+            conflicting.push(commit);
         }
     }
 }
 
-fn contradiction(index: u64, claims: [Claim; 2], earlier: Option<u64>, end: &Ending<'_>) -> Proof {
-    let [first, second] = claims.map(|claim| end.name(claim.node));
+fn conflict_proof(index: u64, commits: [CommitReport; 2], earlier: Option<u64>, end: &Ending<'_>) -> Proof {
+    let [first, second] = commits.map(|commit| end.name(commit.node));
     let sentence = match first == second {
         true => format!("{first} committed two different logs up to entry {index}"),
         false => format!("{first} and {second} committed different logs up to entry {index}"),
     };
-    let step = |claim: Claim, fact: &str| {
-        let what = format!("commits entries up to {index}, hash {:016x}", claim.hash);
-        Point::known(claim.at, end.name(claim.node), what, fact).about([Subject::Entry(index)])
+    let step = |commit: CommitReport, fact: &str| {
+        let what = format!("commits entries up to {index}, hash {:016x}", commit.hash);
+        Point::known(commit.at, end.name(commit.node), what, fact).about([Subject::Entry(index)])
     };
     Proof {
         sentence,
-        points: vec![step(claims[0], "committed for good"), step(claims[1], "a different log is committed")],
-        nodes: vec![claims[1].node, claims[0].node],
+        points: vec![step(commits[0], "committed for good"), step(commits[1], "a different log is committed")],
+        nodes: vec![commits[1].node, commits[0].node],
         messages: Vec::new(),
         shape: "commits-differ",
         consequence_of: earlier.map(|index| format!("the committed logs already differ at entry {index}")),

@@ -1,8 +1,8 @@
-//! Order and duplicates at a consumer group, and at a consumer whose log only has offsets.
+//! Checks order and duplicates at a consumer group, and at a consumer whose log only has offsets.
 //!
-//! The members of a consumer group count as one [`Receiver`]. It may get a message again, as after a rebalance, so only the
-//! first delivery counts for FIFO order. An offset is the position of a message in its partition, so it shows that order
-//! without the sender's log.
+//! The members of a consumer group count as one [`Receiver`]. It may get a message again, as after a rebalance, so only
+//! the first delivery counts for FIFO order. An offset is the position of a message in its partition, so it shows that
+//! order without the sender's log.
 
 mod duplicates;
 mod skips;
@@ -25,19 +25,19 @@ const FIFO_ORDER: &str = "fifo-order";
 /// A consumer group, or a node by itself.
 struct Receiver {
     members: Vec<Node>,
-    /// In the order of their lines.
-    deliveries: Vec<Handling>,
+    /// The deliveries of all members, in the order of their lines.
+    deliveries: Vec<MemberDelivery>,
 }
 
-/// One delivery.
+/// One delivery at a member of a [`Receiver`].
 #[derive(Clone, Copy)]
-struct Handling {
+struct MemberDelivery {
     node: Node,
     item: Item,
     at: Moment,
 }
 
-/// What a delivery names.
+/// What a delivery identifies: a message, or only an offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Item {
     Message(Id),
@@ -56,19 +56,22 @@ fn has_only_offsets(end: &Ending<'_>) -> bool {
         && end.deliveries <= ledger.applied.entries
 }
 
-/// Adds what consumer groups and offsets show about a property. Its own checker gets no delivery of a member.
+/// Adds what consumer groups and offsets show about a property. The property's own checker gets no delivery of a
+/// member.
 pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let groups = ledger.consumers.groups.iter();
     match property {
         FIFO_ORDER if judges_offsets(end) => {
-            let alone = ledger.applied.nodes.keys().filter(|node| !ledger.consumers.is_member(**node));
-            let all = groups.map(|group| group.members.clone()).chain(alone.map(|node| vec![*node]));
+            let standalone = ledger.applied.nodes.keys().filter(|node| !ledger.consumers.is_member(**node));
+            let all = groups.map(|group| group.members.clone()).chain(standalone.map(|node| vec![*node]));
             let receivers = Vec::from_iter(all.map(|members| Receiver::of_offsets(members, ledger)));
 
-            let step = skips::step(&receivers);
-            let each = receivers.iter().map(|it| swaps::judge(it, end).worst(skips::of_offsets(it, step, end)));
-            each.reduce(Finding::worst).unwrap_or(finding)
+            let stride = skips::offset_stride(&receivers);
+            let findings = receivers
+                .iter()
+                .map(|receiver| swaps::judge(receiver, end).worst(skips::of_offsets(receiver, stride, end)));
+            findings.reduce(Finding::worst).unwrap_or(finding)
         }
         FIFO_ORDER => groups.fold(finding, |finding, group| {
             let receiver = Receiver::new(group.members.clone(), &group.deliveries);
@@ -97,31 +100,33 @@ fn assumed_replay(end: &Ending<'_>) -> Option<String> {
 
 impl Receiver {
     fn new(members: Vec<Node>, deliveries: &[(Node, Id, Moment)]) -> Self {
-        let each = deliveries.iter().map(|&(node, id, at)| Handling { node, item: Item::Message(id), at });
-        Self::sorted(members, each.collect())
+        let deliveries = deliveries.iter().map(|&(node, id, at)| MemberDelivery { node, item: Item::Message(id), at });
+        Self::sorted(members, deliveries.collect())
     }
 
     fn of_offsets(members: Vec<Node>, ledger: &Ledger) -> Self {
         let mut deliveries = Vec::new();
         for &node in &members {
             let entries = steps_of(node, ledger).iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
-            deliveries.extend(entries.map(|step| Handling { node, item: Item::Offset(step.index), at: step.at }));
+            deliveries.extend(entries.map(|step| MemberDelivery { node, item: Item::Offset(step.index), at: step.at }));
         }
         Self::sorted(members, deliveries)
     }
 
-    fn sorted(members: Vec<Node>, mut deliveries: Vec<Handling>) -> Self {
+    fn sorted(members: Vec<Node>, mut deliveries: Vec<MemberDelivery>) -> Self {
         deliveries.sort_by_key(|delivery| delivery.at.index);
         Self { members, deliveries }
     }
 
     /// The first offset of logs that may begin in the middle. Lower ones may be repeats, unless a node jumps from those
     /// past it.
-    fn beginning_of_excerpt(&self, ledger: &Ledger) -> Option<Item> {
+    fn first_offset_of_partial_log(&self, ledger: &Ledger) -> Option<Item> {
         if !ledger.logs.summary.of_files && !ledger.consumers.has_sessions() {
             return None;
         }
-        let of_node = |node: Node| self.deliveries.iter().filter(move |it| it.node == node).map(|it| it.item);
+        let of_node = |node: Node| {
+            self.deliveries.iter().filter(move |delivery| delivery.node == node).map(|delivery| delivery.item)
+        };
         let first = self.members.iter().filter_map(|node| of_node(*node).next()).min()?;
 
         let mut steps = self.members.iter().flat_map(|node| of_node(*node).zip(of_node(*node).skip(1)));
@@ -129,7 +134,7 @@ impl Receiver {
     }
 
     /// `none of a and b delivered`, or `never` for a node by itself.
-    fn nobody(&self, end: &Ending<'_>) -> String {
+    fn never_delivered_phrase(&self, end: &Ending<'_>) -> String {
         match self.members[..] {
             [_] => "never".to_owned(),
             _ => format!(
@@ -139,10 +144,10 @@ impl Receiver {
         }
     }
 
-    /// Whether lost lines may have so many deliveries between two others; [`Absence::Proven`] if they can't.
-    fn lost_between(&self, earlier: Handling, later: Handling, count: u64, ledger: &Ledger) -> Absence {
+    /// Whether lost lines may hold `count` deliveries between `earlier` and `later`; [`Absence::Proven`] if they can't.
+    fn lost_between(&self, earlier: MemberDelivery, later: MemberDelivery, count: u64, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
-        let each = self.members.iter().map(|&node| {
+        let absences = self.members.iter().map(|&node| {
             // The lines of different files have no order.
             let from = if logs.summary.of_files && earlier.node != node { 0 } else { earlier.at.index };
             let until = if logs.summary.of_files && later.node != node { u64::MAX } else { later.at.index };
@@ -153,16 +158,17 @@ impl Receiver {
             let Some(log) = logs.get(node) else { return Absence::Proven };
             let cuts = Vec::from_iter(log.cuts.iter().filter(|line| (from..until).contains(line)));
             let lacks_end = log.is_unflushed && later.node != node;
-            let in_hand: u64 = cuts.iter().map(|line| log.busy_threads.get(line).copied().unwrap_or(count)).sum();
+            let being_processed: u64 =
+                cuts.iter().map(|line| log.busy_threads.get(line).copied().unwrap_or(count)).sum();
             match ledger.flushing(node) {
                 _ if cuts.is_empty() && !lacks_end => Absence::Proven,
-                Some(Flushing::Declared) if in_hand < count => Absence::Proven,
-                Some(Flushing::Undeclared) if in_hand < count => Absence::Implausible,
+                Some(Flushing::Declared) if being_processed < count => Absence::Proven,
+                Some(Flushing::Undeclared) if being_processed < count => Absence::Implausible,
                 Some(Flushing::Buffered) => Absence::Buffered,
                 _ => Absence::LostLine,
             }
         });
-        each.min().unwrap_or(Absence::Proven)
+        absences.min().unwrap_or(Absence::Proven)
     }
 }
 
@@ -179,7 +185,7 @@ impl Item {
         }
     }
 
-    /// The number by which the history names it, if it is a message.
+    /// The number by which the history names this item, if it is a message.
     fn number(self, ledger: &Ledger) -> Option<Message> {
         match self {
             Self::Message(id) => Some(ledger.messages.get(id).number),
@@ -188,8 +194,8 @@ impl Item {
     }
 }
 
-impl Handling {
-    /// This delivery as a step of a proof.
+impl MemberDelivery {
+    /// This delivery as an op of a witness.
     fn point(&self, fact: impl Into<String>, end: &Ending<'_>) -> Point {
         let name = end.name(self.node);
         match self.item.number(end.ledger) {

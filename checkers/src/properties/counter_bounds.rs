@@ -3,13 +3,6 @@
 //! A read includes every add that was acknowledged before it began, and may include any other that began before it
 //! ended. So it lies between two sums. An eventually consistent counter does not promise this, so it is only judged if
 //! it is promised.
-//!
-//! The checker runs at the end, on the adds and reads in the *ledger* (the facts of the history). `asked` and
-//! `acknowledged` are the line numbers of a request and of its `ok`, so comparing them compares times.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
 
 use crate::ledger::counters::{Add, Sum};
 use crate::ledger::requests::NEVER;
@@ -53,21 +46,21 @@ impl Property for CounterBounds {
             let possible = requested.before(read.answer.at.index);
 
             // The lowest sum has only the certain increments but all possible decrements; the highest is the reverse.
-            let least = certain.positive + possible.negative;
-            let most = possible.positive + certain.negative;
-            if !(least..=most).contains(&i128::from(read.sum)) {
-                tally.add(None, Rank::First, read.answer.at.index, || proof(read, least, most, end));
+            let lowest = certain.positive + possible.negative;
+            let highest = possible.positive + certain.negative;
+            if !(lowest..=highest).contains(&i128::from(read.sum)) {
+                tally.add(None, Rank::First, read.answer.at.index, || proof(read, lowest, highest, end));
             }
         }
 
         // The bounds leave out fractional adds. After one, neither an OK (`or_unknown`) nor a violation (`or_doubt`) is
         // certain.
-        let not_whole =
+        let fractional_add =
             counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         let unread = counters.reads.is_empty().then(|| "no client read the counter".to_owned());
         Finding::of_safety(tally, counters.reads.len() as u64)
-            .or_unknown(not_whole.clone().or(unread))
-            .or_doubt(not_whole)
+            .or_unknown(fractional_add.clone().or(unread))
+            .or_doubt(fractional_add)
     }
 }
 
@@ -97,13 +90,16 @@ impl RunningTotals {
     }
 }
 
-/// Explains a read outside `least..=most`, with a sentence and the lines of the history that show it.
-fn proof(read: &Sum, least: i128, most: i128, end: &Ending<'_>) -> Proof {
+/// Builds the witness of a read outside `lowest..=highest`.
+fn proof(read: &Sum, lowest: i128, highest: i128, end: &Ending<'_>) -> Proof {
     let client = format!("client {}", read.answer.client);
     let node = end.name(read.answer.node);
-    let is_low = i128::from(read.sum) < least;
-    let (bound, shape) =
-        if is_low { (format!("at least {least}"), "sum-too-low") } else { (format!("at most {most}"), "sum-too-high") };
+    let is_low = i128::from(read.sum) < lowest;
+    let (bound, shape) = if is_low {
+        (format!("at least {lowest}"), "sum-too-low")
+    } else {
+        (format!("at most {highest}"), "sum-too-high")
+    };
 
     let mut points = Vec::new();
     let acknowledgements = end.ledger.counters.adds.iter().map(|add| add.acknowledged);

@@ -1,10 +1,12 @@
 //! Counters: compares the final read of each node with the adds of clients.
 //!
-//! The final read of a correct node must be the sum of all adds that correct nodes acknowledged before the read began, plus any
-//! selection of adds with unknown outcome. If acknowledgements bind for ever, those of faulty nodes count too. These are
-//! Maelstrom's g-counter and pn-counter workloads, but exact: a sum within the possible range is not enough.
+//! The final read of a correct node must be the sum of all adds that correct nodes acknowledged before the read began,
+//! plus any selection of adds with unknown outcome. If acknowledgements promise durability, those of faulty nodes count
+//! too. These are Maelstrom's g-counter and pn-counter workloads, but exact: a sum within the possible range is not
+//! enough.
 //!
-//! Adds with unknown outcome can hide an add that was lost or counted twice. If they could hide nearly all adds, the result is unknown.
+//! Adds with unknown outcome can hide an add that was lost or counted twice. If they could hide nearly all adds, the
+//! result is unknown.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +19,30 @@ use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
 use crate::unknown::UnknownKind;
 
-use super::reads::{client, unread};
+use super::reads::{client, missing_final_read};
 
-/// Final reads are sums.
+/// The result is unknown if a read proves less than this share of the adds that it must include.
+const MIN_PROVEN_PERCENT: u64 = 10;
+/// The verdict gets a note if a read proves less than this share.
+const NOTE_BELOW_PROVEN_PERCENT: u64 = 50;
+
+/// Checks that final reads are sums of adds.
 struct CounterSums;
 
-/// The expected result of a final read.
-struct Due {
-    /// The sum of the adds that it must include.
+/// The sums that a final read may return.
+struct ExpectedSum {
+    /// The sum of the adds that the read must include.
     sum: i128,
-    /// How many adds of each amount it must include.
-    must: BTreeMap<i64, u64>,
-    /// How many adds of each amount it may include.
-    may: BTreeMap<i64, u64>,
+    /// By amount: how many adds the read must include.
+    required: BTreeMap<i64, u64>,
+    /// By amount: how many adds the read may include.
+    optional: BTreeMap<i64, u64>,
+}
+
+/// The subset sums that were computed last. They are costly, and most final reads have the same optional adds.
+struct SubsetSumCache {
+    adds: BTreeMap<i64, u64>,
+    sums: Sums,
 }
 
 /// A checker of final sums.
@@ -39,88 +52,120 @@ pub fn counter_sums() -> Box<dyn Property> {
 
 impl Property for CounterSums {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (counters, mut tally, mut exercised) = (&end.ledger.counters, Tally::new(), 0);
+        let counters = &end.ledger.counters;
+        let mut tally = Tally::new();
+
         // Reads are only sums if there is a counter.
         if counters.adds.is_empty() && !end.promises.contains_key("counter-sums") {
             return Finding::of_safety(tally, 0);
         }
+
         let correct = end.correct();
-        let (mut vague, mut sums) = (None, (BTreeMap::new(), Sums::of(&BTreeMap::new())));
-        let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken);
+        let final_reads =
+            correct.iter().filter_map(|node| end.ledger.reads.last.get(node)).filter(|read| !read.is_overtaken);
+        let mut subset_sums = SubsetSumCache::new();
+        let mut exercised = 0;
+        let mut too_little_proven = None;
         let mut remark = None;
-        for read in reads {
-            let order = read.answer.at.index;
-            let due = due(read, end);
-            if sums.0 != due.may {
-                sums = (due.may.clone(), Sums::of(&due.may));
-            }
+        for read in final_reads {
+            let line = read.answer.at.index;
             let ReadValue::Number(number) = read.found else {
                 exercised += 1;
-                tally.add(None, Rank::First, order, || no_number(read, end));
+                tally.add(None, Rank::First, line, || not_a_number_proof(read, end));
                 continue;
             };
-            let rest = i128::from(number) - due.sum;
-            if !sums.1.has(rest) {
-                tally.add(None, Rank::First, order, || wrong(read, &due, sums.1.ends(), end));
+
+            // A read must equal the required adds, plus some subset of the optional ones.
+            let expected = ExpectedSum::at(read, end);
+            let optional_sums = subset_sums.get(&expected.optional);
+            let excess = i128::from(number) - expected.sum;
+            if !optional_sums.has(excess) {
+                tally.add(None, Rank::First, line, || wrong_sum_proof(read, &expected, optional_sums.ends(), end));
             }
-            let shows = shown(&due, rest, &sums.1);
-            let all: u64 = due.must.values().sum();
-            if 10 * shows < all {
+
+            // Optional adds can hide a loss, so a read may prove only some of the required ones.
+            let proven = expected.count_proven(excess, optional_sums);
+            let required: u64 = expected.required.values().sum();
+            exercised += proven;
+            if 100 * proven < MIN_PROVEN_PERCENT * required {
                 let node = end.name(read.answer.node);
                 let why = format!(
-                    "the sum of {node} proves only {shows} of {all} adds: those without a reply could hide the rest"
+                    "the sum of {node} proves only {proven} of {required} adds: those without a reply could hide the \
+                     rest"
                 );
-                vague = Some(UnknownKind::LostReplies.because(why));
-            } else if 2 * shows < all {
-                let hidden = all - shows;
+                too_little_proven = Some(UnknownKind::LostReplies.because(why));
+            } else if 100 * proven < NOTE_BELOW_PROVEN_PERCENT * required {
+                let hidden = required - proven;
                 remark = Some(Remark::Excused(format!(
                     "adds without a reply could hide the loss of any one of {hidden} adds"
                 )));
             }
-            exercised += shows;
         }
-        let not_whole =
-            || counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
+
+        let fractional_add =
+            counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         Finding { remark, ..end.finding_of_liveness(tally, exercised) }
-            .or_doubt(not_whole())
-            .or_unknown(not_whole())
-            .or_unknown(unread("counter-sums", &correct, end))
-            .or_unknown(vague)
+            .or_doubt(fractional_add.clone())
+            .or_unknown(fractional_add)
+            .or_unknown(missing_final_read("counter-sums", &correct, end))
+            .or_unknown(too_little_proven)
     }
 }
 
-/// How many of the required adds would show in the sum if they were lost or counted twice.
-fn shown(due: &Due, rest: i128, sums: &Sums) -> u64 {
-    let is_shown = |delta: i128| delta != 0 && !(sums.has(rest - delta) && sums.has(rest + delta));
-    due.must.iter().filter(|(delta, _)| is_shown(i128::from(**delta))).map(|(_, count)| count).sum()
-}
+impl SubsetSumCache {
+    fn new() -> Self {
+        let adds = BTreeMap::new();
+        Self { sums: Sums::of(&adds), adds }
+    }
 
-fn due(read: &Read, end: &Ending<'_>) -> Due {
-    let mut due = Due { sum: 0, must: BTreeMap::new(), may: BTreeMap::new() };
-    for add in end.ledger.counters.adds.iter().filter(|add| add.asked < read.answer.at.index && add.delta != 0) {
-        if is_due(add, read, end) {
-            due.sum += i128::from(add.delta);
-            *due.must.entry(add.delta).or_default() += 1;
-        } else {
-            *due.may.entry(add.delta).or_default() += 1;
+    /// The sums of all subsets of `adds`, which counts the adds by amount.
+    fn get(&mut self, adds: &BTreeMap<i64, u64>) -> &Sums {
+        if self.adds != *adds {
+            *self = Self { adds: adds.clone(), sums: Sums::of(adds) };
         }
+        &self.sums
     }
-    due
 }
 
-fn is_due(add: &Add, read: &Read, end: &Ending<'_>) -> bool {
+impl ExpectedSum {
+    /// Sorts the adds that began before the reply to `read` into required and optional ones.
+    fn at(read: &Read, end: &Ending<'_>) -> Self {
+        let mut expected = Self { sum: 0, required: BTreeMap::new(), optional: BTreeMap::new() };
+        for add in end.ledger.counters.adds.iter().filter(|add| add.asked < read.answer.at.index && add.delta != 0) {
+            if is_required(add, read, end) {
+                expected.sum += i128::from(add.delta);
+                *expected.required.entry(add.delta).or_default() += 1;
+            } else {
+                *expected.optional.entry(add.delta).or_default() += 1;
+            }
+        }
+        expected
+    }
+
+    /// How many of the required adds would show in a read if they were lost or counted twice. The read exceeds their
+    /// sum by `excess`.
+    fn count_proven(&self, excess: i128, optional_sums: &Sums) -> u64 {
+        let is_proven =
+            |delta: i128| delta != 0 && !(optional_sums.has(excess - delta) && optional_sums.has(excess + delta));
+        self.required.iter().filter(|(delta, _)| is_proven(i128::from(**delta))).map(|(_, count)| count).sum()
+    }
+}
+
+fn is_required(add: &Add, read: &Read, end: &Ending<'_>) -> bool {
     add.acknowledged != NEVER && add.acknowledged < read.asked && end.binds(add.node)
 }
 
-fn wrong(read: &Read, due: &Due, (least, greatest): (i128, i128), end: &Ending<'_>) -> Proof {
-    let ReadValue::Number(number) = read.found else { return no_number(read, end) };
-    let (node, sum) = (end.name(read.answer.node), due.sum);
-    let known = match (least, greatest) {
+fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128, i128), end: &Ending<'_>) -> Proof {
+    let ReadValue::Number(number) = read.found else { return not_a_number_proof(read, end) };
+    let node = end.name(read.answer.node);
+    let sum = expected.sum;
+    let expectation = match (least, greatest) {
         (0, 0) => format!("the acknowledged adds make {sum}"),
         _ => format!("the acknowledged adds make {sum}, and adds without a reply change that by {least} to {greatest}"),
     };
+
     let missing = sum - i128::from(number);
-    let explains = |add: &&Add| is_due(add, read, end) && [missing, -missing].contains(&i128::from(add.delta));
+    let explains = |add: &&Add| is_required(add, read, end) && [missing, -missing].contains(&i128::from(add.delta));
     let mut points = Vec::new();
     if let Some(add) = end.ledger.counters.adds.iter().rev().find(explains) {
         let fact = if i128::from(add.delta) == missing {
@@ -132,7 +177,8 @@ fn wrong(read: &Read, due: &Due, (least, greatest): (i128, i128), end: &Ending<'
         points.push(Point::find(OpRef::Line(add.acknowledged), "every node must count it now, exactly once"));
     }
     points.push(point(read, format!("it should be {sum}"), end));
-    let sentence = format!("the final read of {node} is {number}, but {known}");
+
+    let sentence = format!("the final read of {node} is {number}, but {expectation}");
     Proof {
         sentence,
         points,
@@ -143,7 +189,7 @@ fn wrong(read: &Read, due: &Due, (least, greatest): (i128, i128), end: &Ending<'
     }
 }
 
-fn no_number(read: &Read, end: &Ending<'_>) -> Proof {
+fn not_a_number_proof(read: &Read, end: &Ending<'_>) -> Proof {
     let sentence = format!("the final read of {} is not a whole number", end.name(read.answer.node));
     let points = vec![point(read, "a counter must return its sum".to_owned(), end)];
     Proof {

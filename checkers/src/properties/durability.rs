@@ -5,14 +5,6 @@
 //! it counts as lost only if a client had read it, and it has been absent far longer than the system needs to settle.
 //!
 //! The elements of a queue are judged in `queue/losses.rs`, and transactions in `durability/transactions.rs`.
-//!
-//! The checker runs at the end, on the *ledger* (the facts of the history). `asked` and `acknowledged` are line numbers
-//! there. A *final read* is a node's last one, after the *heal* has ended all faults. [`Close`] says how the wait for
-//! the system to settle ended: normally (`Drained`), on a machine that was too busy (`Late`), or not at all.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
 
 mod transactions;
 
@@ -29,16 +21,16 @@ use crate::tally::{Rank, Tally};
 
 /// The name of the property.
 pub const NAME: &str = "acknowledged-survives";
-/// The time to settle for a history that records none, us: twice the default for an external system such as etcd.
+/// The time to settle for a history that records none: twice the default for a real system.
 const SETTLE_US: u64 = 30_000_000;
 /// A write is long gone after this many times the sum of the time to settle and the delay on a busy machine.
 const LONG_GONE_FACTOR: u64 = 2;
 /// The most final reads in a witness.
-const SHOWN: usize = 3;
+const WITNESS_READS_MAX: usize = 3;
 
 #[derive(Default)]
 struct Durability {
-    queue: queue::Record,
+    queue: queue::QueueHistory,
 }
 
 /// Where clients write.
@@ -49,14 +41,14 @@ pub(super) enum Object {
 }
 
 /// An acknowledged write that no final read returns.
-struct Absent {
-    /// The write, in words.
+struct AbsentWrite {
+    /// A description of the write.
     name: String,
     /// The line of its acknowledgement.
     acknowledged: u64,
     /// The node that acknowledged it.
-    by: Node,
-    /// When the last read that returned it began, ns.
+    acknowledged_by: Node,
+    /// When the last read that returned the write began.
     seen_ns: Option<u64>,
     /// The final reads of correct nodes that began after the acknowledgement.
     reads: Vec<FinalRead>,
@@ -83,7 +75,7 @@ pub(super) fn despite_lateness(finding: Finding, object: Object, end: &Ending<'_
 
     // `binds` says whether a node's acknowledgements still count at the end; those of a faulty node may not.
     let (_, mut lost) = absent(object, end);
-    lost.retain(|write| end.binds(write.by) && write.is_long_gone(end));
+    lost.retain(|write| end.binds(write.acknowledged_by) && write.is_long_gone(end));
     if lost.is_empty() { finding } else { Finding::of_safety(tally(&lost, end), finding.exercised) }
 }
 
@@ -93,11 +85,11 @@ impl Property for Durability {
     }
 
     fn requested(&mut self, _ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
-        self.queue.take(request, f, value);
+        self.queue.add(request, f, value);
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        // The requests in the history decide which check applies. A *topic* is one Kafka-style log.
+        // The requests in the history decide which check applies. A topic is one Kafka-style log.
         let has_set_or_log = end.ledger.topics.given > 0 || end.ledger.reads.elements.are_read();
         if self.queue.has_enqueues() && !has_set_or_log {
             return queue::losses(&self.queue, end);
@@ -117,7 +109,7 @@ impl Property for Durability {
     }
 }
 
-/// Judges the writes to sets and logs. An absent write that is not provably lost makes the result unknown.
+/// Checks the writes to sets and logs. An absent write that is not provably lost makes the result unknown.
 fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
     let (elements, absent_from_sets) = absent_elements(end);
     let (messages, absent_from_logs) = absent_messages(end);
@@ -140,7 +132,7 @@ fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
 }
 
 /// The number of acknowledged writes, and those that are absent.
-fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<Absent>) {
+fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
     match object {
         Object::Set => absent_elements(end),
         Object::Log => absent_messages(end),
@@ -148,11 +140,11 @@ fn absent(object: Object, end: &Ending<'_>) -> (u64, Vec<Absent>) {
 }
 
 /// The number of acknowledged elements of the set, and those that no correct node's final read returns.
-fn absent_elements(end: &Ending<'_>) -> (u64, Vec<Absent>) {
+fn absent_elements(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
     let reads = &end.ledger.reads;
     let correct = end.correct();
 
-    // A read is *overtaken*, and so not final, if a later read of the same node got no reply.
+    // A node's last answered read is not final if a later read of that node got no reply.
     let finals = correct.iter().filter_map(|node| reads.last.get(node)).filter(|read| !read.is_overtaken);
     let finals: Vec<_> = finals.map(|read| (read, read.found.elements())).collect();
 
@@ -169,10 +161,10 @@ fn absent_elements(end: &Ending<'_>) -> (u64, Vec<Absent>) {
             line: read.answer.at.index,
             asked_ns: read.asked_ns,
         });
-        absent.push(Absent {
+        absent.push(AbsentWrite {
             name: reads.elements.name(id),
             acknowledged: element.acknowledged,
-            by: element.node,
+            acknowledged_by: element.node,
             seen_ns: reads.elements.sight(id).present_ns,
             reads: later.collect(),
         });
@@ -181,7 +173,7 @@ fn absent_elements(end: &Ending<'_>) -> (u64, Vec<Absent>) {
 }
 
 /// The number of acknowledged messages of all logs, and those that no correct node's final poll returns.
-fn absent_messages(end: &Ending<'_>) -> (u64, Vec<Absent>) {
+fn absent_messages(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
     let topics = &end.ledger.topics;
     let correct = end.correct();
 
@@ -189,7 +181,7 @@ fn absent_messages(end: &Ending<'_>) -> (u64, Vec<Absent>) {
     let mut absent = Vec::new();
     for (key, topic) in &topics.topics {
         for (id, message) in &topic.sent {
-            let Some((acknowledged, by, offset)) = message.acknowledged else { continue };
+            let Some((acknowledged, acknowledged_by, offset)) = message.acknowledged else { continue };
             count += 1;
             let polls = correct.iter().filter_map(|node| last_poll(topic, *node, offset));
             if polls.clone().any(|poll| returns(poll, *id)) {
@@ -199,7 +191,13 @@ fn absent_messages(end: &Ending<'_>) -> (u64, Vec<Absent>) {
             let later = polls.filter(|poll| poll.asked > acknowledged);
             let reads = later.map(|poll| FinalRead { node: poll.node, line: poll.line, asked_ns: poll.asked_ns });
             let name = format!("{} at offset {offset} of log {key:?}", topics.values.text(*id));
-            absent.push(Absent { name, acknowledged, by, seen_ns: message.polled_ns, reads: reads.collect() });
+            absent.push(AbsentWrite {
+                name,
+                acknowledged,
+                acknowledged_by,
+                seen_ns: message.polled_ns,
+                reads: reads.collect(),
+            });
         }
     }
     (count, absent)
@@ -216,15 +214,15 @@ fn returns(poll: &FinalPoll, message: Id) -> bool {
     poll.messages.binary_search(&message).is_ok()
 }
 
-fn tally(lost: &[Absent], end: &Ending<'_>) -> Tally<Proof> {
+fn tally(lost: &[AbsentWrite], end: &Ending<'_>) -> Tally<Proof> {
     let mut tally = Tally::new();
     for write in lost {
-        tally.add(Some(write.by), Rank::First, write.acknowledged, || write.proof(end));
+        tally.add(Some(write.acknowledged_by), Rank::First, write.acknowledged, || write.proof(end));
     }
     tally
 }
 
-impl Absent {
+impl AbsentWrite {
     /// Whether a client once read this write, and it has since been absent for longer than any delay explains.
     fn is_long_gone(&self, end: &Ending<'_>) -> bool {
         let late_us = match end.close {
@@ -244,18 +242,18 @@ impl Absent {
     /// Explains the loss with the acknowledgement and the final reads that lack the write.
     fn proof(&self, end: &Ending<'_>) -> Proof {
         let name = &self.name;
-        let by = end.name(self.by);
+        let acknowledged_by = end.name(self.acknowledged_by);
 
         let missing = end.listed_nodes(self.reads.iter().map(|read| read.node));
         let mut points =
             vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive")).about(missing)];
-        let mut shown: Vec<&FinalRead> = self.reads.iter().take(SHOWN).collect();
+        let mut shown: Vec<&FinalRead> = self.reads.iter().take(WITNESS_READS_MAX).collect();
         shown.sort_by_key(|read| read.line);
         points.extend(shown.iter().map(|read| Point::find(OpRef::Line(read.line), format!("{name} is missing"))));
 
         let nodes = listed(self.reads.iter().map(|read| end.name(read.node).to_owned()).collect());
-        let sentence = format!("{by} acknowledged {name}, but in the end it is missing on {nodes}");
-        let nodes = std::iter::once(self.by).chain(shown.iter().map(|read| read.node)).collect();
+        let sentence = format!("{acknowledged_by} acknowledged {name}, but in the end it is missing on {nodes}");
+        let nodes = std::iter::once(self.acknowledged_by).chain(shown.iter().map(|read| read.node)).collect();
         Proof { sentence, points, nodes, messages: Vec::new(), shape: "lost-write", consequence_of: None }
     }
 }

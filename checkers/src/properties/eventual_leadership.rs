@@ -1,27 +1,22 @@
 //! Eventual leadership: in the end, some running node leads.
 //!
 //! This is the accuracy of an eventual leader elector, seen from the leader's side: Cachin, Guerraoui and Rodrigues
-//! 2011, 2.6.5. No system can promise a leader at every moment, so we judge this at the `drained` line: all faults are
-//! healed, and there is a leader or the bound of the model has passed. A node leads if its current life (incarnation)
-//! has claimed a term and has neither stepped down nor entered a later one. If the run ends with a demand, a leader at any
-//! time of that will do. A long stretch without faults needs one too.
+//! 2011, 2.6.5. No system can promise a leader at every moment, so we check this after the drain: all faults are
+//! healed, and there is a leader or the bound of the model has passed. A node leads if its current incarnation has
+//! claimed a term and has neither stepped down nor entered a later one. If the run ends with a demand, a leader at any
+//! time during the demand will do. A long fault-free period needs a leader too.
 //!
 //! Most systems have no leader, so this is judged only if the system promises it, or if imported log files show who
 //! leads in the end.
 //!
-//! A *role* is a kind of node, such as broker or controller. A claim is reported as `Leads` (a term, in a system with
-//! one group), which the [`Ledger`] of the history's facts tracks, or as `Claims` (one of several groups, or no term),
-//! which this checker tracks. A run ends by sending SIGTERM to the programs; stepping down after that is no violation.
-//!
-//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
-//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
-//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
-//! violated.
+//! A claim is reported as `Leads` (a term, in a system with one group), which the [`Ledger`] tracks, or as `Claims`
+//! (one of several groups, or no term), which this checker tracks. A run ends by sending SIGTERM to the programs;
+//! stepping down after that is no violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::final_leader::{HIDDEN, UNFLUSHED, shows_final_leaders};
-use super::stretches::{Settled, settled_stretches, unwritten_claims};
+use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unwritten_claims};
+use super::final_leader::{ROLE_IN_MISSING_LINES, UNFLUSHED_LOG, shows_final_leaders};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -33,14 +28,14 @@ use crate::tally::{Rank, Tally};
 /// The name of the property.
 const NAME: &str = "eventual-leadership";
 
-/// Judges eventual leadership.
+/// Checks eventual leadership.
 #[derive(Default)]
 struct EventualLeadership {
     /// The last `Leads` claim, for the witness.
     claim: Option<TermReport>,
     /// The highest term that any node entered.
     term: Option<TermReport>,
-    /// The nodes whose current life has claimed to lead a group, or a term that it did not name.
+    /// The nodes whose current incarnation has claimed to lead a group, or a term that it did not name.
     claimants: BTreeSet<(Node, Option<String>)>,
     /// Whether a node stepped down after the final SIGTERM, which may have been its reason.
     has_resigned: bool,
@@ -139,7 +134,7 @@ impl Property for EventualLeadership {
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
         let finding = finding.or_unproven(self.buffered_leader(&correct, end));
         let finding = self.add_doubts(finding, &correct, end.ledger);
-        if finding.tally.count(|_| true) == 0 { self.judge_stretches(finding, end) } else { finding }
+        if finding.tally.count(|_| true) == 0 { self.check_fault_free_periods(finding, end) } else { finding }
     }
 }
 
@@ -168,7 +163,7 @@ impl EventualLeadership {
             return Some(why);
         }
 
-        // A line that was buffered may be much older than its place in the history.
+        // A line that was buffered may be much older than its position in the history.
         let node = correct.iter().find(|node| ledger.is_buffered(**node) && self.led_in_demand(ledger, **node))?;
         let has_leader = correct.iter().any(|node| self.leads(ledger, *node));
         (!has_leader).then(|| format!("{} buffers its log, so nothing shows when it ceased to lead", end.name(*node)))
@@ -184,28 +179,28 @@ impl EventualLeadership {
         }
     }
 
-    /// Judges the first stretch without faults in which a role had no leader once it had settled, if there is one.
-    fn judge_stretches(&self, mut finding: Finding, end: &Ending<'_>) -> Finding {
+    /// Checks the first fault-free period in which a role had no leader once it had settled, if there is one.
+    fn check_fault_free_periods(&self, mut finding: Finding, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
-        for stretch in settled_stretches(ledger) {
+        for period in fault_free_periods(ledger) {
             for role in &self.electing_roles {
                 let nodes = end.processes.iter().copied().filter(|node| ledger.members.role(*node) == *role);
                 let nodes = Vec::from_iter(nodes);
-                if !is_leaderless(&nodes, &stretch, ledger) {
+                if !is_leaderless(&nodes, &period, ledger) {
                     continue;
                 }
 
-                let proof = vacancy_proof(&nodes, &stretch, end);
-                if !stretch.is_long
-                    || ledger.tenures.has_restart_at(stretch.times.start)
+                let proof = leaderless_period_proof(&nodes, &period, end);
+                if !period.is_long
+                    || ledger.tenures.has_restart_at(period.times.start)
                     || nodes.iter().any(|node| ledger.is_buffered(*node))
                 {
                     finding = finding.or_unproven(Some(proof.sentence));
-                } else if let Some(why) = stretch.doubt(&nodes, end) {
+                } else if let Some(why) = period.doubt(&nodes, end) {
                     finding = finding.or_unknown(Some(format!("{}, but {why}", proof.sentence)));
                 } else {
                     let mut tally = Tally::new();
-                    tally.add(None, Rank::First, stretch.last_line.index, || proof);
+                    tally.add(None, Rank::First, period.last_line.index, || proof);
                     return end.finding_of_liveness(tally, nodes.len() as u64);
                 }
             }
@@ -219,25 +214,26 @@ impl EventualLeadership {
         let (hidden, shown): (Vec<Node>, Vec<Node>) =
             correct.iter().partition(|node| ledger.logs.gaps.hides_role(**node));
         if !hidden.is_empty() && !shown.iter().any(|node| self.leads(ledger, *node)) {
-            finding = finding.or_unknown(Some(HIDDEN.to_owned())).or_doubt(Some(HIDDEN));
+            finding = finding.or_unknown(Some(ROLE_IN_MISSING_LINES.to_owned())).or_doubt(Some(ROLE_IN_MISSING_LINES));
         }
 
         if self.has_resigned {
             return finding.or_doubt(Some("the last leader may have stepped down because it was stopped"));
         }
         let is_unflushed = correct.iter().any(|node| ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
-        finding.or_doubt(is_unflushed.then_some(UNFLUSHED))
+        finding.or_doubt(is_unflushed.then_some(UNFLUSHED_LOG))
     }
 }
 
-/// Whether one of these nodes led before a stretch had settled, and none afterwards. A first election may take longer.
-fn is_leaderless(nodes: &[Node], stretch: &Settled, ledger: &Ledger) -> bool {
+/// Whether one of these nodes led before a fault-free period had settled, and none afterwards. A first election may
+/// take longer.
+fn is_leaderless(nodes: &[Node], period: &FaultFreePeriod, ledger: &Ledger) -> bool {
     let tenures = ledger.tenures.all.iter().filter(|tenure| nodes.contains(&tenure.node));
-    let ends = tenures.filter(|tenure| tenure.began.time < stretch.times.end).map(|tenure| tenure.ended_ns());
-    ends.max().is_some_and(|ended_ns| ended_ns < stretch.times.start)
+    let ends = tenures.filter(|tenure| tenure.began.time < period.times.end).map(|tenure| tenure.ended_ns());
+    ends.max().is_some_and(|ended_ns| ended_ns < period.times.start)
 }
 
-/// Explains that none of the `correct` nodes leads, with a sentence and the lines of the history that show it.
+/// Explains that none of the `correct` nodes leads.
 fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending<'_>) -> Proof {
     let names = listed(correct.iter().map(|node| end.name(*node).to_owned()).collect());
     let are = if correct.len() == 1 { "is" } else { "are" };
@@ -269,13 +265,13 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
     }
 }
 
-/// Explains that none of these nodes led in a stretch.
-fn vacancy_proof(nodes: &[Node], stretch: &Settled, end: &Ending<'_>) -> Proof {
+/// Explains that none of these nodes led in a fault-free period.
+fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &Ending<'_>) -> Proof {
     let names = listed(nodes.iter().map(|node| end.name(*node).to_owned()).collect());
     let what = "ends a stretch without faults".to_owned();
     Proof {
-        sentence: format!("{names} elected no leader {}", stretch.description),
-        points: vec![Point::known(stretch.last_line, "nemesis", what, "no node leads yet")],
+        sentence: format!("{names} elected no leader {}", period.description),
+        points: vec![Point::known(period.last_line, "nemesis", what, "no node leads yet")],
         nodes: nodes.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
@@ -284,7 +280,7 @@ fn vacancy_proof(nodes: &[Node], stretch: &Settled, end: &Ending<'_>) -> Proof {
 }
 
 impl TermReport {
-    /// The line of this report, as a step of a proof.
+    /// This report as an op of a witness.
     fn point(self, verb: &str, fact: &str, end: &Ending<'_>) -> Point {
         Point::known(self.at, end.name(self.node), format!("{verb} term {}", self.term), fact)
             .about([Subject::Term(self.term)])

@@ -1,35 +1,30 @@
 //! FIFO order: messages of one sender are delivered in the order in which it broadcast them.
 //!
-//! *Strict* (the default): if a node broadcast m before m', every node delivers m' only after m. *Weak* (gaps allowed):
-//! a node that delivers both delivers m first. Hadzilacos and Toueg 1994 (FIFO order, uniform); Cachin, Guerraoui and
-//! Rodrigues 2011, module 3.8, FRB5; the lectures, "FIFO broadcast".
+//! In the strict form (the default), if a node broadcast m before m', every node delivers m' only after m. In the weak
+//! form (gaps allowed), a node that delivers both delivers m first. Hadzilacos and Toueg 1994 (FIFO order, uniform);
+//! Cachin, Guerraoui and Rodrigues 2011, module 3.8, FRB5; the lectures, "FIFO broadcast".
 //!
-//! A delivery that skips an earlier message of the same sender is one violation: a *swap* if the node delivers the
-//! earlier message later, otherwise a *gap*. After a gap, every later message of that sender is out of order at that
+//! A delivery that skips an earlier message of the same sender is one violation: a `swap` if the node delivers the
+//! earlier message later, otherwise a `gap`. After a gap, every later message of that sender is out of order at that
 //! node: the first one is the violation, the others are consequences. In the weak form, the late delivery is the
 //! violation.
 //!
-//! The [`Ledger`] holds what the history has shown so far. It lists each sender's messages in a [`Stream`], and a
-//! message's *rank* is its index there. A message's *place* gives the ranks of its *predecessors*, the messages that
-//! must be delivered before it: `place.first..place.after`. For the third broadcast of a sender, that is `0..2`. If a
-//! sender does not report its broadcasts, its stream is in order of acknowledgement, and the predecessors of a message
-//! are those acknowledged before it was requested.
+//! A message's [`StreamPosition`] gives the ranks of the messages that must be delivered before it: `first..after`. For
+//! the third broadcast of a sender, that is `0..2`. If a sender does not report its broadcasts, its [`Stream`] is in
+//! order of acknowledgement, and the predecessors of a message are those acknowledged before it was requested.
 //!
 //! Crashes weaken the rule, as do deliveries that are read from a program's log file:
-//! - A *life* is one incarnation of a node. In crash mode `stop` a restarted node misses earlier messages, so its later
-//!   lives are judged by the weak form. The broadcasts of each life of a sender form an order of their own.
-//! - The unacknowledged broadcasts just before a crash, an *open end*, may never have left the sender, so messages
-//!   after the crash don't require them. Open ends divide a stream into *epochs*.
-//! - A kill may lose a log's unflushed lines. A message that may be among these *lost lines* counts as delivered.
-//! - A log may also have *holes*, places where lines are missing for other reasons. The strict form then applies only
-//!   within a *stretch*, the lines between two holes.
+//! - In crash mode `stop` a restarted node misses earlier messages, so its later incarnations are checked by the weak
+//!   form. The broadcasts of each incarnation of a sender form an order of their own.
+//! - The unacknowledged broadcasts just before a crash may never have left the sender, so messages after the crash
+//!   don't require them. Each such unsent tail ([`Stream::open_end`]) ends an epoch of the stream ([`Stream::epoch`]).
+//! - A message that may be among a node's lost lines counts as delivered.
+//! - A log may also have holes, where lines are missing for other reasons. The strict form then applies only within
+//!   each segment between two holes.
 //!
-//! One cursor per node and life of a sender marks how many of that sender's messages the node has delivered without a
-//! gap. This takes amortised O(1) per delivery. Repeated deliveries are ignored, because only the first one counts for
-//! the order.
-//!
-//! `delivered` is called in each node's own order, after the ledger has recorded the delivery. `restarted` is called
-//! when a node loses its memory, and `finish` once at the end.
+//! One cursor per node and incarnation of a sender marks how many of that sender's messages the node has delivered
+//! without a gap. This takes amortised O(1) per delivery. Repeated deliveries are ignored, because only the first one
+//! counts for the order.
 
 mod unplaced;
 mod witness;
@@ -51,7 +46,7 @@ use crate::tally::{Rank as ViolationKind, Tally};
 use unplaced::Overtakers;
 use witness::Inversion;
 
-/// Judges FIFO order.
+/// Checks FIFO order.
 struct FifoOrder {
     /// Selects the form: weak if gaps are allowed, otherwise strict.
     gaps: FifoGaps,
@@ -65,12 +60,12 @@ struct FifoOrder {
     /// How many deliveries put the property to the test, because a fault could have reordered them.
     exercised: u64,
     /// How many skipped messages the lines lost in a kill can plausibly explain.
-    explained: u64,
+    plausibly_lost: u64,
     /// How many skipped messages may be among lost lines, but only in an unlikely way, such as a broker that
     /// redelivered just some of the lost ones. They make the result unknown.
     implausible: u64,
-    /// For the strict form: the stretch of the node's log that has its latest delivery.
-    stretches: PerStream<u64>,
+    /// For the strict form: the segment of the node's log that has its latest delivery.
+    segments: PerStream<u64>,
     /// How often a predecessor is missing whose delivery may be in a hole. That makes the result unknown.
     skips_at_holes: u64,
     /// The ranks that a node has newly skipped at each gap, with that node and the sender.
@@ -86,24 +81,24 @@ pub fn fifo_order(gaps: FifoGaps) -> Box<dyn Property> {
         overtakers: Overtakers::default(),
         tally: Tally::new(),
         exercised: 0,
-        explained: 0,
+        plausibly_lost: 0,
         implausible: 0,
-        stretches: PerStream::default(),
+        segments: PerStream::default(),
         skips_at_holes: 0,
         skipped: Vec::new(),
     })
 }
 
-/// One value per node, life of a sender and [epoch](crate::ledger::streams::Stream::epoch).
+/// One value per node, incarnation of a sender and [epoch](crate::ledger::streams::Stream::epoch).
 #[derive(Default)]
 struct PerStream<C> {
-    /// By node, then by sender, for the first life of each sender.
+    /// By node, then by sender, for the first incarnation of each sender.
     first: Vec<Vec<C>>,
-    /// By node, then by sender, life and epoch, for the later ones.
+    /// By node, then by sender, incarnation and epoch, for the later ones.
     later: BTreeMap<Node, BTreeMap<(Node, u8, usize), C>>,
 }
 
-/// The deliveries of one node from one life of a sender.
+/// The deliveries of one node from one incarnation of a sender.
 #[derive(Clone, Copy, Default)]
 struct Cursor {
     /// All messages of lower ranks have been delivered.
@@ -130,7 +125,7 @@ impl Property for FifoOrder {
 
     #[inline]
     fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
-        // Only the first delivery of a message counts, and only if the message has a place in a stream.
+        // Only the first delivery of a message counts, and only if the message has a position in a stream.
         if delivery.again {
             return;
         }
@@ -139,8 +134,8 @@ impl Property for FifoOrder {
             self.tally.add(Some(place.sender), ViolationKind::First, delivery.at.index, || inversion);
         }
 
-        // A delivery is `contested` if a fault gave its message a chance to overtake another. The weak form can only fail
-        // at a node that delivers two messages of the sender.
+        // A delivery is `contested` if a fault gave its message a chance to overtake another. The weak form can only
+        // fail at a node that delivers two messages of the sender.
         let is_weak = self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node);
         let has_predecessor =
             place.after > place.first && (!is_weak || self.has_delivery_from(ledger, delivery.node, place));
@@ -148,14 +143,14 @@ impl Property for FifoOrder {
             self.exercised += 1;
         }
 
-        // `follows_kill`: a kill may have cut earlier lines off this node's log. `is_partial`: the node need not show all
-        // earlier messages, because its log has holes or it joined without a past.
+        // `follows_kill`: a kill may have cut earlier lines off this node's log. `is_partial`: the node need not show
+        // all earlier messages, because its log has holes or it joined without a past.
         if is_weak {
             self.check_weak(ledger, delivery, place);
-        } else if delivery.follows_kill && stretch_of(ledger, delivery) > 0 {
+        } else if delivery.follows_kill && segment_of(ledger, delivery) > 0 {
             self.check_after_kill_and_hole(ledger, delivery, place);
         } else if delivery.is_partial {
-            self.check_within_stretch(ledger, delivery, place);
+            self.check_within_segment(ledger, delivery, place);
         } else {
             self.check_strict(ledger, delivery, place);
         }
@@ -167,8 +162,8 @@ impl Property for FifoOrder {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let explained_note =
-            (self.explained > 0).then(|| format!("gaps that the lost end of a log can explain: {}", self.explained));
+        let explained_note = (self.plausibly_lost > 0)
+            .then(|| format!("gaps that the lost end of a log can explain: {}", self.plausibly_lost));
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         // Each call gives the reason for an unknown result if its count is above 0.
         let unknown = log_holes::unproven(self.skips_at_holes, "skipped deliveries")
@@ -234,9 +229,9 @@ fn starts_in_the_middle(ledger: &Ledger, node: Node) -> bool {
     }
 }
 
-/// Identifies the stretch of its node's log that a delivery is in; 0 if no hole precedes it.
+/// Identifies the segment of its node's log that a delivery is in; 0 if no hole precedes it.
 #[inline]
-fn stretch_of(ledger: &Ledger, delivery: &Delivery) -> u64 {
+fn segment_of(ledger: &Ledger, delivery: &Delivery) -> u64 {
     ledger.logs.gaps.stretch(delivery.node, delivery.at.index)
 }
 
@@ -245,7 +240,7 @@ impl FifoOrder {
     #[inline]
     fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
-        // The epoch of a rank is the number of open ends that lie wholly before it.
+        // The epoch of a rank is the number of unsent tails that lie wholly before it.
         let epoch = stream.epoch(place.after);
         if epoch > 0 {
             self.inherit_cursor(ledger, delivery.node, place, epoch);
@@ -285,7 +280,7 @@ impl FifoOrder {
         }
     }
 
-    /// Lets a new cursor go on from where the previous epoch got to, leaving out that epoch's open end.
+    /// Lets a new cursor go on from where the previous epoch got to, leaving out that epoch's unsent tail.
     fn inherit_cursor(&mut self, ledger: &Ledger, node: Node, place: StreamPosition, epoch: usize) {
         // A cursor that has required anything is not new.
         if self.cursors.get_mut(node, place, epoch).required > 0 {
@@ -298,8 +293,8 @@ impl FifoOrder {
             Cursor { next: previous.next.min(open.start), required: previous.required.min(open.start) };
     }
 
-    /// The first of `ranks` that the delivering node lacks, or `ranks.end` if it has them all. The open ends of earlier
-    /// epochs are passed over.
+    /// The first of `ranks` that the delivering node lacks, or `ranks.end` if it has them all. The unsent tails of
+    /// earlier epochs are passed over.
     #[inline]
     fn first_missing(&mut self, ledger: &Ledger, delivery: &Delivery, stream: &Stream, ranks: Range<u32>) -> u32 {
         let epoch = stream.epoch(ranks.end);
@@ -320,7 +315,7 @@ impl FifoOrder {
     #[cold]
     fn is_excused(&mut self, ledger: &Ledger, delivery: &Delivery, id: Id) -> bool {
         match ledger.logs.lost.excuse(delivery.node, id).filter(|excuse| excuse.line < delivery.at.index) {
-            Some(excuse) if excuse.is_plausible => self.explained += 1,
+            Some(excuse) if excuse.is_plausible => self.plausibly_lost += 1,
             // The node logs the message later, perhaps as a redelivery. That is not counted here, because it already
             // makes every order property unknown.
             Some(excuse) if excuse.is_logged_later => {}
@@ -334,7 +329,7 @@ impl FifoOrder {
     /// one only makes the result unknown, and the weak form applies.
     fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
-        // Look only at the nearest predecessor that is not in an open end.
+        // Look only at the nearest predecessor that is not in an unsent tail.
         let predecessor = stream.nearest_predecessor(place.first..place.after);
         if predecessor.is_some_and(|rank| !ledger.nodes.has(delivery.node, stream.at(rank))) {
             self.skips_at_holes += 1;
@@ -343,14 +338,14 @@ impl FifoOrder {
         self.check_weak(ledger, delivery, place);
     }
 
-    /// The strict form for a log with holes. At a sender's first message in each stretch, its predecessors are assumed
+    /// The strict form for a log with holes. At a sender's first message in each segment, its predecessors are assumed
     /// to have been delivered in the hole. If one of them shows up later, the weak form reports it.
-    fn check_within_stretch(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
-        let stretch = stretch_of(ledger, delivery);
+    fn check_within_segment(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+        let segment = segment_of(ledger, delivery);
         let epoch = ledger.stream(place.sender).epoch(place.after);
-        let previous_stretch = std::mem::replace(self.stretches.get_mut(delivery.node, place, epoch), stretch);
+        let previous_segment = std::mem::replace(self.segments.get_mut(delivery.node, place, epoch), segment);
 
-        if previous_stretch != stretch {
+        if previous_segment != segment {
             // The deliveries that seem to be skipped may be in the hole.
             let cursor = self.cursors.get_mut(delivery.node, place, epoch);
             if place.after > cursor.next.max(place.first) {
@@ -370,7 +365,6 @@ impl FifoOrder {
     #[cold]
     fn report_skip(&mut self, delivery: &Delivery, place: StreamPosition, newly_skipped: Option<Id>, first: Id) {
         let kind = if newly_skipped.is_some() { ViolationKind::First } else { ViolationKind::Consequence };
-        // The violation is filed under its sender, and sorted by its line in the history.
         self.tally.add(Some(place.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early: delivery.id,
@@ -391,7 +385,7 @@ impl FifoOrder {
         }
     }
 
-    /// For the weak form: whether a node has already delivered a message of this life of a sender.
+    /// For the weak form: whether a node has already delivered a message of this incarnation of a sender.
     fn has_delivery_from(&mut self, ledger: &Ledger, node: Node, place: StreamPosition) -> bool {
         let epoch = ledger.stream(place.sender).epoch(place.after);
         (0..=epoch).rev().any(|epoch| self.watermarks.get_mut(node, place, epoch).set_by.is_some())
@@ -401,7 +395,8 @@ impl FifoOrder {
     fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         // If its sender reports no broadcasts, a message has no rank until it is acknowledged.
         if let Some(rank) = ledger.rank(delivery.id) {
-            // A message requested in one life and acknowledged in the next comes before the others of the next life.
+            // A message that was requested in one incarnation and acknowledged in the next comes before the others of
+            // the next.
             let life = ledger.stream(place.sender).life_of(rank);
             self.report_if_late(ledger, delivery, StreamPosition { life, ..place }, rank);
         }
@@ -413,12 +408,12 @@ impl FifoOrder {
         }
     }
 
-    /// Reports a violation if a later message of the same life has already been delivered.
+    /// Reports a violation if a later message of the same incarnation has already been delivered.
     fn report_if_late(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, rank: u32) {
         let stream = ledger.stream(place.sender);
         let mut epoch = stream.epoch(rank);
 
-        // A message outside an open end precedes later epochs too, so use the last epoch that has a watermark.
+        // A message outside an unsent tail precedes later epochs too, so use the last epoch that has a watermark.
         if stream.open_end(epoch).is_some_and(|open| rank < open.start) {
             let mut later = epoch..=stream.epoch(stream.len());
             epoch = later
@@ -448,7 +443,7 @@ impl FifoOrder {
 }
 
 impl<C: Default> PerStream<C> {
-    /// The value for this node, the sender's life at this position, and an epoch.
+    /// The value for this node, the sender's incarnation at this position, and an epoch.
     #[inline]
     fn get_mut(&mut self, node: Node, place: StreamPosition, epoch: usize) -> &mut C {
         if place.life > 0 || epoch > 0 {

@@ -2,21 +2,15 @@
 //! it leads.
 //!
 //! This is the eventual agreement of a leader elector: Cachin, Guerraoui and Rodrigues 2011, 2.6.5. It needs no terms.
-//! A claim ends when its node steps down, follows another, enters a later term or exits. Many nodes report none of
-//! that, so this is judged only if it is promised. A long stretch without faults is judged like the end.
+//! A node's claim to lead ends when it steps down, follows another, enters a later term or exits. Many nodes report
+//! none of that, so this is checked only if it is promised. A long fault-free period is checked like the end.
 //!
-//! A *claim* is a node's report that it leads, often a line of its log file. A run ends by sending SIGTERM to the
-//! programs. A line read after that is *late*: it may be an old line that was only flushed then, or a reaction to the
-//! signal, so it proves nothing. The [`Ledger`] holds the other facts of the history.
-//!
-//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
-//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
-//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
-//! violated.
+//! A run ends by sending SIGTERM to the programs. A log line that is read after that proves nothing: it may be an old
+//! line that was only flushed then, or a reaction to the signal.
 
 use std::collections::BTreeMap;
 
-use super::stretches::{Settled, settled_stretches, unwritten_claims};
+use super::fault_free_periods::{FaultFreePeriod, fault_free_periods, unwritten_claims};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::tenures::Tenure;
@@ -30,9 +24,10 @@ use crate::text::shortened;
 
 const NAME: &str = "one-leader-in-the-end";
 /// Why a result is unknown if a program may not have flushed its log.
-pub(super) const UNFLUSHED: &str = "a log may lack its last lines (if it can't, set `settled = true`)";
+pub(super) const UNFLUSHED_LOG: &str = "a log may lack its last lines (if it can't, set `settled = true`)";
 /// Why a result is unknown if lines are missing from the middle of a log.
-pub(super) const HIDDEN: &str = "the missing lines of a log may show that its node began or ceased to lead";
+pub(super) const ROLE_IN_MISSING_LINES: &str =
+    "the missing lines of a log may show that its node began or ceased to lead";
 
 #[derive(Default)]
 struct OneLeaderInTheEnd {
@@ -40,8 +35,8 @@ struct OneLeaderInTheEnd {
     claims: BTreeMap<Option<String>, BTreeMap<Node, Claim>>,
     /// How many distinct claims there were. Each after the first of its group tests the property.
     elections: u64,
-    /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so no line counts as late.
-    has_timely_claim: bool,
+    /// Whether any claim was read before SIGTERM. If not, the logs are only written at exit, so SIGTERM is disregarded.
+    has_claim_before_sigterm: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -49,11 +44,11 @@ struct Claim {
     term: Option<u64>,
     at: Moment,
     /// The incarnation of the node that made the claim.
-    life: u32,
-    /// Whether the claim was made in a late line.
-    began_late: bool,
-    /// Whether the claim ended in a late line.
-    ended_late: bool,
+    incarnation: u32,
+    /// Whether the claim's line was read after SIGTERM.
+    began_after_sigterm: bool,
+    /// Whether the claim ended in a line that was read after SIGTERM.
+    ended_after_sigterm: bool,
 }
 
 /// A checker of one leader in the end.
@@ -97,38 +92,39 @@ impl Property for OneLeaderInTheEnd {
         let mut unknown = None;
         let exercised = self.elections.saturating_sub(self.claims.len() as u64);
         for (group, claims) in self.claims {
-            let all = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
+            let standing = Vec::from_iter(claims.into_iter().filter(|(node, claim)| {
                 let is_correct = ledger.nodes.get(*node).down.is_none() && !ledger.faulty(*node);
                 // The line that ends a claim may have stayed in a buffer. The property is then not proven.
                 let may_have_ended = ledger.is_buffered(*node) && ledger.may_lack_lines_after(*node, end.last.index);
                 is_correct && claim.is_current(*node, ledger) && !claim.follows_demand(*node, ledger) && !may_have_ended
             }));
-            let proven = Vec::from_iter(all.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
-            let leaders_at_sigterm = all.iter().filter(|(_, claim)| !claim.began_late).count();
-            let leaders_at_exit = all.iter().filter(|(_, claim)| !claim.ended_late).count();
+            let proven =
+                Vec::from_iter(standing.iter().copied().filter(|(node, claim)| doubt(*node, claim, end).is_none()));
+            let leaders_at_sigterm = standing.iter().filter(|(_, claim)| !claim.began_after_sigterm).count();
+            let leaders_at_exit = standing.iter().filter(|(_, claim)| !claim.ended_after_sigterm).count();
 
             // Two certain leaders are a violation. Two at once, of which one is in doubt, make the result unknown.
             if proven.len() > 1 {
                 tally.add(None, Rank::First, end.last.index, || split_brain_proof(group.as_deref(), &proven, end));
             } else if leaders_at_sigterm > 1 || leaders_at_exit > 1 {
-                let why = all.iter().find_map(|(node, claim)| doubt(*node, claim, end));
-                unknown =
-                    why.map(|why| format!("{}, but {why}", split_brain_proof(group.as_deref(), &all, end).sentence));
+                let why = standing.iter().find_map(|(node, claim)| doubt(*node, claim, end));
+                unknown = why
+                    .map(|why| format!("{}, but {why}", split_brain_proof(group.as_deref(), &standing, end).sentence));
             }
         }
 
-        for stretch in settled_stretches(ledger) {
-            let Some(pair) = overlap(&stretch, ledger) else { continue };
-            let proof = overlap_proof(pair, &stretch, end);
-            match stretch.doubt(&pair.map(|tenure| tenure.node), end) {
+        for period in fault_free_periods(ledger) {
+            let Some(pair) = overlap(&period, ledger) else { continue };
+            let proof = overlap_proof(pair, &period, end);
+            match period.doubt(&pair.map(|tenure| tenure.node), end) {
                 Some(why) => unknown = unknown.or(Some(format!("{}, but {why}", proof.sentence))),
-                None => tally.add(None, Rank::First, stretch.last_line.index, || proof),
+                None => tally.add(None, Rank::First, period.last_line.index, || proof),
             }
         }
 
         // Missing lines may hide a further leader.
         let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
-        let unknown = unknown.or(is_hidden.then(|| HIDDEN.to_owned()));
+        let unknown = unknown.or(is_hidden.then(|| ROLE_IN_MISSING_LINES.to_owned()));
         end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unwritten_claims(
             end.processes,
             end.last.index,
@@ -141,25 +137,28 @@ impl OneLeaderInTheEnd {
     /// Records that the reporting node leads.
     fn record_claim(&mut self, ledger: &Ledger, report: &NodeReport, term: Option<u64>) {
         let is_after_sigterm = ledger.logs.stopped.is_some();
-        self.has_timely_claim |= !is_after_sigterm;
+        self.has_claim_before_sigterm |= !is_after_sigterm;
 
         // Repeating a claim that still stands only updates its term.
         let claims = self.claims.entry(report.group.clone()).or_default();
         if let Some(claim) = claims.get_mut(&report.node)
-            && !claim.ended_late
+            && !claim.ended_after_sigterm
             && claim.is_current(report.node, ledger)
         {
             claim.term = term;
             return;
         }
 
-        let life = ledger.nodes.get(report.node).lives;
-        let began_late = self.has_timely_claim && is_after_sigterm;
-        claims.insert(report.node, Claim { term, at: report.at, life, began_late, ended_late: false });
+        let incarnation = ledger.nodes.get(report.node).lives;
+        let began_after_sigterm = self.has_claim_before_sigterm && is_after_sigterm;
+        claims.insert(
+            report.node,
+            Claim { term, at: report.at, incarnation, began_after_sigterm, ended_after_sigterm: false },
+        );
         self.elections += 1;
     }
 
-    /// Ends the reporting node's claim, unless it is to a term after `last_term`. A late end only marks the claim.
+    /// Ends the reporting node's claim, unless it is to a term after `last_term`. After SIGTERM, only marks the claim.
     fn end_claim(&mut self, ledger: &Ledger, report: &NodeReport, last_term: u64) {
         let Some(claims) = self.claims.get_mut(&report.group) else { return };
         let Some(claim) = claims.get_mut(&report.node) else { return };
@@ -168,8 +167,8 @@ impl OneLeaderInTheEnd {
         }
 
         let is_after_sigterm = ledger.logs.stopped.is_some();
-        if self.has_timely_claim && is_after_sigterm {
-            claim.ended_late = true;
+        if self.has_claim_before_sigterm && is_after_sigterm {
+            claim.ended_after_sigterm = true;
         } else {
             claims.remove(&report.node);
         }
@@ -180,7 +179,7 @@ impl Claim {
     /// Whether the node has not restarted since this claim, and no kill has cut off its log.
     fn is_current(&self, node: Node, ledger: &Ledger) -> bool {
         let last_kill = ledger.logs.get(node).and_then(|log| log.last_cut);
-        ledger.nodes.get(node).lives == self.life && last_kill.is_none_or(|line| line < self.at.index)
+        ledger.nodes.get(node).lives == self.incarnation && last_kill.is_none_or(|line| line < self.at.index)
     }
 
     /// Whether the claim was made after the demand had ended, so that nobody waited for the old leader to step down.
@@ -189,31 +188,32 @@ impl Claim {
         !ledger.is_buffered(node) && ended.is_some_and(|ended| ended.index < self.at.index)
     }
 
-    /// The line of this claim, as a step of a proof.
+    /// This claim as an op of a witness.
     fn point(&self, node: Node, end: &Ending<'_>) -> Point {
         let what = self.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
         Point::known(self.at, end.name(node), what, "it never steps down").about(self.term.map(Subject::Term))
     }
 }
 
-/// Why a claim that still stands proves nothing; `None` if it is certain. The *heal* is the moment at which all faults
-/// have ended, and `settle_us` is the time that the system then had to recover.
+/// Why a claim that still stands proves nothing; `None` if it is certain.
 fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
     let logs = &end.ledger.logs;
 
     // The time to agree runs from the last heal or from the claim, whichever is later. The time of a line read after
     // SIGTERM is not used.
-    let is_timely = logs.stopped.is_none_or(|line| claim.at.index < line);
+    let is_before_sigterm = logs.stopped.is_none_or(|line| claim.at.index < line);
     let since_ns =
-        end.ledger.service.last_heal().map_or(0, |at| at.time).max(if is_timely { claim.at.time } else { 0 });
+        end.ledger.service.last_heal().map_or(0, |at| at.time).max(if is_before_sigterm { claim.at.time } else { 0 });
 
-    if hides_steps_down(node, end.ledger) {
+    if lacks_steps_down_pattern(node, end.ledger) {
         Some("the log has no `steps-down` pattern")
     } else if logs.get(node).is_some_and(|log| log.is_unflushed) {
-        Some(UNFLUSHED)
+        Some(UNFLUSHED_LOG)
     } else if logs.gaps.is_after(node, claim.at.index) && logs.gaps.hides_role(node) {
-        Some(HIDDEN)
-    } else if claim.began_late || claim.ended_late && end.ledger.flushing(node) != Some(Flushing::Declared) {
+        Some(ROLE_IN_MISSING_LINES)
+    } else if claim.began_after_sigterm
+        || claim.ended_after_sigterm && end.ledger.flushing(node) != Some(Flushing::Declared)
+    {
         Some("the leaders changed in lines that came after SIGTERM")
     } else {
         let is_recent = end.last.time.saturating_sub(since_ns) / 1_000 < end.settle_us.unwrap_or(0) / 2;
@@ -222,21 +222,25 @@ fn doubt(node: Node, claim: &Claim, end: &Ending<'_>) -> Option<&'static str> {
 }
 
 /// Whether a node has a pattern for its claims, but none for their end.
-pub(super) fn hides_steps_down(node: Node, ledger: &Ledger) -> bool {
+pub(super) fn lacks_steps_down_pattern(node: Node, ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     logs.declares_at("leader", node) && !logs.declares_at("steps-down", node) && !logs.declares_at("follows", node)
 }
 
-/// Two tenures in one group that both lasted for the last `settle` of a long stretch.
-fn overlap<'t>(stretch: &Settled, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]> {
-    let settle_ns = ledger.logs.watch.as_ref().filter(|_| stretch.is_long)?.settle_ns;
+/// Two tenures in one group that both lasted for the last `settle` of a long fault-free period.
+fn overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]> {
+    if !period.is_long {
+        return None;
+    }
+
+    let settle_ns = ledger.logs.watch.as_ref()?.settle_ns;
     let mut by_group = BTreeMap::new();
     for tenure in &ledger.tenures.all {
         let has_lasted =
-            tenure.began.time.saturating_add(settle_ns) <= stretch.times.end && stretch.times.end <= tenure.ended_ns();
+            tenure.began.time.saturating_add(settle_ns) <= period.times.end && period.times.end <= tenure.ended_ns();
         if has_lasted
             && !ledger.is_buffered(tenure.node)
-            && !hides_steps_down(tenure.node, ledger)
+            && !lacks_steps_down_pattern(tenure.node, ledger)
             && let Some(earlier) = by_group.insert(&tenure.group, tenure)
         {
             return Some([earlier, tenure]);
@@ -245,16 +249,16 @@ fn overlap<'t>(stretch: &Settled, ledger: &'t Ledger) -> Option<[&'t Tenure; 2]>
     None
 }
 
-/// Explains that two nodes led one group at the end of a stretch.
-fn overlap_proof(pair: [&Tenure; 2], stretch: &Settled, end: &Ending<'_>) -> Proof {
+/// Explains that two nodes led one group at the end of a fault-free period.
+fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &Ending<'_>) -> Proof {
     let [first, second] = pair.map(|tenure| end.name(tenure.node));
     let group = pair[0].group.as_ref().map_or(String::new(), |group| format!(" of group {}", shortened(group)));
     let claims =
         pair.map(|tenure| Point::known(tenure.began, end.name(tenure.node), "leads".to_owned(), "it goes on leading"));
     let what = "ends a stretch without faults".to_owned();
-    let last = Point::known(stretch.last_line, "nemesis", what, "only one may lead now");
+    let last = Point::known(period.last_line, "nemesis", what, "only one may lead now");
     Proof {
-        sentence: format!("{first} and {second} both stayed leaders{group} {}", stretch.description),
+        sentence: format!("{first} and {second} both stayed leaders{group} {}", period.description),
         points: claims.into_iter().chain([last]).collect(),
         nodes: pair.map(|tenure| tenure.node).to_vec(),
         messages: Vec::new(),

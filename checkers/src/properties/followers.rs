@@ -1,13 +1,13 @@
 //! All follow the leader: in the end, every running node accepts the last leader of its group.
 //!
-//! This is the eventual agreement of a leader elector, seen from the followers' side: Cachin, Guerraoui and Rodrigues 2011,
-//! 2.6.5. Many nodes don't report whom they follow, so this is judged only if it is promised. If the run ends with a
-//! demand, agreement at any time of that will do, since the next election may have begun by its end.
+//! This is the eventual agreement of a leader elector, seen from the followers' side: Cachin, Guerraoui and Rodrigues
+//! 2011, 2.6.5. Many nodes don't report whom they follow, so this is judged only if it is promised. If the run ends
+//! with a demand, agreement at any time during the demand will do, since the next election may have begun by its end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::final_leader::{HIDDEN, UNFLUSHED};
+use super::final_leader::{ROLE_IN_MISSING_LINES, UNFLUSHED_LOG};
 use crate::ledger::faults::Moment;
 use crate::ledger::tenures::{Following, Tenure};
 use crate::op::Node;
@@ -21,7 +21,7 @@ const FOLLOWS: &str = "follows";
 
 struct AllFollowTheLeader;
 
-/// The tenures and followings of one group that last into the end of the run.
+/// Who leads and who follows in one group at the end of the run.
 #[derive(Default)]
 struct Election<'a> {
     tenures: Vec<&'a Tenure>,
@@ -53,14 +53,15 @@ impl Property for AllFollowTheLeader {
             }
 
             finding.exercised += nodes.len().saturating_sub(1) as u64;
-            if !election.changes(&lines).any(|line| election.agrees_at(line, &nodes, end)) {
+            if !election.candidate_lines(&lines).any(|line| election.agrees_at(line, &nodes, end)) {
                 finding = election.add_stragglers(*group, &nodes, &lines, finding, end);
             }
         }
 
         let mut followers = end.processes.iter().filter(|node| end.ledger.logs.declares_at(FOLLOWS, **node));
-        let outsider = followers
-            .find(|node| is_running(**node, end) && elections.values().all(|it| !it.participants.contains(node)));
+        let outsider = followers.find(|node| {
+            is_running(**node, end) && elections.values().all(|election| !election.participants.contains(node))
+        });
         let finding =
             finding.or_unproven(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
 
@@ -76,7 +77,7 @@ fn last_lines(end: &Ending<'_>) -> RangeInclusive<u64> {
     logs.watch.as_ref().and_then(|watch| watch.demand).map_or(last, |demand| demand.began.index)..=last
 }
 
-/// The elections by group, as far as they last until this line.
+/// By group: the tenures and followings that last beyond this line.
 fn elections<'a>(line: u64, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Election<'a>> {
     let tenures = &end.ledger.tenures;
     let lasts = |ended: Option<Moment>| ended.is_none_or(|at| at.index > line);
@@ -90,7 +91,7 @@ fn elections<'a>(line: u64, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Elect
         }
     }
     // The nodes of a role that elects nobody, such as proxies, follow the only leader that there is.
-    let only_group = elections.keys().next().copied().filter(|_| elections.len() == 1);
+    let only_group = if elections.len() == 1 { elections.keys().next().copied() } else { None };
     for following in &tenures.followings {
         let election = elections.entry(only_group.unwrap_or(following.group.as_deref())).or_default();
         election.participants.insert(following.node);
@@ -113,8 +114,9 @@ impl<'a> Election<'a> {
         end.processes.iter().copied().filter(|node| is_in_group(*node) && is_running(*node, end)).collect()
     }
 
-    /// The first and the last of these lines, and those at which a tenure or a following begins, or a tenure ends.
-    fn changes(&self, lines: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
+    /// The lines at which agreement may begin: the first and the last of `lines`, and those at which a tenure or a
+    /// following begins, or a tenure ends.
+    fn candidate_lines(&self, lines: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
         let claims = self.tenures.iter().map(|tenure| tenure.began.index);
         let beginnings = claims.chain(self.followings.iter().map(|following| following.began.index));
         let ends = self.tenures.iter().filter_map(|tenure| Some(tenure.ended?.index - 1));
@@ -136,7 +138,10 @@ impl<'a> Election<'a> {
     }
 
     fn following_at(&self, node: Node, line: u64) -> Option<&'a Following> {
-        self.followings.iter().find(|it| it.node == node && covers(it.began, it.ended, line)).copied()
+        self.followings
+            .iter()
+            .find(|following| following.node == node && covers(following.began, following.ended, line))
+            .copied()
     }
 
     fn accepts(&self, node: Node, leader: &Tenure, line: u64, end: &Ending<'_>) -> bool {
@@ -147,7 +152,8 @@ impl<'a> Election<'a> {
         node == leader.node || self.following_at(node, line).is_some_and(is_current)
     }
 
-    /// Adds the nodes that don't follow the leader that has had the most time for that, by its last one of these lines.
+    /// Reports the nodes that don't follow the leader. Of the leaders in `lines`, it takes the one that they had the
+    /// most time to learn of, at its last line.
     fn add_stragglers(
         &self,
         group: Option<&str>,
@@ -174,7 +180,7 @@ impl<'a> Election<'a> {
     }
 }
 
-/// How long a node has led since the heal, in ns.
+/// How long a node has led since the heal.
 fn time_to_learn_ns(leader: &Tenure, end: &Ending<'_>) -> u64 {
     let since_ns = leader.began.time.max(end.ledger.service.last_heal().map_or(0, |heal| heal.time));
     leader.ended_ns().min(end.last.time).saturating_sub(since_ns)
@@ -196,9 +202,9 @@ fn doubt(node: Node, leader: &Tenure, end: &Ending<'_>) -> Option<String> {
     let why = if logs.declares_at("leader", node) && !logs.declares_at(FOLLOWS, node) {
         "the log has no `follows` pattern"
     } else if [node, leader.node].iter().any(|node| logs.get(*node).is_some_and(|log| log.is_unflushed)) {
-        UNFLUSHED
+        UNFLUSHED_LOG
     } else if logs.gaps.hides_role(node) || logs.gaps.hides_role(leader.node) {
-        HIDDEN
+        ROLE_IN_MISSING_LINES
     } else if is_recent {
         "it had less than half of `settle` to learn that"
     } else {
@@ -222,10 +228,10 @@ fn straggler_proof(
     };
     let group = group.map_or(String::new(), |group| format!(" group {}", shortened(group)));
 
-    let mut steps = vec![(leader.began.index, "the last leader")];
-    steps.extend(following.map(|following| (following.began.index, "it never learns of another leader")));
-    steps.sort_unstable();
-    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact));
+    let mut facts = vec![(leader.began.index, "the last leader")];
+    facts.extend(following.map(|following| (following.began.index, "it never learns of another leader")));
+    facts.sort_unstable();
+    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact));
     let last = end.last_point(format!("{name} must follow the leader now")).about(end.listed_nodes([node]));
     Proof {
         sentence: format!(

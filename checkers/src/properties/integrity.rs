@@ -1,7 +1,9 @@
 //! Integrity: no duplication and no creation.
 //!
-//! *No duplication*: each process delivers a message at most once. *No creation*: every delivered message was broadcast by its
-//! sender. Hadzilacos and Toueg 1994 (uniform integrity); Cachin, Guerraoui and Rodrigues 2011, module 3.1, BEB2 and BEB3.
+//! - No duplication: each process delivers a message at most once.
+//! - No creation: every delivered message was broadcast by its sender.
+//!
+//! Hadzilacos and Toueg 1994 (uniform integrity); Cachin, Guerraoui and Rodrigues 2011, module 3.1, BEB2 and BEB3.
 //!
 //! Both are judged at every node, faulty or not. In mode `stop` a restarted node has lost its memory, so it may deliver
 //! messages again. For no creation, a request or a reported broadcast is enough, even if it comes later in the file.
@@ -20,28 +22,29 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Delivery, Ending, Finding, Invention, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges no duplication. Each [`Delivery`] already says whether it is a repetition.
+/// Checks no duplication. Each [`Delivery`] already says whether it is a repetition.
 struct NoDuplication {
     tally: Tally<Delivery>,
     exercised: u64,
-    /// Repetitions by a later life in mode `recover`, without positions. They may report the same delivery again.
+    /// Repetitions by a later incarnation in mode `recover`, without positions. They may report the same delivery
+    /// again.
     reported_again: u64,
-    /// By restarted node: its current life, and the messages that this life has delivered.
-    lives: BTreeMap<Node, (Life, Bits)>,
+    /// By restarted node: its current incarnation, and the messages that it has delivered.
+    incarnations: BTreeMap<Node, (Incarnation, Bits)>,
 }
 
-/// Tells the lives of a node apart. The default is its first life.
+/// Identifies an incarnation of a node. The default is the first.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Life {
+struct Incarnation {
     restarts: u32,
     cuts: usize,
-    /// The stretch of its log, if a gap may hide a `start` line.
-    stretch: u64,
+    /// The segment of the node's log, if missing lines may hide a `start` line.
+    segment: u64,
 }
 
 /// A checker of no duplication.
 pub fn no_duplication() -> Box<dyn Property> {
-    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, lives: BTreeMap::new() })
+    Box::new(NoDuplication { tally: Tally::new(), exercised: 0, reported_again: 0, incarnations: BTreeMap::new() })
 }
 
 impl Property for NoDuplication {
@@ -65,7 +68,7 @@ impl Property for NoDuplication {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let tally = self.tally.map(|delivery| duplicate(&delivery, end));
+        let tally = self.tally.map(|delivery| duplicate_proof(&delivery, end));
         let unknown = (self.reported_again > 0).then(|| {
             let times = self.reported_again;
             format!(
@@ -86,45 +89,46 @@ impl NoDuplication {
             return false;
         }
 
-        let mut life =
-            Life { restarts: state.judged_restarts, cuts: ledger.logs.cuts_before(node, at.index), stretch: 0 };
+        let mut incarnation =
+            Incarnation { restarts: state.judged_restarts, cuts: ledger.logs.cuts_before(node, at.index), segment: 0 };
         if delivery.is_partial && ledger.logs.declares("start") {
             if ledger.logs.gaps.is_anywhere(node) {
                 return true;
             }
-            life.stretch = ledger.logs.gaps.stretch(node, at.index);
+            incarnation.segment = ledger.logs.gaps.stretch(node, at.index);
         }
-        if life == Life::default() {
+        if incarnation == Incarnation::default() {
             return false;
         }
 
-        let (current, delivered) = self.lives.entry(node).or_default();
-        if *current != life {
-            *current = life;
+        let (current, delivered) = self.incarnations.entry(node).or_default();
+        if *current != incarnation {
+            *current = incarnation;
             *delivered = Bits::default();
         }
         delivered.insert(id.at())
     }
 }
 
-fn duplicate(again: &Delivery, end: &Ending<'_>) -> Proof {
-    let (name, message) = (end.name(again.node), end.message(again.id));
-    let entry = end.ledger.messages.get(again.id);
-    let earlier = OpRef::DeliveryBefore(entry.number, again.node, again.at.index);
+fn duplicate_proof(repeat: &Delivery, end: &Ending<'_>) -> Proof {
+    let name = end.name(repeat.node);
+    let message = end.message(repeat.id);
+    let entry = end.ledger.messages.get(repeat.id);
+    let earlier = OpRef::DeliveryBefore(entry.number, repeat.node, repeat.at.index);
     Proof {
         sentence: format!("{name} delivered {message} more than once"),
         points: vec![
             Point::find(earlier, "the first delivery".to_owned()),
-            Point::delivery(again.at, name, entry.number, "the second delivery"),
+            Point::delivery(repeat.at, name, entry.number, "the second delivery"),
         ],
-        nodes: vec![again.node, entry.sender],
+        nodes: vec![repeat.node, entry.sender],
         messages: vec![entry.number],
         shape: "duplicate",
         consequence_of: None,
     }
 }
 
-/// Judges no creation.
+/// Checks no creation.
 struct NoCreation {
     tally: Tally<Invention>,
 }
@@ -144,18 +148,20 @@ impl Property for NoCreation {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (exercised, unlogged) = (end.deliveries, end.ledger.logs.summary.unlogged);
-        let mut tally = self.tally.map(|invention| created(&invention, end));
+        let exercised = end.deliveries;
+        let unlogged = end.ledger.logs.summary.unlogged;
+        let mut tally = self.tally.map(|invention| creation_proof(&invention, end));
 
-        // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no effect.
-        let mut retriers = BTreeSet::new();
+        // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no
+        // effect.
+        let mut possible_retriers = BTreeSet::new();
         if end.settle_us.is_some() || end.ledger.logs.declares("refused") {
-            retriers = add_refused(&mut tally, end);
+            possible_retriers = add_refused(&mut tally, end);
         }
         let excused =
             (unlogged > 0).then(|| format!("messages whose broadcast may be in the lost end of a log: {unlogged}"));
         let mut finding = Finding::of_safety(tally, exercised);
-        for sender in retriers {
+        for sender in possible_retriers {
             let why = format!("a refused message of {} arrived, but its log may lack a retry", end.name(sender));
             finding = if end.ledger.is_buffered(sender) {
                 finding.or_unproven(Some(why))
@@ -179,17 +185,18 @@ impl Property for NoCreation {
 /// Adds the messages that were delivered although their only request, or each logged attempt, was refused. Returns the
 /// senders whose lost lines may have a retry of such a message.
 fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
-    let mut retriers = BTreeSet::new();
+    let mut possible_retriers = BTreeSet::new();
     for (id, entry) in end.ledger.messages.iter() {
         if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
             continue;
         }
         let Some((node, _)) = end.ledger.nodes.iter().find(|(_, state)| state.ever(id)) else { continue };
 
-        let (name, sender) = (end.name(node), end.name(entry.sender));
+        let name = end.name(node);
+        let sender = end.name(entry.sender);
         let (cause, refusal) = match end.ledger.logs.sends.failure(id) {
             Some(at) if end.ledger.may_lack_lines_after(entry.sender, at.index) => {
-                retriers.insert(entry.sender);
+                possible_retriers.insert(entry.sender);
                 continue;
             }
             Some(at) => (
@@ -213,10 +220,10 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
             consequence_of: None,
         });
     }
-    retriers
+    possible_retriers
 }
 
-fn created(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
+fn creation_proof(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} delivered m{message}, which nobody broadcast"),

@@ -1,11 +1,12 @@
-//! The isolation levels of transactions. The first one that is asked for its finding runs the analysis for all of them.
+//! Checks the isolation levels of transactions. The first level that is asked for its finding runs the analysis for all
+//! of them.
 
 use crate::isolation::analysis::{Analysis, Status};
 use crate::isolation::levels::Level;
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// A level, by its position among all.
+/// The checker of a level, identified by its position in the table of levels.
 struct Isolation(usize);
 
 /// A checker of the level at this position.
@@ -21,9 +22,9 @@ impl Property for Isolation {
         match &analysis.levels[self.0] {
             Status::Holds => {}
             Status::Unknown(why) => finding.unknown = Some(why.clone().into()),
-            Status::Broken(accounts) => {
-                for ((account, count), place) in accounts.iter().zip(0..) {
-                    finding.tally.add(None, Rank::First, place, || account.proof(end.names));
+            Status::Broken(explanations) => {
+                for ((explanation, count), order) in explanations.iter().zip(0..) {
+                    finding.tally.add(None, Rank::First, order, || explanation.proof(end.names));
                     finding.tally.count_more(None, count - 1);
                 }
             }

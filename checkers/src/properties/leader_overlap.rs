@@ -1,16 +1,16 @@
 //! One leader at a time: no two nodes of a group lead together for longer than a bound.
 //!
-//! This is what a lease promises (Gray and Cheriton 1989), and it needs no terms. Raft does not promise it, since a leader
-//! that is cut off keeps its claim. So it is judged only if it is promised.
+//! This is what a lease promises (Gray and Cheriton 1989), and it needs no terms. Raft does not promise it, since a
+//! leader that is cut off keeps its claim. So it is judged only if it is promised.
 //!
 //! A node leads during its [`Tenure`]. If nodes report a leader's work, that decides instead, and a node leads from the
-//! first to the last work of a [`Shift`]. A node that is paused or stalled does not lead, and gets the whole bound once it
-//! resumes.
+//! first to the last work of a [`Shift`]. A node that is paused or stalled does not lead, and gets the whole bound once
+//! it resumes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::final_leader::hides_steps_down;
+use super::final_leader::lacks_steps_down_pattern;
 use crate::ledger::Ledger;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::logs::LEADER;
@@ -32,15 +32,15 @@ struct OneLeaderAtATime;
 #[derive(Clone)]
 struct Activity {
     node: Node,
-    /// In ns.
+    /// The period, in ns.
     times: Range<u64>,
-    /// Until when it led even if its log has lost lines, in ns.
+    /// The time until which the node led even if its log has lost lines.
     certain_ns: u64,
-    /// The claim or work that shows that it led.
+    /// The claim or work that shows that the node led.
     first: Moment,
-    /// The line that ends its tenure.
+    /// The line that ends the tenure.
     last: Option<Moment>,
-    /// Empty for a tenure.
+    /// The node's reports of a leader's work. Empty if the activity is part of a tenure.
     works: Vec<Moment>,
 }
 
@@ -86,7 +86,10 @@ impl Property for OneLeaderAtATime {
         let excuses = Excuses::new(end);
         for (group, activities) in activities_by_group(&excuses, end) {
             // Each change of the leader could have been an overlap, unless all work is shorter than the bound.
-            if activities.iter().any(|it| !it.is_work() || it.times.end - it.times.start > excuses.bound_ns) {
+            if activities
+                .iter()
+                .any(|activity| !activity.is_work() || activity.times.end - activity.times.start > excuses.bound_ns)
+            {
                 finding.exercised += activities.windows(2).filter(|pair| pair[0].node != pair[1].node).count() as u64;
             }
 
@@ -114,7 +117,8 @@ impl Property for OneLeaderAtATime {
     }
 }
 
-/// Why shifts may have been split wrongly: a node claimed to lead again after another had worked, and never stepped down.
+/// Why work periods may have been split wrongly: a node claimed to lead again after another had worked, and never
+/// stepped down.
 fn assumed_election(end: &Ending<'_>) -> Option<String> {
     let shifts = &end.ledger.tenures.shifts;
     let has_rival = |pair: &&[Shift]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
@@ -170,7 +174,7 @@ fn may_lack_end(tenure: &Tenure, ledger: &Ledger) -> bool {
     is_logged && has_no_line && ledger.may_lack_lines_after(tenure.node, tenure.last_claim.index)
 }
 
-/// The parts of a shift between the suspensions of its node. Each ends with its last work.
+/// The parts of a work period between the suspensions of its node. Each ends with its last work.
 fn activities_of_shift(shift: &Shift, excuses: &Excuses) -> Vec<Activity> {
     let mut activities: Vec<Activity> = Vec::new();
     for &work in &shift.works {
@@ -197,7 +201,7 @@ fn activities_of_shift(shift: &Shift, excuses: &Excuses) -> Vec<Activity> {
 }
 
 impl Overlap<'_> {
-    /// Adds what this overlap shows.
+    /// Adds this overlap to `finding`: as a violation, or as a reason why the result is unknown or unproven.
     fn judge(&self, excuses: &Excuses, mut finding: Finding, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
         let nodes = [self.first.node, self.second.node];
@@ -211,7 +215,7 @@ impl Overlap<'_> {
 
         let proof = self.proof(excuses.bound_ns, end);
         let but = |why: &str| Some(format!("{}, but {why}", proof.sentence));
-        if !self.first.is_work() && nodes.iter().any(|node| hides_steps_down(*node, ledger)) {
+        if !self.first.is_work() && nodes.iter().any(|node| lacks_steps_down_pattern(*node, ledger)) {
             finding.or_unknown(but("the log has no `steps-down` pattern"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
             finding.or_unproven(but("a clock was wrong, which the system does not claim to survive"))
@@ -237,7 +241,7 @@ impl Overlap<'_> {
             true => format!("it still leads when it resumes at {}", seconds(activity.times.start)),
             false => "it leads from here on".to_owned(),
         };
-        let mut steps = vec![(first.first, fact(first)), (second.first, fact(second))];
+        let mut facts = vec![(first.first, fact(first)), (second.first, fact(second))];
 
         let ends_first = if first.times.end <= second.times.end { first } else { second };
         let too_late = format!("both have led until here, but may only overlap for {}", seconds(bound_ns));
@@ -246,14 +250,14 @@ impl Overlap<'_> {
             let late_work = |activity: &Activity| {
                 activity.works.iter().copied().find(|work| work.time.saturating_sub(times.start) > bound_ns)
             };
-            steps.extend([first, second].into_iter().filter_map(late_work).map(|at| (at, "it still works".to_owned())));
+            facts.extend([first, second].into_iter().filter_map(late_work).map(|at| (at, "it still works".to_owned())));
         } else {
-            steps.extend(ends_first.last.map(|at| (at, too_late.clone())));
+            facts.extend(ends_first.last.map(|at| (at, too_late.clone())));
         }
-        steps.sort_by_key(|(at, _)| at.index);
-        steps.dedup_by_key(|(at, _)| at.index);
+        facts.sort_by_key(|(at, _)| at.index);
+        facts.dedup_by_key(|(at, _)| at.index);
 
-        let mut points = Vec::from_iter(steps.into_iter().map(|(at, fact)| Point::find(OpRef::Line(at.index), fact)));
+        let mut points = Vec::from_iter(facts.into_iter().map(|(at, fact)| Point::find(OpRef::Line(at.index), fact)));
         if !first.is_work() && times.end == end.last.time && ends_first.last.is_none() {
             points.push(end.last_point(too_late));
         }
@@ -276,7 +280,8 @@ impl Excuses {
     fn new(end: &Ending<'_>) -> Self {
         let ledger = end.ledger;
         let settle_ns = end.settle_us.map_or(u64::MAX, |us| us.saturating_mul(1_000));
-        let is_claimed = |fault: &RecordedFault| ledger.guarantees.iter().any(|of| of.survives.contains(&fault.f));
+        let is_claimed =
+            |fault: &RecordedFault| ledger.guarantees.iter().any(|guarantees| guarantees.survives.contains(&fault.f));
 
         let mut suspensions: BTreeMap<Node, Vec<Range<u64>>> = BTreeMap::new();
         let mut wrong_clocks = Vec::new();

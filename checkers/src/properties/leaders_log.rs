@@ -1,13 +1,15 @@
 //! The leader's log: a leader never removes entries, and has all entries that were committed before its term.
 //!
-//! *Leader append-only*: while a node leads, it only appends to its log. *Leader completeness*: an entry committed in a term is
-//! in the log of every later leader at the moment when it becomes leader. Ongaro and Ousterhout 2014, figure 3, sections 5.3 and
-//! 5.4.
+//! - Leader append-only: while a node leads, it only appends to its log.
+//! - Leader completeness: an entry committed in a term is in the log of every later leader at the moment when it
+//!   becomes leader.
 //!
-//! If a node reports an entry as committed, it was committed in the node's current term or earlier. So we take the highest entry
-//! committed in the terms before the leader's, and look it up in the leader's log. Hashes cover whole prefixes, so this one entry
-//! covers all earlier ones. The order of the two reports in the file does not matter. After a restart, a node's commits count
-//! only once it has reported its term again.
+//! Ongaro and Ousterhout 2014, figure 3, sections 5.3 and 5.4.
+//!
+//! If a node reports an entry as committed, it was committed in the node's current term or earlier. So we take the
+//! highest entry committed in the terms before the leader's, and look it up in the leader's log. Hashes cover whole
+//! prefixes, so this one entry covers all earlier ones. The order of the two reports in the file does not matter. After
+//! a restart, a node's commits count only once it has reported its term again.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,18 +23,18 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Judges leader append-only.
+/// Checks leader append-only.
 struct LeaderAppendOnly {
-    tally: Tally<Loss>,
-    /// Changes of the logs of leaders.
+    tally: Tally<Truncation>,
+    /// How often a leader's log changed.
     changes: u64,
 }
 
 /// A leader removed entries.
-struct Loss {
+struct Truncation {
     node: Node,
     term: u64,
-    /// The first of them.
+    /// The index of the first removed entry.
     from: u64,
     at: Moment,
 }
@@ -51,17 +53,17 @@ impl Property for LeaderAppendOnly {
         let Some(term) = replica.leads else { return };
         self.changes += 1;
         if replica.log.end().is_some_and(|end| from <= end) {
-            let (node, at) = (report.node, report.at);
-            self.tally.add(None, Rank::First, at.index, || Loss { node, term, from, at });
+            let NodeReport { node, at, .. } = *report;
+            self.tally.add(None, Rank::First, at.index, || Truncation { node, term, from, at });
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|loss| lost(&loss, end)), self.changes)
+        Finding::of_safety(self.tally.map(|truncation| truncation_proof(&truncation, end)), self.changes)
     }
 }
 
-fn lost(&Loss { node, term, from, at }: &Loss, end: &Ending<'_>) -> Proof {
+fn truncation_proof(&Truncation { node, term, from, at }: &Truncation, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     let step = format!("removes entry {from} and everything after it");
     Proof {
@@ -77,7 +79,7 @@ fn lost(&Loss { node, term, from, at }: &Loss, end: &Ending<'_>) -> Proof {
     }
 }
 
-/// Judges leader completeness.
+/// Checks leader completeness.
 struct LeaderCompleteness {
     leaders: Vec<Elected>,
     /// By term: the highest entry reported as committed in it.
@@ -90,16 +92,16 @@ struct Elected {
     node: Node,
     term: u64,
     at: Moment,
-    /// Its log at that moment.
+    /// The leader's log at that moment.
     log: LogVersion,
 }
 
 /// A node's report of a committed entry.
 #[derive(Clone, Copy)]
 struct Commitment {
-    /// The last entry.
+    /// The last committed entry.
     entry: Entry,
-    /// The term in which the node was.
+    /// The term in which the node was when it committed the entry.
     term: u64,
     node: Node,
     at: Moment,
@@ -113,7 +115,7 @@ pub fn leader_completeness() -> Box<dyn Property> {
 impl Property for LeaderCompleteness {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let replica = ledger.replicas.get(report.node);
-        let (node, at) = (report.node, report.at);
+        let NodeReport { node, at, .. } = *report;
         match report.what {
             ReportContent::Leads(term) => {
                 self.leaders.push(Elected { node, term, at, log: replica.log.version() });
@@ -133,24 +135,29 @@ impl Property for LeaderCompleteness {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (mut tally, mut asked) = (Tally::new(), 0);
+        let mut tally = Tally::new();
+        let mut exercised = 0;
         for leader in &self.leaders {
             let earlier = self.commitments.range(..leader.term).map(|(_, commitment)| commitment);
             let Some(commitment) = earlier.max_by_key(|commitment| commitment.reach()) else { continue };
             let Some(last) = leader.log.end else { continue };
-            asked += 1;
+            exercised += 1;
+
             let log = &end.ledger.replicas.get(leader.node).log;
-            let has = log.entry_in(leader.log, commitment.entry.index);
-            let lacks = match has {
+            let leaders_entry = log.entry_in(leader.log, commitment.entry.index);
+            let lacks = match leaders_entry {
                 Some(entry) => entry.hash != commitment.entry.hash,
                 None => last < commitment.entry.index,
             };
+
             if lacks {
-                let complete = leader.at.index.max(commitment.at.index);
-                tally.add(None, Rank::First, complete, || incomplete(leader, commitment, has.is_some(), end));
+                let line = leader.at.index.max(commitment.at.index);
+                tally.add(None, Rank::First, line, || {
+                    missing_entry_proof(leader, commitment, leaders_entry.is_some(), end)
+                });
             }
         }
-        Finding::of_safety(tally, asked)
+        Finding::of_safety(tally, exercised)
     }
 }
 
@@ -161,18 +168,20 @@ impl Commitment {
     }
 }
 
-fn incomplete(leader: &Elected, commitment: &Commitment, is_other: bool, end: &Ending<'_>) -> Proof {
-    let (name, by) = (end.name(leader.node), end.name(commitment.node));
-    let (term, index) = (leader.term, commitment.entry.index);
-    let has = if is_other { "has a different log up to it" } else { "has no such entry" };
-    let known = format!("reports entries up to {index} as committed");
+fn missing_entry_proof(leader: &Elected, commitment: &Commitment, has_other_entry: bool, end: &Ending<'_>) -> Proof {
+    let name = end.name(leader.node);
+    let committer = end.name(commitment.node);
+    let term = leader.term;
+    let index = commitment.entry.index;
+    let has = if has_other_entry { "has a different log up to it" } else { "has no such entry" };
+    let what = format!("reports entries up to {index} as committed");
     Proof {
         sentence: format!(
-            "{by} knew entry {index} was committed in term {}; {name}, leader of term {term}, {has}",
+            "{committer} knew entry {index} was committed in term {}; {name}, leader of term {term}, {has}",
             commitment.term
         ),
         points: vec![
-            Point::known(commitment.at, by, known, "every later leader must have them")
+            Point::known(commitment.at, committer, what, "every later leader must have them")
                 .about([Subject::Entry(index), Subject::Term(commitment.term)]),
             Point::known(leader.at, name, format!("leads term {term}"), format!("its log {has}"))
                 .about([Subject::Term(term)]),

@@ -1,22 +1,17 @@
 //! At most one leader per term (election safety).
 //!
-//! No two nodes lead the same term, nor do two lives (incarnations) of one node. If a node follows a different leader
-//! in that term, that counts as a second leader too. Ongaro and Ousterhout 2014, figure 3; the lectures, "Can we
-//! guarantee there is only one leader?". Leaders of different terms may exist at the same time: a former leader that
-//! wakes from a pause still claims its old term. In a system with several groups, each group has terms of its own.
+//! No two nodes lead the same term, nor do two incarnations of one node. If a node follows a different leader in that
+//! term, that counts as a second leader too. Ongaro and Ousterhout 2014, figure 3; the lectures, "Can we guarantee
+//! there is only one leader?". Leaders of different terms may exist at the same time: a former leader that wakes from a
+//! pause still claims its old term. In a system with several groups, each group has terms of its own.
 //!
-//! A *claim* is a node's report that it leads. Claims are compared as the history is read. Followers are checked at the
-//! end, when all claims are known. The [`Ledger`] holds the other facts of the history, such as restarts.
-//!
-//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
-//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
-//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
-//! violated.
+//! Nodes' claims to lead are compared as the history is read. Followers are checked at the end, when all claims are
+//! known.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::stretches::unwritten_claims;
+use super::fault_free_periods::unwritten_claims;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -26,11 +21,11 @@ use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 use crate::text::shortened;
 
-/// Judges one leader per term.
+/// Checks one leader per term.
 struct OneLeaderPerTerm {
     /// The first claim to each term.
     claims: BTreeMap<Term, Claim>,
-    /// Further claims to each term, one per life.
+    /// Further claims to each term, one per incarnation.
     rival_claims: BTreeMap<Term, Vec<Claim>>,
     /// By term and leader: the first node that reported following it.
     followed: BTreeMap<(Term, Node), (Node, Moment)>,
@@ -65,11 +60,11 @@ impl fmt::Display for Term {
     }
 }
 
-/// A report by one life of a node that it leads.
+/// A report by one incarnation of a node that it leads.
 #[derive(Clone, Copy)]
 struct Claim {
     node: Node,
-    life: u32,
+    incarnation: u32,
     at: Moment,
 }
 
@@ -113,12 +108,12 @@ impl Property for OneLeaderPerTerm {
 
         let mut leaders = BTreeMap::new();
         for (term, claim) in &self.claims {
-            leaders.insert(term.clone(), View { leader: claim.node, reporter: claim.node, at: claim.at });
+            leaders.insert(term.clone(), LeaderView { leader: claim.node, reporter: claim.node, at: claim.at });
         }
 
         let mut tally = self.tally.map(|conflict| conflict.into_proof(end));
         for ((term, leader), (reporter, at)) in followed {
-            let view = View { leader, reporter, at };
+            let view = LeaderView { leader, reporter, at };
             // If no node claims the term, it belongs to the lowest node that others follow.
             let accepted = *leaders.entry(term.clone()).or_insert(view);
             if end.ledger.members.first(accepted.leader) != leader {
@@ -141,11 +136,12 @@ impl Property for OneLeaderPerTerm {
 }
 
 impl OneLeaderPerTerm {
-    /// Records a claim, and a violation if another node or life claimed the term first.
+    /// Records a claim, and a violation if another node or incarnation claimed the term first.
     fn record_claim(&mut self, term: Term, report: &NodeReport, ledger: &Ledger) {
-        // A new life begins when temblor restarts the node, or when its program logs a start of its own.
+        // A new incarnation begins when temblor restarts the node, or when its program logs a start of its own.
         let state = ledger.nodes.get(report.node);
-        let claim = Claim { node: report.node, life: state.lives.saturating_add(state.program_starts), at: report.at };
+        let claim =
+            Claim { node: report.node, incarnation: state.lives.saturating_add(state.program_starts), at: report.at };
 
         // A node may claim a term again after a restart if nobody can have seen its first claim.
         let first = self.claims.entry(term.clone()).or_insert(claim);
@@ -154,7 +150,7 @@ impl OneLeaderPerTerm {
         }
         let first = *first;
 
-        if first.is_same_life(&claim) {
+        if first.is_same_incarnation(&claim) {
             // Count the first claim itself, but not its repetitions, which test nothing.
             if first.at == claim.at {
                 self.leader_reports += 1;
@@ -165,7 +161,7 @@ impl OneLeaderPerTerm {
         // Each rival is one violation, however often it repeats its claim.
         self.leader_reports += 1;
         let rivals = self.rival_claims.entry(term.clone()).or_default();
-        if !rivals.iter().any(|rival| rival.is_same_life(&claim)) {
+        if !rivals.iter().any(|rival| rival.is_same_incarnation(&claim)) {
             rivals.push(claim);
             self.tally.add(None, Rank::First, claim.at.index, || Conflict { term, first, second: claim });
         }
@@ -179,23 +175,23 @@ impl OneLeaderPerTerm {
     }
 }
 
-/// Whether no peer or client can have relied on a claim: the node is the only member, and a fault ended that life
-/// before it was ready. A lone node needs no votes, so it may claim a term before it has synced it.
+/// Whether no peer or client can have relied on a claim: the node is the only member, and a fault ended that
+/// incarnation before it was ready. A lone node needs no votes, so it may claim a term before it has synced it.
 fn is_unobserved(claim: &Claim, ledger: &Ledger) -> bool {
-    ledger.nodes.get(claim.node).unready_lives.contains(&claim.life) && ledger.members.is_alone(claim.node)
+    ledger.nodes.get(claim.node).unready_lives.contains(&claim.incarnation) && ledger.members.is_alone(claim.node)
 }
 
 /// A node's view of the leader of a term.
 #[derive(Clone, Copy)]
-struct View {
+struct LeaderView {
     leader: Node,
     /// The leader itself, or a follower.
     reporter: Node,
     at: Moment,
 }
 
-impl View {
-    /// The line of the history that reports this view, as a step of a proof.
+impl LeaderView {
+    /// The report of this view, as an op of a witness.
     fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
         let leader = end.name(self.leader);
         let what =
@@ -206,19 +202,19 @@ impl View {
 }
 
 impl Claim {
-    /// The line of the history that makes this claim, as a step of a proof.
+    /// This claim as an op of a witness.
     fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
         Point::known(self.at, end.name(self.node), format!("leads {term}"), fact).about([Subject::Term(term.number)])
     }
 
-    /// Whether both claims come from the same life.
-    fn is_same_life(&self, other: &Claim) -> bool {
-        (self.node, self.life) == (other.node, other.life)
+    /// Whether both claims come from the same incarnation.
+    fn is_same_incarnation(&self, other: &Claim) -> bool {
+        (self.node, self.incarnation) == (other.node, other.incarnation)
     }
 }
 
 /// Proves that a node followed a different node than the accepted leader of the term.
-fn wrong_leader_proof(term: &Term, accepted: View, other: View, end: &Ending<'_>) -> Proof {
+fn wrong_leader_proof(term: &Term, accepted: LeaderView, other: LeaderView, end: &Ending<'_>) -> Proof {
     let leader = end.name(accepted.leader);
     let rival = end.name(other.leader);
     let follower = end.name(other.reporter);
@@ -239,7 +235,7 @@ fn wrong_leader_proof(term: &Term, accepted: View, other: View, end: &Ending<'_>
 }
 
 impl Conflict {
-    /// Proves that two nodes, or two lives of one node, led the same term.
+    /// Proves that two nodes, or two incarnations of one node, led the same term.
     fn into_proof(self, end: &Ending<'_>) -> Proof {
         let Conflict { term, first, second } = self;
 

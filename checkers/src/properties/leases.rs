@@ -1,7 +1,7 @@
 //! Lease kept: a holder keeps its lock for its lease, whether or not another client takes it.
 //!
-//! The lease runs from the invocation of the last acknowledged acquire or renewal, so it can't have ended at the nodes before it
-//! ends here. That needs clocks which keep their pace: Gray and Cheriton 1989.
+//! The lease runs from the invocation of the last acknowledged acquire or renewal, so it can't have ended at the nodes
+//! before it ends for the checker. That needs clocks which keep their pace: Gray and Cheriton 1989.
 
 use std::collections::BTreeMap;
 
@@ -20,36 +20,45 @@ pub fn lease_kept() -> Box<dyn Property> {
 
 impl Property for LeaseKept {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        // A grant is lost once, whatever shows it.
+        // Each grant counts as lost only once, however many replies show it.
         let mut losses = BTreeMap::new();
         for (key, lock) in &end.ledger.locks.locks {
             let mut all = lock.losses();
             all.sort_by_key(|loss| loss.at.index);
-            all.into_iter().for_each(|loss| _ = losses.entry(loss.hold.line).or_insert((key, loss)));
+            for loss in all {
+                losses.entry(loss.hold.line).or_insert((key, loss));
+            }
         }
-        let clock = wrong_clock(end);
-        let is_excused = |(_, loss): &(&String, Loss)| clock.as_ref().is_some_and(|(at, _)| at.index < loss.at.index);
+
+        // A loss after a clock fault is only reported if there is no other.
+        let clock_fault = first_clock_fault(end);
+        let is_excused =
+            |(_, loss): &(&String, Loss)| clock_fault.as_ref().is_some_and(|(at, _)| at.index < loss.at.index);
         let (excused, proven): (Vec<_>, Vec<_>) = losses.into_values().partition(is_excused);
-        let remark = clock.filter(|_| proven.is_empty() && !excused.is_empty()).map(|(_, why)| Remark::NotInForce(why));
+        let are_all_excused = proven.is_empty() && !excused.is_empty();
+        let remark = if are_all_excused { clock_fault.map(|(_, why)| Remark::NotInForce(why)) } else { None };
+
         let mut tally = Tally::new();
         for (key, loss) in if proven.is_empty() { excused } else { proven } {
-            tally.add(None, Rank::First, loss.at.index, || lost(key, &loss, end));
+            tally.add(None, Rank::First, loss.at.index, || lost_lease_proof(key, &loss, end));
         }
         Finding { remark, ..Finding::of_safety(tally, end.ledger.locks.presented + end.ledger.locks.contested) }
     }
 }
 
 /// The first fault of a clock that the system does not claim to survive.
-fn wrong_clock(end: &Ending<'_>) -> Option<(Moment, String)> {
-    let is_claimed = |f: &String| end.ledger.guarantees.as_ref().is_some_and(|of| of.survives.contains(f));
+fn first_clock_fault(end: &Ending<'_>) -> Option<(Moment, String)> {
+    let is_claimed =
+        |f: &String| end.ledger.guarantees.as_ref().is_some_and(|guarantees| guarantees.survives.contains(f));
     let unclaimed = end.ledger.faults.clock_faults.iter().filter(|(f, _)| !is_claimed(f));
     let faults = unclaimed.flat_map(|(f, faults)| faults.iter().map(move |(id, at)| (f, id, at)));
     let (f, id, at) = faults.min_by_key(|(.., at)| at.index)?;
     Some((*at, format!("after {f} #{id}, which the system does not claim to survive")))
 }
 
-fn lost(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: &Ending<'_>) -> Proof {
-    let (client, name) = (hold.client, end.name(*node));
+fn lost_lease_proof(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: &Ending<'_>) -> Proof {
+    let client = hold.client;
+    let name = end.name(*node);
     let (lease_line, until_ns) = hold.lease;
     let early = match until_ns {
         u64::MAX => "though it was not released".to_owned(),
@@ -61,14 +70,18 @@ fn lost(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: &Ending<'_>)
         }
         false => (format!("{name} gave away client {client}'s lock {key}, {early}"), "given-away", "it was still held"),
     };
+
     let lease = match until_ns {
         u64::MAX => "it holds the lock from here on".to_owned(),
         _ => format!("its lease lasts until {} ms", until_ns / 1_000_000),
     };
-    let mut steps = vec![(lease_line, lease), (at.index, fact.to_owned())];
-    steps.extend((lease_line != hold.line).then(|| (hold.line, "it holds the lock from here on".to_owned())));
-    steps.sort();
-    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let mut facts = vec![(lease_line, lease), (at.index, fact.to_owned())];
+    if lease_line != hold.line {
+        facts.push((hold.line, "it holds the lock from here on".to_owned()));
+    }
+    facts.sort();
+    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+
     let mut nodes = vec![*node, hold.node];
     nodes.dedup();
     Proof { sentence, points, nodes, messages: Vec::new(), shape, consequence_of: None }

@@ -1,9 +1,10 @@
 //! Locks with leases.
 //!
-//! - Mutual exclusion: no two clients hold a lock at the same time, as far as they can know (`ledger/locks.rs`). Two clients that do
-//!   so several times are one violation.
-//! - Fencing: every grant has a token of its own, higher than all earlier ones, and nodes refuse older tokens. So a client that wakes
-//!   from a pause, and wrongly believes that it still holds the lock, does no harm: Kleppmann 2016, "How to do distributed locking".
+//! - Mutual exclusion: no two clients hold a lock at the same time, as far as they can know (`ledger/locks.rs`). Two
+//!   clients that do so several times are one violation.
+//! - Fencing: every grant has a token of its own, higher than all earlier ones, and nodes refuse older tokens. So a
+//!   client that wakes from a pause, and wrongly believes that it still holds the lock, does no harm: Kleppmann 2016,
+//!   "How to do distributed locking".
 
 use std::collections::BTreeMap;
 
@@ -12,15 +13,15 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges mutual exclusion.
-struct Exclusion;
+/// Checks mutual exclusion.
+struct MutualExclusion;
 
-/// Judges fencing.
+/// Checks fencing.
 struct Fencing;
 
 /// A checker of mutual exclusion.
 pub fn mutual_exclusion() -> Box<dyn Property> {
-    Box::new(Exclusion)
+    Box::new(MutualExclusion)
 }
 
 /// A checker of fencing.
@@ -28,17 +29,20 @@ pub fn fencing() -> Box<dyn Property> {
     Box::new(Fencing)
 }
 
-impl Property for Exclusion {
+impl Property for MutualExclusion {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, lock) in &end.ledger.locks.locks {
             let mut pairs: BTreeMap<[u32; 2], Vec<Clash>> = BTreeMap::new();
             for clash in lock.clashes() {
-                let (first, second) = (clash.first.client, clash.second.client);
+                let first = clash.first.client;
+                let second = clash.second.client;
                 pairs.entry([first.min(second), first.max(second)]).or_default().push(clash);
             }
             for clashes in pairs.values() {
-                tally.add(None, Rank::First, clashes[0].second.line, || both(key, &clashes[0], clashes.len()));
+                tally.add(None, Rank::First, clashes[0].second.line, || {
+                    held_twice_proof(key, &clashes[0], clashes.len())
+                });
             }
         }
         Finding::of_safety(tally, end.ledger.locks.contested)
@@ -50,33 +54,35 @@ impl Property for Fencing {
         let mut tally = Tally::new();
         for (key, lock) in &end.ledger.locks.locks {
             for unfenced in &lock.unfenced {
-                tally.add(None, Rank::First, unfenced.line, || old(key, unfenced, end));
+                tally.add(None, Rank::First, unfenced.line, || stale_token_proof(key, unfenced, end));
             }
         }
         Finding::of_safety(tally, end.ledger.locks.fenced)
     }
 }
 
-fn both(key: &str, Clash { first, second }: &Clash, count: usize) -> Proof {
+fn held_twice_proof(key: &str, Clash { first, second }: &Clash, count: usize) -> Proof {
     let times = if count == 1 { String::new() } else { format!(" ({count} times)") };
     let sentence = format!("clients {} and {} held lock {key} at the same time{times}", first.client, second.client);
+
     let until = |hold: &Hold| match hold.until_ns {
         u64::MAX => "it holds the lock from here on".to_owned(),
         until_ns => format!("it holds the lock until {} ms", until_ns / 1_000_000),
     };
-    let steps = |hold: &Hold| match hold.renewed {
+    let facts_of = |hold: &Hold| match hold.renewed {
         Some(line) => vec![(hold.line, "it holds the lock from here on".to_owned()), (line, until(hold))],
         None => vec![(hold.line, until(hold))],
     };
-    let mut steps = [steps(first), steps(second)].concat();
-    steps.sort();
-    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let mut facts = [facts_of(first), facts_of(second)].concat();
+    facts.sort();
+    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+
     let mut nodes = vec![second.node, first.node];
     nodes.dedup();
     Proof { sentence, points, nodes, messages: Vec::new(), shape: "held-twice", consequence_of: None }
 }
 
-fn old(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proof {
+fn stale_token_proof(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proof {
     let StaleToken { line, node, token, newer: (newer, given), misuse } = *unfenced;
     let name = end.name(node);
     let (sentence, shape, facts) = match misuse {

@@ -1,7 +1,7 @@
 //! Log matching: if two logs have an entry with the same index and term, they are identical up to it.
 //!
-//! Each reported entry has a hash of all entries up to it, so two reports prove that two prefixes differ. A snapshot counts as
-//! a prefix too. Ongaro and Ousterhout 2014, figure 3 and section 5.3.
+//! Each reported entry has a hash of all entries up to it, so two reports prove that two prefixes differ. A snapshot
+//! counts as a prefix too. Ongaro and Ousterhout 2014, figure 3 and section 5.3.
 
 use std::collections::BTreeMap;
 
@@ -14,20 +14,20 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Judges log matching.
+/// Checks log matching.
 struct LogMatching {
     /// By index and term: the first reported hash.
-    firsts: BTreeMap<(u64, u64), Claim>,
+    first_reports: BTreeMap<(u64, u64), HashReport>,
     /// Different hashes for the same index and term, each once.
-    others: BTreeMap<(u64, u64), Vec<u64>>,
-    tally: Tally<(u64, u64, [Claim; 2])>,
-    /// Entries that another node already had.
-    shared: u64,
+    conflicting: BTreeMap<(u64, u64), Vec<u64>>,
+    tally: Tally<(u64, u64, [HashReport; 2])>,
+    /// How often a node reported an entry that another node already had.
+    compared: u64,
 }
 
 /// A node's report of the hash of a prefix.
 #[derive(Clone, Copy)]
-struct Claim {
+struct HashReport {
     hash: u64,
     node: Node,
     at: Moment,
@@ -35,7 +35,12 @@ struct Claim {
 
 /// A checker of log matching.
 pub fn log_matching() -> Box<dyn Property> {
-    Box::new(LogMatching { firsts: BTreeMap::new(), others: BTreeMap::new(), tally: Tally::new(), shared: 0 })
+    Box::new(LogMatching {
+        first_reports: BTreeMap::new(),
+        conflicting: BTreeMap::new(),
+        tally: Tally::new(),
+        compared: 0,
+    })
 }
 
 impl Property for LogMatching {
@@ -45,27 +50,32 @@ impl Property for LogMatching {
         else {
             return;
         };
-        let claim = Claim { hash, node: report.node, at: report.at };
-        let first = *self.firsts.entry((index, term)).or_insert(claim);
-        self.shared += u64::from(first.node != claim.node);
+        let claim = HashReport { hash, node: report.node, at: report.at };
+        let first = *self.first_reports.entry((index, term)).or_insert(claim);
+        if first.node != claim.node {
+            self.compared += 1;
+        }
         if first.hash == hash {
             return;
         }
-        let others = self.others.entry((index, term)).or_default();
-        if !others.contains(&hash) {
-            others.push(hash);
+        let conflicting = self.conflicting.entry((index, term)).or_default();
+        if !conflicting.contains(&hash) {
+            conflicting.push(hash);
             self.tally.add(None, Rank::First, claim.at.index, || (index, term, [first, claim]));
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|(index, term, claims)| differ(index, term, claims, end)), self.shared)
+        Finding::of_safety(
+            self.tally.map(|(index, term, claims)| conflict_proof(index, term, claims, end)),
+            self.compared,
+        )
     }
 }
 
-fn differ(index: u64, term: u64, claims: [Claim; 2], end: &Ending<'_>) -> Proof {
+fn conflict_proof(index: u64, term: u64, claims: [HashReport; 2], end: &Ending<'_>) -> Proof {
     let [first, second] = claims.map(|claim| end.name(claim.node));
-    let step = |claim: Claim, fact: &str| {
+    let point = |claim: HashReport, fact: &str| {
         let what = format!("has entry {index} of term {term}, hash {:016x}", claim.hash);
         Point::known(claim.at, end.name(claim.node), what, fact).about([Subject::Entry(index), Subject::Term(term)])
     };
@@ -75,7 +85,10 @@ fn differ(index: u64, term: u64, claims: [Claim; 2], end: &Ending<'_>) -> Proof 
     };
     Proof {
         sentence,
-        points: vec![step(claims[0], "the log up to this entry"), step(claims[1], "a different log up to this entry")],
+        points: vec![
+            point(claims[0], "the log up to this entry"),
+            point(claims[1], "a different log up to this entry"),
+        ],
         nodes: vec![claims[1].node, claims[0].node],
         messages: Vec::new(),
         shape: "logs-differ",

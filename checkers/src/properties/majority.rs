@@ -1,4 +1,5 @@
-//! Majority serves: some request at a healthy majority gets an answer within a bound. `ledger/majority.rs` says what healthy means.
+//! Majority serves: some request at a healthy majority gets an answer within a bound. `ledger/majority.rs` says what
+//! healthy means.
 
 use crate::ledger::majority::Stall;
 use crate::proof::{OpRef, Point, Proof};
@@ -6,7 +7,7 @@ use crate::property::{Ending, Finding, Property, listed};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 
-/// Its name.
+/// The name of the property.
 pub const NAME: &str = "majority-serves";
 
 struct MajorityServes;
@@ -18,17 +19,19 @@ pub fn majority_serves() -> Box<dyn Property> {
 
 impl Property for MajorityServes {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (ledger, mut tally) = (end.ledger, Tally::new());
+        let ledger = end.ledger;
+        let mut tally = Tally::new();
         let Some(bound_ns) = ledger.serves_within_ns() else {
             let why = "the history has no bound for it; `serves-within` under [majority] in a description sets one";
             return Finding::of_safety(tally, 0).or_unknown(end.promises.contains_key(NAME).then_some(why));
         };
+
         let (excused, proven): (Vec<&Stall>, Vec<&Stall>) =
             ledger.majorities.stalls.iter().partition(|stall| is_excused(stall, bound_ns, end));
         let doubt = (proven.is_empty() && !excused.is_empty())
             .then(|| "the harness or a node waited for a processor".to_owned());
         for stall in if proven.is_empty() { excused } else { proven } {
-            tally.add(None, Rank::First, stall.since.index, || stalled(stall, bound_ns, end));
+            tally.add(None, Rank::First, stall.since.index, || stall_proof(stall, bound_ns, end));
         }
         Finding::of_safety(tally, ledger.majorities.exercised).or_doubt(doubt)
     }
@@ -39,16 +42,21 @@ fn is_excused(Stall { since, until, .. }: &Stall, bound_ns: u64, end: &Ending<'_
     (until.time - since.time).saturating_sub(end.ledger.service.late_ns(since.time, until.time)) <= bound_ns
 }
 
-/// Whether this is the property's name, and it was violated by a stall that had ended at this line.
+/// Whether `name` is this property, and a stall that had ended by `line` violated it.
 pub(crate) fn was_violated_by(name: &str, line: u64, end: &Ending<'_>) -> bool {
-    let Some(bound_ns) = end.ledger.serves_within_ns().filter(|_| name == NAME) else { return false };
+    if name != NAME {
+        return false;
+    }
+    let Some(bound_ns) = end.ledger.serves_within_ns() else { return false };
     end.ledger.majorities.stalls.iter().any(|stall| stall.until.index <= line && !is_excused(stall, bound_ns, end))
 }
 
-fn stalled(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {
+fn stall_proof(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {
     let nodes = listed(stall.nodes.iter().map(|node| end.name(*node).to_owned()).collect());
-    let (length, bound) = (seconds(stall.until.time - stall.since.time), seconds(bound_ns));
+    let length = seconds(stall.until.time - stall.since.time);
+    let bound = seconds(bound_ns);
     let sentence = format!("a healthy majority ({nodes}) answered no request for {length}; the bound is {bound}");
+
     let mut points = vec![Point::find(OpRef::Line(stall.since.index), "from here on no request gets an answer")];
     let mut lines = stall.lines.clone();
     lines.sort_unstable();
@@ -56,7 +64,7 @@ fn stalled(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {
         let fact = if has_ended { "the bound has passed" } else { "it still waits when the bound has passed" };
         Point::find(OpRef::Line(line), fact)
     }));
-    // The fault behind it is usually outside the majority.
+    // The fault behind the stall is usually outside the majority.
     let others = end.processes.iter().filter(|node| !stall.nodes.contains(node));
     let nodes = stall.nodes.iter().chain(others).copied().collect();
     Proof { sentence, points, nodes, messages: Vec::new(), shape: "stalled", consequence_of: None }

@@ -3,10 +3,10 @@
 //! - Unique: an offset has one message, and each send of a message has one offset.
 //! - Sends in order: the offsets that a client gets from a node for a log never fall.
 //! - Polls invent nothing: a poll only returns messages that a client had sent by then.
-//! - Commits are never ahead: a listed committed offset is at most one above the highest offset that a client had committed, so a
-//!   client that continues there misses nothing.
-//! - Commits are never behind: a listed committed offset is at least as high as every commit that was acknowledged before the
-//!   request. Maelstrom does not require this.
+//! - Commits are never ahead: a listed committed offset is at most one above the highest offset that a client had
+//!   committed, so a client that continues there misses nothing.
+//! - Commits are never behind: a listed committed offset is at least as high as every commit that was acknowledged
+//!   before the request. Maelstrom does not require this.
 
 use crate::ledger::topics::{Ahead, Listed, Reversal, TopicHistory, before};
 use crate::op::Node;
@@ -14,49 +14,50 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges unique offsets.
-struct Unique;
+/// Checks unique offsets.
+struct OffsetsUnique;
 
-/// Judges the order of each client's sends.
-struct InOrder;
+/// Checks the order of each client's sends.
+struct SendsInOrder;
 
-/// Judges that polls invent nothing.
-struct Invented;
+/// Checks that polls invent nothing.
+struct PollsInventNothing;
 
-/// Judges committed offsets.
-struct Commits;
+/// Checks that committed offsets are never ahead of the commits.
+struct CommitsNeverAhead;
 
-/// Judges that commits last.
-struct Lasting;
+/// Checks that committed offsets never go back.
+struct CommitsNeverBehind;
 
 /// A checker of offsets and their messages.
 pub fn unique() -> Box<dyn Property> {
-    Box::new(Unique)
+    Box::new(OffsetsUnique)
 }
 
 /// A checker of sends whose offsets fall.
 pub fn sends_in_order() -> Box<dyn Property> {
-    Box::new(InOrder)
+    Box::new(SendsInOrder)
 }
 
 /// A checker of messages that no client sent.
 pub fn invented() -> Box<dyn Property> {
-    Box::new(Invented)
+    Box::new(PollsInventNothing)
 }
 
 /// A checker of committed offsets.
 pub fn commits() -> Box<dyn Property> {
-    Box::new(Commits)
+    Box::new(CommitsNeverAhead)
 }
 
 /// A checker of committed offsets that go back.
 pub fn lasting_commits() -> Box<dyn Property> {
-    Box::new(Lasting)
+    Box::new(CommitsNeverBehind)
 }
 
-impl Property for Unique {
+impl Property for OffsetsUnique {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (topics, mut tally) = (&end.ledger.topics, Tally::new());
+        let topics = &end.ledger.topics;
+        let mut tally = Tally::new();
         for (line, node) in &topics.strange {
             tally.add(None, Rank::First, *line, || {
                 let sentence = format!("{} replied without an offset", end.name(*node));
@@ -67,14 +68,15 @@ impl Property for Unique {
         for (key, topic) in &topics.topics {
             for ((offset, message), conflict) in &topic.conflicts {
                 let line = &conflict.line;
-                let there = &topic.entries[offset];
-                let names = [there.message, *message].map(|id| topics.values.text(id));
-                tally.add(None, Rank::First, *line, || taken(key, *offset, names, [there.line, *line]));
+                let existing = &topic.entries[offset];
+                let names = [existing.message, *message].map(|id| topics.values.text(id));
+                tally.add(None, Rank::First, *line, || offset_taken_proof(key, *offset, names, [existing.line, *line]));
             }
+
             for (message, sent) in topic.sent.iter().filter(|(_, sent)| sent.offsets > sent.allowed()) {
                 for _ in sent.allowed()..sent.offsets {
                     let name = topics.values.text(*message);
-                    tally.add(None, Rank::First, sent.ends[1].1, || twice(key, &name, sent.ends));
+                    tally.add(None, Rank::First, sent.ends[1].1, || appended_twice_proof(key, &name, sent.ends));
                 }
             }
         }
@@ -82,21 +84,22 @@ impl Property for Unique {
     }
 }
 
-impl Property for InOrder {
+impl Property for SendsInOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
             for reversal in &topic.reversals {
-                tally.add(None, Rank::First, reversal.sends[1].1, || falls(key, reversal, end));
+                tally.add(None, Rank::First, reversal.sends[1].1, || falling_offset_proof(key, reversal, end));
             }
         }
         Finding::of_safety(tally, end.ledger.topics.successions)
     }
 }
 
-impl Property for Invented {
+impl Property for PollsInventNothing {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (topics, mut tally) = (&end.ledger.topics, Tally::new());
+        let topics = &end.ledger.topics;
+        let mut tally = Tally::new();
         for (key, topic) in &topics.topics {
             for (message, (line, node)) in &topic.invented {
                 let name = topics.values.text(*message);
@@ -138,24 +141,24 @@ fn add_aborted_reads(tally: &mut Tally<Proof>, end: &Ending<'_>) {
     }
 }
 
-impl Property for Commits {
+impl Property for CommitsNeverAhead {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
             for ahead in &topic.ahead {
-                tally.add(None, Rank::First, ahead.line, || too_high(key, ahead, end));
+                tally.add(None, Rank::First, ahead.line, || commit_ahead_proof(key, ahead, end));
             }
         }
         Finding::of_safety(tally, end.ledger.topics.listed)
     }
 }
 
-impl Property for Lasting {
+impl Property for CommitsNeverBehind {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, topic) in &end.ledger.topics.topics {
             for listed in &topic.behind {
-                if let Some(proof) = too_low(key, topic, listed, end) {
+                if let Some(proof) = commit_behind_proof(key, topic, listed, end) {
                     tally.add(None, Rank::First, listed.line, || proof);
                 }
             }
@@ -164,7 +167,7 @@ impl Property for Lasting {
     }
 }
 
-fn taken(key: &str, offset: i64, [first, second]: [String; 2], [before, after]: [u64; 2]) -> Proof {
+fn offset_taken_proof(key: &str, offset: i64, [first, second]: [String; 2], [before, after]: [u64; 2]) -> Proof {
     let sentence = format!("offset {offset} of log {key:?} has two messages: {first} and {second}");
     let points = vec![
         Point::find(OpRef::Line(before), format!("{first} is at offset {offset}")),
@@ -173,13 +176,13 @@ fn taken(key: &str, offset: i64, [first, second]: [String; 2], [before, after]: 
     proof(sentence, points, Vec::new(), "offset-taken")
 }
 
-fn twice(key: &str, name: &str, [first, last]: [(i64, u64); 2]) -> Proof {
+fn appended_twice_proof(key: &str, name: &str, [first, last]: [(i64, u64); 2]) -> Proof {
     let sentence = format!("{name} has two offsets in log {key:?}: {} and {}", first.0, last.0);
     let point = |(offset, line)| Point::find(OpRef::Line(line), format!("{name} is at offset {offset}"));
     proof(sentence, vec![point(first), point(last)], Vec::new(), "appended-twice")
 }
 
-fn falls(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
+fn falling_offset_proof(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
     let Reversal { client, node, sends: [(higher, first), (lower, second)] } = *reversal;
     let sentence =
         format!("{} gave client {client} offset {higher} of log {key:?}, and then offset {lower}", end.name(node));
@@ -190,7 +193,7 @@ fn falls(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
     proof(sentence, points, vec![node], "send-back")
 }
 
-fn too_high(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
+fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
     let committed = match ahead.highest {
         Some(highest) => format!("but no client has committed more than {highest}"),
         None => "but no client has committed any".to_owned(),
@@ -203,11 +206,13 @@ fn too_high(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
 }
 
 /// The proof that a listed offset is too low; `None` if the commits before it no longer count.
-fn too_low(key: &str, topic: &TopicHistory, listed: &Listed, end: &Ending<'_>) -> Option<Proof> {
+fn commit_behind_proof(key: &str, topic: &TopicHistory, listed: &Listed, end: &Ending<'_>) -> Option<Proof> {
     let lasting = topic.commits.iter().filter(|(node, _)| end.binds(**node));
     let commits = lasting.filter_map(|(node, commits)| Some((before(commits, listed.asked)?, *node)));
     let (commit, by) = commits.max().filter(|(commit, _)| Some(commit.offset) > listed.offset)?;
-    let (node, highest) = (end.name(listed.node), commit.offset);
+
+    let node = end.name(listed.node);
+    let highest = commit.offset;
     let found = listed.offset.map_or("no committed offset".to_owned(), |offset| format!("committed offset {offset}"));
     let sentence =
         format!("{node} lists {found} for log {key:?}, though {} had acknowledged a commit of {highest}", end.name(by));

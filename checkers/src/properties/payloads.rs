@@ -1,6 +1,7 @@
 //! No creation, for contents: a node must not deliver a payload that differs from the one that was sent.
 //!
-//! Payloads are too large for a history. So the harness compares them, and records a damaged one in place of its delivery.
+//! Payloads are too large for a history. So the harness compares them, and records a damaged one in place of its
+//! delivery.
 
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ use crate::property::Finding;
 use crate::tally::{Rank, Tally};
 use crate::text::quoted;
 
-/// The `f` of such an op.
+/// The `f` of the op that records a damaged payload.
 pub const DAMAGED: &str = "damaged-delivery";
 
 /// The damaged deliveries so far.
@@ -20,7 +21,7 @@ pub struct DamagedDeliveries(Tally<Damaged>);
 struct Damaged {
     node: Node,
     at: Moment,
-    /// Absent if too little of the payload is left to tell.
+    /// Absent if too little of the payload is left to identify the message.
     message: Option<Message>,
     damage: String,
 }
@@ -42,7 +43,7 @@ impl DamagedDeliveries {
         });
     }
 
-    /// `None` if there were none.
+    /// The finding for the damaged deliveries; `None` if there were none.
     pub fn finish(self, names: &Names) -> Option<Finding> {
         let has_any = self.0.count(|_| true) > 0;
         has_any.then(|| Finding::of_safety(self.0.map(|damaged| proof(&damaged, names)), 0))

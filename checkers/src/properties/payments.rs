@@ -1,7 +1,7 @@
 //! Remote procedure calls: compares the charges of the payment service with the replies to its clients.
 //!
-//! A client reads the ledger after heal and drain. Birrell and Nelson 1984 and Spector 1982 define call semantics by how often a
-//! call takes effect; the lectures ask whether it is safe to retry.
+//! A client reads the service's ledger after heal and drain. Birrell and Nelson 1984 and Spector 1982 define call
+//! semantics by how often a call takes effect; the lectures ask whether it is safe to retry.
 //!
 //! - At most once: the ledger has a charge no more often than clients requested it.
 //! - Acknowledged: the ledger has every acknowledged charge. Together with the first, this means exactly once.
@@ -15,7 +15,7 @@ use crate::property::{Ending, Finding, Property};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// One of the four: how an account can be wrong, and how often it was exercised.
+/// A checker of one of the four properties: when an account is wrong, and when it tests the property.
 struct Payments {
     shape: &'static str,
     is_wrong: fn(&Account) -> bool,
@@ -78,21 +78,29 @@ impl Property for Payments {
 
 fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: Reading, end: &Ending<'_>) -> Proof {
     let server = end.name(reading.server);
-    let of = money(purchase);
-    let charge = requests(account, end);
-    let (times, stands) = (often(account.charged), format!("{server} charged {of}"));
+    let amount_and_card = describe_purchase(purchase);
+    let charge = describe_requests(account, end);
+    let times = times_in_words(account.charged);
+    let charged = format!("{server} charged {amount_and_card}");
     let sentence = match shape {
-        "charged-again" => format!("{stands} {times}, but only {charge} asked for it"),
+        "charged-again" => format!("{charged} {times}, but only {charge} asked for it"),
         "not-charged" if account.charged == 0 => {
-            format!("{charge} was acknowledged, but {server} never charged {of}")
+            format!("{charge} was acknowledged, but {server} never charged {amount_and_card}")
         }
-        "not-charged" => format!("{charge} were acknowledged, but {server} charged {of} only {times}"),
-        "charged-though-failed" => format!("{charge} failed, but {stands}"),
-        _ => format!("{stands}, but no client asked for it"),
+        "not-charged" => format!("{charge} were acknowledged, but {server} charged {amount_and_card} only {times}"),
+        "charged-though-failed" => format!("{charge} failed, but {charged}"),
+        _ => format!("{charged}, but no client asked for it"),
     };
+
     let mut points: Vec<Point> = account.lines.iter().map(|line| point(line, purchase, end)).collect();
     let what = format!("reads the ledger of {server}");
-    points.push(Point::known(reading.at, &format!("client {}", reading.client), what, format!("{of}: {times}")));
+    points.push(Point::known(
+        reading.at,
+        &format!("client {}", reading.client),
+        what,
+        format!("{amount_and_card}: {times}"),
+    ));
+
     let mut nodes = vec![reading.server];
     nodes.extend(account.lines.iter().filter_map(client));
     nodes.dedup();
@@ -103,8 +111,8 @@ fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: R
     Proof { sentence, points, nodes, messages: numbers.collect(), shape, consequence_of: None }
 }
 
-/// The requests for a purchase, by number: `charge 17 of n2`.
-fn requests(account: &Account, end: &Ending<'_>) -> String {
+/// The requests for a purchase, by number: `charge 17 amount_and_card n2`.
+fn describe_requests(account: &Account, end: &Ending<'_>) -> String {
     let asked = account.lines.iter().filter_map(|line| match (&line.what, line.who) {
         (LineKind::Asked(number), Author::Client(_, node)) => Some(format!("charge {number} of {}", end.name(node))),
         _ => None,
@@ -126,9 +134,9 @@ fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
         Author::Server(node) => end.name(node).to_owned(),
     };
     let node = client(line).map_or("", |node| end.name(node));
-    let of = money(purchase);
+    let amount_and_card = describe_purchase(purchase);
     let (what, fact) = match &line.what {
-        LineKind::Asked(number) => (format!("asks {node} for charge {number}"), of),
+        LineKind::Asked(number) => (format!("asks {node} for charge {number}"), amount_and_card),
         LineKind::Acknowledged(number) => {
             (format!("gets ok from {node} for charge {number}"), "it must be in the ledger".to_owned())
         }
@@ -140,7 +148,7 @@ fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
         }
         LineKind::Charged(position, key) => {
             let key = key.as_ref().map_or("without a key".to_owned(), |key| format!("with key {key}"));
-            (format!("charges {of}"), format!("record {position}, {key}"))
+            (format!("charges {amount_and_card}"), format!("record {position}, {key}"))
         }
     };
     let charge = match line.what {
@@ -151,11 +159,11 @@ fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
 }
 
 /// `117p on card 4000 0000 0000 0028`.
-fn money(Purchase { card, amount }: &Purchase) -> String {
+fn describe_purchase(Purchase { card, amount }: &Purchase) -> String {
     format!("{amount}p on card {card}")
 }
 
-fn often(times: u64) -> String {
+fn times_in_words(times: u64) -> String {
     match times {
         0 => "not at all".to_owned(),
         1 => "once".to_owned(),

@@ -10,13 +10,7 @@
 //!   returned is lost if some poll returned a later one, or if polls in the end found nothing more (unseen). Otherwise
 //!   the result is unknown.
 //!
-//! The checkers run at the end, on each log's [`TopicHistory`] in the *ledger* (the facts of the history). A *final
-//! poll* is one after the *heal*, when all faults have ended. Fields such as `asked`, `acknowledged` and `line` are
-//! line numbers of the history, so comparing them compares times.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! The checkers run at the end, on each log's [`TopicHistory`]. A [`FinalPoll`] is one after the heal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,31 +23,31 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges the order of polls.
-struct InOrder;
+/// Checks the order of polls.
+struct PollsInOrder;
 
-/// Judges that no acknowledged message is lost.
-struct Complete;
+/// Checks that no acknowledged message is lost.
+struct LogComplete;
 
-/// Judges that somebody polled each message.
-struct NoneLost;
+/// Checks that somebody polled each message.
+struct NoLostMessage;
 
 /// A checker of the order of polls.
 pub fn in_order() -> Box<dyn Property> {
-    Box::new(InOrder)
+    Box::new(PollsInOrder)
 }
 
 /// A checker of lost messages.
 pub fn complete() -> Box<dyn Property> {
-    Box::new(Complete)
+    Box::new(LogComplete)
 }
 
 /// A checker of messages that nobody ever polled.
 pub fn none_lost() -> Box<dyn Property> {
-    Box::new(NoneLost)
+    Box::new(NoLostMessage)
 }
 
-impl Property for InOrder {
+impl Property for PollsInOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         let trusted = trusted_nodes(end);
@@ -79,7 +73,7 @@ impl Property for InOrder {
     }
 }
 
-impl Property for Complete {
+impl Property for LogComplete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let correct = end.correct();
         let mut losses = Losses::new();
@@ -92,7 +86,7 @@ impl Property for Complete {
     }
 }
 
-impl Property for NoneLost {
+impl Property for NoLostMessage {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut losses = Losses::new();
         for (key, topic) in &end.ledger.topics.topics {
@@ -107,7 +101,7 @@ struct Losses {
     tally: Tally<Proof>,
     /// How often a loss would have been noticed.
     exercised: u64,
-    /// The first part of a log that the polls did not reach, in words. It makes the result unknown.
+    /// A description of the first part of a log that the polls did not reach. It makes the result unknown.
     unread: Option<String>,
 }
 
@@ -129,14 +123,14 @@ impl Losses {
 
         for (node, polls) in final_polls_by_node(topic).into_iter().filter(|(node, _)| correct.contains(node)) {
             // Go backwards, so that each offset is judged by the last poll that covers it.
-            let mut unread_here = owed.clone();
+            let mut unread_at_node = owed.clone();
             for poll in polls.into_iter().rev() {
-                for offset in remove_covered(&mut unread_here, poll) {
+                for offset in remove_covered(&mut unread_at_node, poll) {
                     unread_anywhere.remove(&offset);
                     self.check_offset(key, offset, &topic.entries[&offset], poll, end);
                 }
             }
-            if unread_here.is_empty() {
+            if unread_at_node.is_empty() {
                 fully_read_nodes.push(node);
             }
         }
@@ -147,7 +141,7 @@ impl Losses {
         }
 
         // If two nodes return a log, not only its leader serves it, so all should. We can expect that only of a real
-        // system (not one of temblor's own algorithms), which is polled until all nodes have answered.
+        // system, which is polled until all nodes have answered.
         let is_real_system = end.ledger.guarantees.is_some();
         let expects_all_nodes = fully_read_nodes.len() > 1 && !owed.is_empty() && is_real_system;
         if expects_all_nodes && let Some(node) = correct.iter().find(|node| !fully_read_nodes.contains(node)) {

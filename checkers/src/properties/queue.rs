@@ -5,7 +5,8 @@
 //! - Dequeued in order: no element overtakes one that was acknowledged before it was sent (`queue/order.rs`).
 //! - Acknowledged survives, for queues: every acknowledged element is dequeued in the end (`queue/losses.rs`).
 //!
-//! Clients may enqueue a value several times. A dequeue without a reply may have taken one element, at any time after its request.
+//! Clients may enqueue a value several times. A dequeue without a reply may have taken one element, at any time after
+//! its request.
 
 mod losses;
 mod order;
@@ -23,27 +24,27 @@ use crate::unknown::Unknown;
 use record::{Element, Reply};
 
 pub(super) use losses::losses;
-pub(super) use record::{REQUESTS, Record};
+pub(super) use record::{QueueHistory, REQUESTS};
 
-/// One of the properties, with what clients did so far.
+/// A checker of one of the properties, with the requests so far.
 struct Queue {
-    record: Record,
-    judge: fn(&Record, &Ending<'_>) -> Finding,
+    record: QueueHistory,
+    judge: fn(&QueueHistory, &Ending<'_>) -> Finding,
 }
 
 /// A checker of `nothing-invented`.
 pub fn nothing_invented() -> Box<dyn Property> {
-    Box::new(Queue { record: Record::default(), judge: inventions })
+    Box::new(Queue { record: QueueHistory::default(), judge: check_nothing_invented })
 }
 
 /// A checker of `dequeued-once`.
 pub fn dequeued_once() -> Box<dyn Property> {
-    Box::new(Queue { record: Record::default(), judge: duplicates })
+    Box::new(Queue { record: QueueHistory::default(), judge: check_dequeued_once })
 }
 
 /// A checker of `dequeued-in-order`.
 pub fn dequeued_in_order() -> Box<dyn Property> {
-    Box::new(Queue { record: Record::default(), judge: order::overtakings })
+    Box::new(Queue { record: QueueHistory::default(), judge: order::check_order })
 }
 
 impl Property for Queue {
@@ -57,7 +58,7 @@ impl Property for Queue {
     }
 
     fn requested(&mut self, _ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
-        self.record.take(request, f, value);
+        self.record.add(request, f, value);
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
@@ -66,19 +67,20 @@ impl Property for Queue {
     }
 }
 
-fn inventions(record: &Record, end: &Ending<'_>) -> Finding {
-    let (mut tally, mut exercised) = (Tally::new(), 0);
+fn check_nothing_invented(record: &QueueHistory, end: &Ending<'_>) -> Finding {
+    let mut tally = Tally::new();
+    let mut exercised = 0;
     for (name, element) in record.elements() {
         let sent = element.sent().next().map_or(u64::MAX, |enqueue| enqueue.asked);
         exercised += element.dequeues.len() as u64;
         for dequeue in element.dequeues.iter().take_while(|dequeue| dequeue.at < sent) {
-            tally.add(None, Rank::First, dequeue.at, || invention(&name(), element, dequeue, end));
+            tally.add(None, Rank::First, dequeue.at, || invention_proof(&name(), element, dequeue, end));
         }
     }
     Finding::of_safety(tally, exercised)
 }
 
-fn invention(name: &str, element: &Element, dequeue: &Reply, end: &Ending<'_>) -> Proof {
+fn invention_proof(name: &str, element: &Element, dequeue: &Reply, end: &Ending<'_>) -> Proof {
     let node = end.name(dequeue.node);
     let dequeued = Point::find(OpRef::Line(dequeue.at), format!("{name} is not in the queue"));
     let earlier = element.enqueues.iter().find(|enqueue| enqueue.asked < dequeue.at);
@@ -93,8 +95,9 @@ fn invention(name: &str, element: &Element, dequeue: &Reply, end: &Ending<'_>) -
     proof("refused-element", format!("{node} returned {name}, though its enqueue failed"), points, vec![dequeue.node])
 }
 
-fn duplicates(record: &Record, end: &Ending<'_>) -> Finding {
-    let (mut tally, mut exercised) = (Tally::new(), 0);
+fn check_dequeued_once(record: &QueueHistory, end: &Ending<'_>) -> Finding {
+    let mut tally = Tally::new();
+    let mut exercised = 0;
     for (name, element) in record.elements() {
         let sent: Vec<u64> = element.sent().map(|enqueue| enqueue.asked).collect();
         exercised += element.dequeues.len() as u64;
@@ -104,16 +107,19 @@ fn duplicates(record: &Record, end: &Ending<'_>) -> Finding {
             (1..=earlier).contains(&copies).then_some((earlier, copies))
         });
         let Some((earlier, copies)) = excess else { continue };
-        let (first, again) = (&element.dequeues[earlier - 1], &element.dequeues[earlier]);
-        tally.add(None, Rank::First, again.at, || {
-            let (name, node) = (name(), end.name(again.node));
+
+        let first = &element.dequeues[earlier - 1];
+        let repeat = &element.dequeues[earlier];
+        tally.add(None, Rank::First, repeat.at, || {
+            let name = name();
+            let node = end.name(repeat.node);
             let points = vec![
                 Point::find(OpRef::Line(first.at), format!("this removes {name} from the queue")),
-                Point::find(OpRef::Line(again.at), format!("{name} again")),
+                Point::find(OpRef::Line(repeat.at), format!("{name} again")),
             ];
-            let often = if copies == 1 { "once".to_owned() } else { format!("{copies} times") };
-            let sentence = format!("{node} returned {name} again, though it was enqueued only {often}");
-            proof("dequeued-again", sentence, points, vec![again.node, first.node])
+            let times = if copies == 1 { "once".to_owned() } else { format!("{copies} times") };
+            let sentence = format!("{node} returned {name} again, though it was enqueued only {times}");
+            proof("dequeued-again", sentence, points, vec![repeat.node, first.node])
         });
     }
     Finding::of_safety(tally, exercised)

@@ -1,8 +1,9 @@
-//! Commit on quorum: before a node commits an entry, a majority of the nodes has reported it (Ongaro and Ousterhout 2014, 5.3).
+//! Commit on quorum: before a node commits an entry, a majority of the nodes has reported it (Ongaro and Ousterhout
+//! 2014, 5.3).
 //!
-//! The other properties see a premature commit only if later faults also lose the entry. This one compares the reports of different nodes
-//! by their order in the history, which is their true order only in virtual time. Flexible quorums, witnesses and changes of members
-//! break it, so it is only judged where it is promised or required.
+//! The other properties see a premature commit only if later faults also lose the entry. This one compares the reports
+//! of different nodes by their order in the history, which is their true order only in virtual time. Flexible quorums,
+//! witnesses and changes of members break it, so it is only judged where it is promised or required.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +16,13 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, list
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Judges commits on a quorum.
+/// Checks commits on a quorum.
 #[derive(Default)]
 struct CommitOnQuorum {
-    /// By index and hash.
+    /// The nodes that have each entry, by its index and hash.
     entries: BTreeMap<(u64, u64), Copies>,
-    /// Up to this index, a node may have had any entry without reporting it.
-    unknown: BTreeMap<Node, u64>,
+    /// By node: the index up to which it may have had any entry without reporting it.
+    unreported_up_to: BTreeMap<Node, u64>,
     /// The first commit of each entry.
     commits: Vec<Commit>,
 }
@@ -30,7 +31,7 @@ struct CommitOnQuorum {
 struct Copies {
     /// The nodes that have ever had the entry, each with the report that shows it.
     holders: Vec<(Node, Moment)>,
-    /// The hash of the entry before it.
+    /// The hash of the previous entry.
     previous: Option<u64>,
     is_committed: bool,
 }
@@ -77,10 +78,11 @@ impl Property for CommitOnQuorum {
 }
 
 impl CommitOnQuorum {
-    /// A node that has an entry has all before it, since its hash covers them.
+    /// Records that a node has an entry, and so all entries before it, since its hash covers them.
     fn add_holder(&mut self, report: &NodeReport, entry: Entry, previous: Option<Entry>) {
         let copies = self.entries.entry((entry.index, entry.hash)).or_default();
         copies.previous = copies.previous.or(previous.map(|previous| previous.hash));
+
         let mut hash = entry.hash;
         for index in (1..=entry.index).rev() {
             let copies = self.entries.entry((index, hash)).or_default();
@@ -89,8 +91,8 @@ impl CommitOnQuorum {
             }
             copies.holders.push((report.node, report.at));
             let Some(previous) = copies.previous else {
-                let unknown = self.unknown.entry(report.node).or_default();
-                *unknown = (index - 1).max(*unknown);
+                let up_to = self.unreported_up_to.entry(report.node).or_default();
+                *up_to = (index - 1).max(*up_to);
                 return;
             };
             hash = previous;
@@ -104,7 +106,7 @@ impl CommitOnQuorum {
         }
         // A restarted node may have stored the entry just before its crash.
         let may_have = |node: &Node| {
-            self.unknown.get(node) >= Some(&entry.index) || ledger.replicas.get(*node).log.end().is_none()
+            self.unreported_up_to.get(node) >= Some(&entry.index) || ledger.replicas.get(*node).log.end().is_none()
         };
         let others = ledger.replicas.nodes().filter(|node| !copies.has(*node)).filter(may_have);
         self.commits.push(Commit {
@@ -119,10 +121,11 @@ impl CommitOnQuorum {
         let Entry { index, term, hash } = entry;
         let holders = self.entries[&(index, hash)].holders.iter().filter(|(_, since)| since.index < at.index);
         let names = listed(holders.clone().map(|(holder, _)| end.name(*holder).to_owned()).collect());
-        let has = |(holder, since): &(Node, Moment)| {
+
+        let holder_point = |(holder, since): &(Node, Moment)| {
             Point::known(*since, end.name(*holder), format!("has entry {index} of term {term}"), "this is one copy")
         };
-        let mut points: Vec<Point> = holders.map(has).collect();
+        let mut points: Vec<Point> = holders.map(holder_point).collect();
         let fact = format!("that needs copies on {} of the {} nodes", end.processes.len() / 2 + 1, end.processes.len());
         points.push(
             Point::known(at, end.name(node), format!("commits entry {index}"), fact).about(vec![Subject::Entry(index)]),

@@ -5,8 +5,8 @@
 //!
 //! - Complete: the final read of every correct node returns every element that a correct node acknowledged before the
 //!   read began. It also returns every element in the final read of another correct node, if any read had returned the
-//!   element by then: an add without a reply may take effect between two final reads. If acknowledgements bind for
-//!   ever, those of faulty nodes count too.
+//!   element by then: an add without a reply may take effect between two final reads. If acknowledgements promise
+//!   durability, those of faulty nodes count too.
 //! - Nothing invented: every read only returns elements that a client had added by then.
 //! - Nothing repeated: no read returns an element twice.
 //! - Nothing lost: a read that returns an element acknowledges it too. Few systems promise that, so it is only judged
@@ -14,17 +14,11 @@
 //! - Nothing refused: no read returns an element whose every add was refused. This too is only judged if it is
 //!   promised.
 //!
-//! A *correct* node is a serving member that no fault has left out of action. Each one's final read is judged on its
-//! own: a message that one node lacks is lost to the clients of that node, even if other nodes have it.
+//! Each correct node's final read is checked on its own: a message that one node lacks is lost to the clients of that
+//! node, even if other nodes have it.
 //!
-//! All are judged at the end, from the *ledger* (the facts of the history). An [`Element`] has the line numbers of its
-//! first request (`asked`), its first `ok` (`acknowledged`) and the first read that returned it (`shown`), each
-//! [`NEVER`] if there is none. A node's last read is *final* unless it is *overtaken* by a later one that got no reply.
-//! An acknowledgement *binds* if it still counts at the end; that of a faulty node may not.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! All are checked at the end of the history. A node's last answered read is final unless a later one got no reply. An
+//! acknowledgement is binding if it still counts at the end ([`Ending::binds`]); that of a faulty node may not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,24 +34,24 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// A node has learned nothing from others if its final read lacks all they acknowledged, and that is at least this
-/// much.
+/// A node counts as isolated if its final read lacks all that other nodes acknowledged, and that is at least this many
+/// elements.
 const ISOLATED_MIN: u64 = 3;
 
-/// Judges that final reads are complete.
-struct Complete;
+/// Checks that final reads are complete.
+struct ReadsComplete;
 
-/// Judges that reads invent nothing.
-struct Invented;
+/// Checks that reads invent nothing.
+struct ReadsInventNothing;
 
-/// Judges that reads repeat nothing.
-struct Repeated;
+/// Checks that reads repeat nothing.
+struct ReadsRepeatNothing;
 
-/// Judges that what was read stays.
-struct Kept;
+/// Checks that what was read stays.
+struct ReadsLoseNothing;
 
-/// Judges that a refused add has no effect.
-struct Refused;
+/// Checks that a refused add has no effect.
+struct ReadsOmitRefused;
 
 /// The last read of a node, with its elements as a set.
 struct LastRead<'a> {
@@ -67,25 +61,25 @@ struct LastRead<'a> {
 }
 
 /// Why a final read must contain an element.
-enum Why<'a> {
-    /// A node acknowledged it in this line.
+enum Reason<'a> {
+    /// A node acknowledged the element in this line.
     Acknowledged((u64, Node)),
-    /// Another final read contains it.
-    Held(&'a Read),
+    /// Another final read contains the element.
+    InOtherRead(&'a Read),
 }
 
 /// An element that a final read has to return.
-struct Obligation<'a> {
+struct RequiredElement<'a> {
     id: Id,
     /// The node at which the element was added.
     source: Node,
     read: &'a Read,
-    why: Why<'a>,
+    why: Reason<'a>,
     is_met: bool,
 }
 
-/// What the obligations of all final reads follow from. There are too many obligations to store them.
-struct Obligations<'a> {
+/// Enumerates the elements that each final read has to return. There are too many pairs to store them.
+struct RequiredElements<'a> {
     /// The last read of each correct node.
     reads: Vec<LastRead<'a>>,
     /// See [`binding_acknowledgements`].
@@ -94,37 +88,37 @@ struct Obligations<'a> {
 
 /// How many elements from other nodes a final read returns, and how many it lacks.
 #[derive(Default)]
-struct Learned {
+struct ForeignElements {
     returned: u64,
     lacked: u64,
 }
 
 /// A checker of complete reads.
 pub fn complete() -> Box<dyn Property> {
-    Box::new(Complete)
+    Box::new(ReadsComplete)
 }
 
 /// A checker of elements that no client added.
 pub fn invented() -> Box<dyn Property> {
-    Box::new(Invented)
+    Box::new(ReadsInventNothing)
 }
 
 /// A checker of repeated elements.
 pub fn repeated() -> Box<dyn Property> {
-    Box::new(Repeated)
+    Box::new(ReadsRepeatNothing)
 }
 
 /// A checker of elements that were only seen in reads.
 pub fn kept() -> Box<dyn Property> {
-    Box::new(Kept)
+    Box::new(ReadsLoseNothing)
 }
 
 /// A checker of elements whose adds were refused.
 pub(crate) fn refused() -> Box<dyn Property> {
-    Box::new(Refused)
+    Box::new(ReadsOmitRefused)
 }
 
-impl Property for Refused {
+impl Property for ReadsOmitRefused {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
@@ -143,11 +137,11 @@ impl Property for Refused {
                 tally.add(None, Rank::First, shown, || refused_proof(id, line, end));
             }
         }
-        Finding::of_safety(tally, exercised).or_unknown(unread("reads-omit-refused", &end.correct(), end))
+        Finding::of_safety(tally, exercised).or_unknown(missing_final_read("reads-omit-refused", &end.correct(), end))
     }
 }
 
-impl Property for Kept {
+impl Property for ReadsLoseNothing {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
@@ -177,21 +171,21 @@ impl Property for Kept {
     }
 }
 
-impl Property for Complete {
+impl Property for ReadsComplete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let correct = end.correct();
-        let obligations = Obligations::new(&correct, end);
+        let requirements = RequiredElements::new(&correct, end);
 
         // First count what each node has learned from the others. Only that tests the property, unless `end.group` (the
         // serving members) is a single node, which can only forget.
         let mut exercised = 0;
-        let mut learned: BTreeMap<Node, Learned> = BTreeMap::new();
-        obligations.visit(end, |obligation| {
-            let node = obligation.read.answer.node;
-            if node != obligation.source {
+        let mut from_others: BTreeMap<Node, ForeignElements> = BTreeMap::new();
+        requirements.visit(end, |required| {
+            let node = required.read.answer.node;
+            if node != required.source {
                 exercised += 1;
-                let counts = learned.entry(node).or_default();
-                if obligation.is_met {
+                let counts = from_others.entry(node).or_default();
+                if required.is_met {
                     counts.returned += 1;
                 } else {
                     counts.lacked += 1;
@@ -201,27 +195,32 @@ impl Property for Complete {
             }
         });
 
-        let tally = report_unmet(&obligations, &learned, end);
-        let finding = end.finding_of_liveness(tally, exercised).or_unknown(unread("reads-complete", &correct, end));
+        let tally = report_unmet(&requirements, &from_others, end);
+        let finding =
+            end.finding_of_liveness(tally, exercised).or_unknown(missing_final_read("reads-complete", &correct, end));
 
         // A busy machine puts losses in doubt, except those of elements that were read once and have long been gone.
         despite_lateness(finding, Object::Set, end)
     }
 }
 
-/// Reports each unmet obligation. A node that has learned nothing from the others is one violation, and all further
-/// elements that it lacks from them are consequences.
-fn report_unmet(obligations: &Obligations<'_>, learned: &BTreeMap<Node, Learned>, end: &Ending<'_>) -> Tally<Proof> {
+/// Reports each element that a final read lacks. A node that has learned nothing from the others is one violation, and
+/// all further elements that it lacks from them are consequences.
+fn report_unmet(
+    requirements: &RequiredElements<'_>,
+    from_others: &BTreeMap<Node, ForeignElements>,
+    end: &Ending<'_>,
+) -> Tally<Proof> {
     let mut tally = Tally::new();
     let mut reported = BTreeSet::new();
-    obligations.visit(end, |Obligation { id, source, read, why, is_met }| {
+    requirements.visit(end, |RequiredElement { id, source, read, why, is_met }| {
         if is_met {
             return;
         }
 
         let node = read.answer.node;
-        let isolation = match learned.get(&node) {
-            Some(&Learned { returned: 0, lacked }) if lacked >= ISOLATED_MIN && node != source => {
+        let isolation = match from_others.get(&node) {
+            Some(&ForeignElements { returned: 0, lacked }) if lacked >= ISOLATED_MIN && node != source => {
                 Some(isolation_sentence(node, lacked, end))
             }
             _ => None,
@@ -239,7 +238,7 @@ fn report_unmet(obligations: &Obligations<'_>, learned: &BTreeMap<Node, Learned>
     tally
 }
 
-impl<'a> Obligations<'a> {
+impl<'a> RequiredElements<'a> {
     fn new(correct: &[Node], end: &Ending<'a>) -> Self {
         let reads = correct.iter().filter_map(|node| end.ledger.reads.last.get(node));
         Self {
@@ -249,27 +248,27 @@ impl<'a> Obligations<'a> {
     }
 
     /// Calls `visitor` for each element and each final read that has to return it.
-    fn visit(&self, end: &Ending<'_>, mut visitor: impl FnMut(Obligation<'a>)) {
+    fn visit(&self, end: &Ending<'_>, mut visitor: impl FnMut(RequiredElement<'a>)) {
         for (id, element) in end.ledger.reads.elements.iter() {
             let first = end.binds(element.node).then_some((element.acknowledged, element.node));
             let earliest_binding = first.into_iter().chain(self.later_acknowledgements.get(&id).copied()).min();
-            // An overtaken read owes nothing, but still shows that its node had the element.
+            // A read that is not final owes nothing, but still shows that its node had the element.
             let holder = self.reads.iter().find(|last| last.elements.contains(id.at()));
 
             for LastRead { read, elements } in self.reads.iter().filter(|last| !last.read.is_overtaken) {
                 let why = if let Some((line, node)) = earliest_binding
                     && line < read.asked
                 {
-                    Why::Acknowledged((line, node))
+                    Reason::Acknowledged((line, node))
                 } else if let Some(holder) = holder
                     && element.asked < read.asked
                     && element.shown < read.asked
                 {
-                    Why::Held(holder.read)
+                    Reason::InOtherRead(holder.read)
                 } else {
                     continue;
                 };
-                visitor(Obligation { id, source: element.node, read, why, is_met: elements.contains(id.at()) });
+                visitor(RequiredElement { id, source: element.node, read, why, is_met: elements.contains(id.at()) });
             }
         }
     }
@@ -285,20 +284,20 @@ fn binding_acknowledgements(end: &Ending<'_>) -> BTreeMap<Id, (u64, Node)> {
     lines
 }
 
-impl Property for Invented {
+impl Property for ReadsInventNothing {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
         for (id, answer) in &elements.invented {
             tally.add(None, Rank::First, answer.at.index, || invented_proof(*id, answer, elements, end));
         }
-        let unknown = unread("reads-invent-nothing", &end.correct(), end);
+        let unknown = missing_final_read("reads-invent-nothing", &end.correct(), end);
         // Each element in each reply exercises the property; `seen` is their total.
         Finding::of_safety(tally, elements.seen).or_unknown(unknown)
     }
 }
 
-impl Property for Repeated {
+impl Property for ReadsRepeatNothing {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let elements = &end.ledger.reads.elements;
         let mut tally = Tally::new();
@@ -306,21 +305,20 @@ impl Property for Repeated {
             let order = repetition.answer.at.index;
             tally.add(None, Rank::First, order, || repeated_proof(*id, repetition, elements, end));
         }
-        let unknown = unread("reads-repeat-nothing", &end.correct(), end);
+        let unknown = missing_final_read("reads-repeat-nothing", &end.correct(), end);
         Finding::of_safety(tally, elements.seen).or_unknown(unknown)
     }
 }
 
 /// Why a promised property is unknown, if a correct node was never read.
-pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<String> {
+pub fn missing_final_read(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<String> {
     if !end.promises.contains_key(property) {
         return None;
     }
     let node = correct.iter().find(|node| end.ledger.reads.last.get(node).is_none_or(|read| read.is_overtaken))?;
     let name = end.name(*node);
 
-    // A real system (not one of temblor's own algorithms) is reached through an *adapter*, a client program that the
-    // user can change to make such reads succeed.
+    // A real system is reached through an adapter, which the user can change to make such reads succeed.
     let is_real_system = end.ledger.guarantees.is_some();
     let all_reads_failed = end.ledger.service.read_after_heal.get(node) == Some(&false);
     Some(if is_real_system && all_reads_failed {
@@ -343,20 +341,20 @@ fn isolation_sentence(node: Node, lacked: u64, end: &Ending<'_>) -> String {
     )
 }
 
-/// Explains that a final read lacks an element, with a sentence and the lines of the history (*points*) that show it.
-fn missing_proof(id: Id, why: Why<'_>, read: &Read, end: &Ending<'_>) -> Proof {
+/// Explains that a final read lacks an element.
+fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &Ending<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
     let name = elements.name(id);
     let node = end.name(read.answer.node);
 
     let mut points = request_points(id, elements);
     let (sentence, source) = match why {
-        Why::Held(other) => {
+        Reason::InOtherRead(other) => {
             points.push(read_point(other, format!("{name} is there"), end));
             let holder = end.name(other.answer.node);
             (format!("the final read of {holder} holds {name}, but that of {node} does not"), elements.get(id).node)
         }
-        Why::Acknowledged((line, by)) => {
+        Reason::Acknowledged((line, by)) => {
             points.push(Point::find(OpRef::Line(line), format!("every node must return {name} from now on")));
             let by_name = end.name(by);
             (format!("{by_name} acknowledged {name}, but the final read of {node} lacks it"), by)
@@ -451,7 +449,7 @@ fn describe_read(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
     if last.is_some_and(|read| read.answer.at == answer.at) { "the final read" } else { "a read" }
 }
 
-/// The point for a node's last read, with the size of its result.
+/// A node's last read as an op of a witness, with the size of its result.
 fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     let what = match &read.found {
         ReadValue::Elements(list) => {
@@ -466,7 +464,7 @@ fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     Point::known(read.answer.at, &client(read), what, fact)
 }
 
-/// The point for any reply to a read. Only the last one of each node has its result recorded.
+/// Any reply to a read as an op of a witness. Only the last one of each node has its result recorded.
 fn reply_point(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
     match end.ledger.reads.last.get(&answer.node).filter(|read| read.answer.at == answer.at) {
         Some(read) => read_point(read, fact, end),

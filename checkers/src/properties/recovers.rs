@@ -1,8 +1,9 @@
-//! Recovers: after the heal, every restarted node gets ready, no daemon keeps exiting, and all of the system serves requests again.
+//! Recovers: after the heal, every restarted node gets ready, no daemon keeps exiting, and all of the system serves
+//! requests again.
 //!
-//! Only a history whose clients kept asking can show this; its first line has `settle_us`. A *part* of the system is one key, lock or
-//! log. If a part stays unserved while a node is faulty, it may be gone with that node, so the property is unknown. It is also
-//! unknown if the attempts were too few to prove anything.
+//! Only a history whose clients kept asking can show this; its header has `settle_us`. Each key, lock and log has to be
+//! served again. If one stays unserved while a node is faulty, it may be gone with that node, so the property is
+//! unknown. It is also unknown if the attempts were too few to prove anything.
 
 mod exits;
 mod parts;
@@ -20,7 +21,7 @@ use crate::text::seconds;
 /// The name of the property.
 pub const NAME: &str = "recovers";
 /// How often the only node that serves may change after the heal.
-const FAILOVERS: u64 = 1;
+const FAILOVERS_MAX: u64 = 1;
 
 #[derive(Default)]
 struct Recovers {
@@ -34,65 +35,77 @@ pub fn recovers() -> Box<dyn Property> {
 
 impl Property for Recovers {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        self.exits.take(ledger, report);
+        self.exits.record(ledger, report);
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let service = &end.ledger.service;
         let mut tally = Tally::new();
         let (Some(healed), Some(settle_us)) = (service.healed, end.settle_us) else {
-            // Nothing was owed by any time, so there is no obligation for a late or cut history to excuse.
+            // Without a heal and a time to settle there is no deadline to miss. So it makes no difference whether the
+            // host was busy or the history is cut short, and the finding is not one of liveness.
             let why = "the history does not show that clients kept asking after a heal";
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
             return Finding::of_safety(tally, 0).or_unknown(unknown);
         };
         let last_heal = service.last_heal().unwrap_or(healed);
-        for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
-            match (&end.ledger.nodes.get(node).gave_up, service.unready.get(&node)) {
-                (Some((at, status)), _) => tally.add(None, Rank::First, at.index, || gave_up(node, *at, status, end)),
-                (None, Some(at)) => tally.add(None, Rank::First, at.index, || never_ready(node, *at, last_heal, end)),
-                (None, None) => {}
-            }
-        }
+        check_restarts(last_heal, &mut tally, end);
+
         let before = service.of(Period::Calm).and(&service.of(Period::Faulty)).all();
         let after = service.of(Period::Healed).all();
         // A system that never served was probably set up wrongly.
         if before.succeeded > 0 && after.asked > 0 && service.served(after) == 0 {
-            tally.add(None, Rank::First, end.last.index, || serves_nothing(after.asked, healed, end));
+            tally.add(None, Rank::First, end.last.index, || serves_nothing_proof(after.asked, healed, end));
         }
+
         let settle_ns = settle_us.saturating_mul(1_000);
-        let doubt_of_parts = unserved(healed, settle_ns, &mut tally, end);
+        let doubt_of_parts = check_unserved_parts(healed, settle_ns, &mut tally, end);
         let doubt_of_exits = self.exits.judge(last_heal, settle_ns, &mut tally, end);
         let has_violation = tally.count(|_| true) > 0;
+
         if service.is_first_start {
-            // Many correct systems don't survive a fault in their first start. One shape lets users expect all such failures.
+            // Many correct systems don't survive a fault in their first start. One shape lets users expect all such
+            // failures.
             tally = tally.map(|proof| Proof { shape: super::survives::FIRST_START, ..proof });
         }
+
         let is_exercised = after.asked > 0 || self.exits.has_any;
         let mut finding = end.finding_of_liveness(tally, u64::from(is_exercised));
         if !has_violation {
-            // Signs that the system is not quite back, but no proof. Only the first one is reported.
+            // These are signs that the system has not fully recovered, but no proof. Only the first one is reported.
             finding = finding
                 .or_unknown(partly_served(end))
                 .or_unknown(doubt_of_parts.or(doubt_of_exits))
-                .or_unknown(unread(end))
-                .or_unknown(left_behind(end));
+                .or_unknown(unreadable_key(end))
+                .or_unknown(node_without_reads(end));
         }
         // The verdict names the nodes that did not have to come back because their disks failed.
-        Finding { remark: end.excused().map(Remark::Excused), ..finding.or_unknown(failed_checks(end)) }
+        Finding { remark: end.excused().map(Remark::Excused), ..finding.or_unknown(failed_ready_checks(end)) }
     }
 }
 
-/// Names the nodes whose `ready` command fails in the end. That is no violation, because some commands only succeed at a start.
-fn failed_checks(end: &Ending<'_>) -> Option<String> {
+/// Adds a violation for each correct node that did not come back from a restart.
+fn check_restarts(last_heal: Moment, tally: &mut Tally<Proof>, end: &Ending<'_>) {
+    for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
+        if let Some((at, status)) = &end.ledger.nodes.get(node).gave_up {
+            tally.add(None, Rank::First, at.index, || failed_restart_proof(node, *at, status, end));
+        } else if let Some(at) = end.ledger.service.unready.get(&node) {
+            tally.add(None, Rank::First, at.index, || never_ready_proof(node, *at, last_heal, end));
+        }
+    }
+}
+
+/// Names the nodes whose `ready` command fails in the end. That is no violation, because some commands only succeed at
+/// a start.
+fn failed_ready_checks(end: &Ending<'_>) -> Option<String> {
     let failed = &end.ledger.service.failed_checks;
     let (_, reason) = failed.first()?;
     let nodes = listed(failed.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
     Some(format!("the `ready` command of {nodes} did not succeed again after the heal ({reason})"))
 }
 
-/// A node that the others may need, and that is not back, in words.
-fn missing(end: &Ending<'_>) -> Option<String> {
+/// Names a node that the others may need, and that is not back.
+fn unavailable_node(end: &Ending<'_>) -> Option<String> {
     let ledger = end.ledger;
     let is_missing = |node: &&Node| {
         let state = ledger.nodes.get(**node);
@@ -102,18 +115,23 @@ fn missing(end: &Ending<'_>) -> Option<String> {
     end.processes.iter().find(is_missing).map(|node| format!("{} is faulty", end.name(*node)))
 }
 
-/// Adds a violation for each part that is provably no longer served. Returns why the first other unserved part proves nothing.
-fn unserved(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
-    let (ledger, missing) = (end.ledger, missing(end));
+/// Adds a violation for each key, lock or log that is provably no longer served. Returns a doubt about the first one
+/// that is unserved without proof.
+fn check_unserved_parts(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let unavailable_node = unavailable_node(end);
     let mut doubt = None;
     for part in parts::unserved(end) {
-        // Keys are written again only at the very end, after the final reads. If the host was busy then, those writes had no time.
-        let is_late = ledger.parts.rewrite.is_some_and(|rewrite| {
-            part.began() > rewrite.index && ledger.service.late_ns(rewrite.time, end.last.time) > 0
+        // Keys are written again only at the very end, after the final reads. If the host was busy then, those writes
+        // had no time.
+        let was_host_busy = ledger.parts.rewrite.is_some_and(|rewrite| {
+            part.first_failure_line() > rewrite.index && ledger.service.late_ns(rewrite.time, end.last.time) > 0
         });
-        let excuse = missing.clone().or(is_late.then(|| "the harness or a node waited for a processor".to_owned()));
+        let excuse = unavailable_node
+            .clone()
+            .or(was_host_busy.then(|| "the harness or a node waited for a processor".to_owned()));
         match (part.proof(healed, settle_ns, end), excuse) {
-            (Some(proof), None) => tally.add(None, Rank::First, part.began(), || proof),
+            (Some(proof), None) => tally.add(None, Rank::First, part.first_failure_line(), || proof),
             (Some(proof), Some(excuse)) => doubt = doubt.or(Some(format!("{}, but {excuse}", proof.sentence))),
             (None, _) => doubt = doubt.or_else(|| part.doubt(end)),
         }
@@ -127,54 +145,68 @@ fn partly_served(end: &Ending<'_>) -> Option<String> {
     let after = service.of(Period::Healed);
     let mut kinds = [(after.writes(), "write"), (after.reads(), "read")].into_iter();
     let (_, what) = kinds.find(|(replies, _)| replies.asked > 0 && service.served(*replies) == 0)?;
-    let advice = errors(end).unwrap_or("--settle gives the system more time".to_owned());
+    let advice = latest_error(end).unwrap_or("--settle gives the system more time".to_owned());
     Some(format!("no {what} succeeded after the heal ({advice})"))
 }
 
 /// Describes the first key that no client could read after the heal.
-fn unread(end: &Ending<'_>) -> Option<String> {
+fn unreadable_key(end: &Ending<'_>) -> Option<String> {
     end.ledger.service.unread.first().map(|key| format!("no read of key {key} succeeded after the heal"))
 }
 
-/// The latest error of some node, if any has one. Those of nodes with failed disks come first.
-fn errors(end: &Ending<'_>) -> Option<String> {
-    let each = end.processes.iter().map(|node| (node, end.ledger.nodes.get(*node)));
-    let each = each.filter_map(|(node, state)| Some((state.impairment.is_none(), *node, state.error.as_ref()?)));
-    each.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
+/// The latest error of some node, if any has one. Nodes with failed disks are preferred.
+fn latest_error(end: &Ending<'_>) -> Option<String> {
+    let nodes = end.processes.iter().map(|node| (node, end.ledger.nodes.get(*node)));
+    let nodes = nodes.filter_map(|(node, state)| Some((state.impairment.is_none(), *node, state.error.as_ref()?)));
+    nodes.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
 }
 
 /// Describes a correct node that was asked after the heal and served no read.
 ///
-/// In many systems only the leader serves, so that is suspicious only if every initial member has served reads earlier. Reads under
-/// faults could be due to changes of the leader, so they count only if the nodes are peers.
-fn left_behind(end: &Ending<'_>) -> Option<String> {
-    let (service, correct) = (&end.ledger.service, end.correct());
+/// In many systems only the leader serves, so that is suspicious only if every initial member has served reads earlier.
+/// Reads under faults could be due to changes of the leader, so they count only if the nodes are peers.
+fn node_without_reads(end: &Ending<'_>) -> Option<String> {
+    let service = &end.ledger.service;
+    let correct = end.correct();
     let node = correct.iter().find(|node| service.read_after_heal.get(node) == Some(&false))?;
-    // A real system (only that has guarantees) in which the serving node kept changing after the heal has no single leader.
-    let are_peers = end.ledger.guarantees.is_some() && service.reader_changes > FAILOVERS;
+    // If the serving node of a real system kept changing after the heal, the system has no single leader.
+    let are_peers = end.ledger.guarantees.is_some() && service.reader_changes > FAILOVERS_MAX;
     let error =
         end.ledger.nodes.get(*node).error.as_ref().map_or(String::new(), |error| format!("its last error: {error}; "));
-    end.founders()
-        .filter(|node| correct.contains(node) || end.ledger.members.has_left(*node))
-        .all(|node| service.read_in_calm.contains(&node) || are_peers && service.read_under_faults.contains(&node))
-        .then(|| format!("{} served no read after the heal, though every node did at first ({error}if it needs more time, raise --settle)", end.name(*node)))
+    let mut initial_members =
+        end.founders().filter(|node| correct.contains(node) || end.ledger.members.has_left(*node));
+    let all_served_earlier = initial_members
+        .all(|node| service.read_in_calm.contains(&node) || are_peers && service.read_under_faults.contains(&node));
+    if !all_served_earlier {
+        return None;
+    }
+
+    let name = end.name(*node);
+    Some(format!(
+        "{name} served no read after the heal, though every node did at first ({error}if it needs more time, raise \
+         --settle)"
+    ))
 }
 
-fn never_ready(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) -> Proof {
+/// Explains that a restarted node never got ready.
+fn never_ready_proof(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     let points = vec![
         Point::known(restarted, "nemesis", format!("restarts {name}"), "it has to get ready"),
-        heal(healed, end),
+        heal_point(healed, end),
         end.last_point(format!("{name} is still not ready")),
     ];
     let state = end.ledger.nodes.get(node);
     let cause = state.next_version.or(state.version).map_or("restart", VersionChange::name);
-    let sentence = format!("{name} was not ready {} after its {cause}{}", since(restarted, end), error_of(node, end));
+    let sentence =
+        format!("{name} was not ready {} after its {cause}{}", time_since(restarted, end), error_suffix(node, end));
     Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-ready", consequence_of: None }
 }
 
-fn gave_up(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof {
-    let (name, state) = (end.name(node), end.ledger.nodes.get(node));
+/// Explains that a node which had a disk fault exited again when it was restarted after that fault.
+fn failed_restart_proof(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof {
+    let name = end.name(node);
+    let state = end.ledger.nodes.get(node);
     let impairment = state.impairment.as_ref().expect("only such a node gives up");
     let fault = &impairment.fault;
     let points = vec![
@@ -182,22 +214,27 @@ fn gave_up(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof 
         Point::find(OpRef::Line(state.started), "the fault is over, so it has to come back"),
         Point::known(exited, name, format!("exits ({status})"), "it stays down"),
     ];
-    let sentence = format!("{name} did not come back when it was restarted after {fault}{}", error_of(node, end));
+    let sentence = format!("{name} did not come back when it was restarted after {fault}{}", error_suffix(node, end));
     Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-opens", consequence_of: None }
 }
 
-fn error_of(node: Node, end: &Ending<'_>) -> String {
+/// A node's last error, as a suffix for a sentence.
+fn error_suffix(node: Node, end: &Ending<'_>) -> String {
     end.ledger.nodes.get(node).error.as_ref().map_or(String::new(), |error| format!(": {error}"))
 }
 
-fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
-    let mut points = vec![heal(healed, end)];
+/// Explains that none of the `asked` requests after the heal succeeded.
+fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
+    let mut points = vec![heal_point(healed, end)];
     if let Some((first, last)) = end.ledger.service.failures {
         points.push(Point::find(OpRef::Line(first.index), "the first attempt"));
-        points.extend((first.index < last.index).then(|| Point::find(OpRef::Line(last.index), "the last attempt")));
+        if first.index < last.index {
+            points.push(Point::find(OpRef::Line(last.index), "the last attempt"));
+        }
     }
     points.push(end.last_point("no request has succeeded since the heal".to_owned()));
-    let errors = errors(end).map_or(String::new(), |errors| format!(" ({errors})"));
+
+    let errors = latest_error(end).map_or(String::new(), |errors| format!(" ({errors})"));
     // Final tests and the comparison of replicas may go on long after the last request.
     let until = end.ledger.service.failures.map_or(end.last, |(_, last)| last);
     let time = seconds(until.time.saturating_sub(healed.time));
@@ -212,13 +249,15 @@ fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
     }
 }
 
-fn heal(at: Moment, end: &Ending<'_>) -> Point {
-    let left = end.ledger.nodes.iter().filter(|(_, state)| state.unhealed);
-    let left = Vec::from_iter(left.map(|(node, _)| end.name(node).to_owned()));
-    let but = if left.is_empty() { String::new() } else { format!(" but those of {}", listed(left)) };
+/// The heal as an op of a witness.
+fn heal_point(at: Moment, end: &Ending<'_>) -> Point {
+    let unhealed = end.ledger.nodes.iter().filter(|(_, state)| state.unhealed);
+    let unhealed = Vec::from_iter(unhealed.map(|(node, _)| end.name(node).to_owned()));
+    let but = if unhealed.is_empty() { String::new() } else { format!(" but those of {}", listed(unhealed)) };
     Point::known(at, "nemesis", format!("lifts all faults{but}"), "the system has to come back")
 }
 
-fn since(begin: Moment, end: &Ending<'_>) -> String {
+/// The time from `begin` to the end of the history, in words.
+fn time_since(begin: Moment, end: &Ending<'_>) -> String {
     seconds(end.last.time.saturating_sub(begin.time))
 }

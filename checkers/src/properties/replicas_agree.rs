@@ -4,14 +4,9 @@
 //! This is the convergence of eventual consistency (Kleppmann's lectures, section 7.3), checked on each node's own
 //! copy. `copies/rules.rs` says when a difference is final.
 //!
-//! In each *round* of the comparison, every node reports its *copy* of each *part* (such as a shard) that it holds: a
-//! state with named *fields*, the part's members, and a position in the part's log. The *ledger* has recorded rounds
-//! from the start of the run and from its end. This file judges the latter, and puts each [`Disagreement`] into words.
-//!
-//! The `Shape` of a disagreement is one of:
-//! - `Diverged`: two nodes have different states at the same position.
-//! - `Stuck`: their states differ, and the second node makes no progress.
-//! - `Members`: their lists of members differ, or the second node is a member and lacks the part.
+//! In each [`Round`] of the comparison, every node reports its [`PartCopy`] of each part, such as a shard, that it
+//! holds. The ledger has rounds from the start of the run and from its end. This file checks the latter, and explains
+//! each [`Disagreement`].
 
 use std::collections::BTreeSet;
 
@@ -25,7 +20,7 @@ use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, seconds, shortened};
 
-/// How many of a copy's differing fields a step quotes.
+/// How many of a copy's differing fields an op of a witness quotes.
 const FIELDS_SHOWN: usize = 4;
 /// How many nodes a witness shows.
 const NODES_SHOWN: usize = 9;
@@ -42,7 +37,6 @@ impl Property for ReplicasAgree {
         let copies = &end.ledger.copies;
         if copies.has_dropped {
             let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
-            // A finding has a tally of violations, and how often the property was tested. `or_unknown` rules out an OK.
             return Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
         }
         // `closed` is the line that ends the last round. Without it, a comparison that has begun is unknown.
@@ -57,14 +51,14 @@ impl Property for ReplicasAgree {
         let comparison =
             copies.end.comparison.without(|name| end.names.find(name).is_none_or(|node| end.ledger.faulty(node)));
         let last = comparison.rounds().last().expect("a round has closed the comparison");
-        let mut found = comparison.disagreements();
+        let mut disagreements = comparison.disagreements();
 
-        // `late_us` is set if the harness or a node waited long for a processor. A starved replica looks stuck, so only
-        // a divergence is certain then. A *doubt* makes the violations inconclusive.
+        // If the harness or a node waited long for a processor, only a divergence is certain, because a starved replica
+        // looks stuck.
         let mut doubt = None;
         if let Some(late_us) = copies.end.late_us {
-            if found.iter().any(|disagreement| disagreement.shape == Shape::Diverged) {
-                found.retain(|disagreement| disagreement.shape == Shape::Diverged);
+            if disagreements.iter().any(|disagreement| disagreement.shape == Shape::Diverged) {
+                disagreements.retain(|disagreement| disagreement.shape == Shape::Diverged);
             } else {
                 doubt = Some(format!("the harness or a node waited {} ms for a processor", late_us.div_ceil(1_000)));
             }
@@ -72,14 +66,13 @@ impl Property for ReplicasAgree {
 
         // The violations are to be shown side by side, each with a witness.
         let mut tally = Tally::keeping_all();
-        for disagreement in &found {
+        for disagreement in &disagreements {
             let witness = Witness { disagreement, round: last, closed, within_ns: comparison.within_ns(), end };
-            // It concerns no message's sender (`None`), follows from no other violation (`First`), and sorts by line.
             tally.add(None, Rank::First, closed.index, || witness.proof());
         }
 
         // Copies that neither agree nor prove a violation make the result unknown.
-        let obstacle = if found.is_empty() { comparison.obstacle() } else { None };
+        let obstacle = if disagreements.is_empty() { comparison.obstacle() } else { None };
         let exercised = last.parts().into_iter().filter(|part| is_tested(part, last, end)).count() as u64;
         let finding = Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle);
         Finding { remark: left_out(last).map(Remark::Excused), ..finding }
@@ -117,29 +110,28 @@ struct Witness<'a> {
 }
 
 impl Witness<'_> {
-    /// Explains the violation with a sentence and the lines of the history (*points*) that show it.
+    /// Builds the witness.
     fn proof(&self) -> Proof {
         let Disagreement { part, shape, .. } = self.disagreement;
-        let [usual, odd] = self.usual_and_odd();
-        let pair = [usual, odd].into_iter().filter_map(|node| self.round.copy(node, part));
+        let [reference, outlier] = self.reference_and_outlier();
+        let pair = [reference, outlier].into_iter().filter_map(|node| self.round.copy(node, part));
         let fields = if *shape == Shape::Members { BTreeSet::new() } else { differing_fields(pair) };
 
         // Show the other nodes' copies first, and end with the two that disagree.
-        let others = self.round.answers.keys().map(String::as_str).filter(|node| ![usual, odd].contains(node));
+        let others = self.round.answers.keys().map(String::as_str).filter(|node| ![reference, outlier].contains(node));
         let mut shown =
             Vec::from_iter(others.filter(|node| self.round.copy(node, part).is_some()).take(NODES_SHOWN - 2));
-        shown.extend([usual, odd]);
+        shown.extend([reference, outlier]);
         let mut points = Vec::from_iter(shown.iter().filter_map(|node| self.point(node, &fields)));
 
-        let fact = format!("neither {usual} nor {odd} has come closer for {}", seconds(self.within_ns));
+        let fact = format!("neither {reference} nor {outlier} has come closer for {}", seconds(self.within_ns));
         // Failures with the same shape are told apart by their fields.
         let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
-        // A point has a line, its process, what that did, and the fact that this shows.
         let last = Point::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
         points.push(last.with_details(Details { message, ..Details::default() }));
 
         Proof {
-            sentence: self.sentence([usual, odd], &fields),
+            sentence: self.sentence([reference, outlier], &fields),
             points,
             nodes: shown.iter().rev().filter_map(|node| self.end.names.find(node)).collect(),
             messages: Vec::new(),
@@ -148,9 +140,9 @@ impl Witness<'_> {
         }
     }
 
-    /// The two nodes that disagree. The second, *odd* one is blamed: it lacks the part or is stuck, or else has the
-    /// copy that fewer nodes share.
-    fn usual_and_odd(&self) -> [&str; 2] {
+    /// The two nodes that disagree. The second is the outlier, which is blamed: it lacks the part or is stuck, or else
+    /// has the copy that fewer nodes share.
+    fn reference_and_outlier(&self) -> [&str; 2] {
         let Disagreement { part, shape, nodes: [one, other] } = self.disagreement;
         let content = |node: &str| self.round.copy(node, part).map(|copy| (&copy.state, &copy.members));
         let sharing = |node: &str| self.round.answers.keys().filter(|peer| content(peer) == content(node)).count();
@@ -161,43 +153,47 @@ impl Witness<'_> {
         if !is_other_to_blame && sharing(one) < sharing(other) { [other, one] } else { [one, other] }
     }
 
-    fn sentence(&self, [usual, odd]: [&str; 2], fields: &BTreeSet<&str>) -> String {
+    fn sentence(&self, [reference, outlier]: [&str; 2], fields: &BTreeSet<&str>) -> String {
         let Disagreement { part, shape, .. } = self.disagreement;
         let name = shortened(part);
-        let usual_copy = self.round.copy(usual, part).expect("the first node holds the part");
-        let Some(odd_copy) = self.round.copy(odd, part) else {
-            return format!("{odd} lacks {name}, although {usual} has it and both are members");
+        let reference_copy = self.round.copy(reference, part).expect("the first node holds the part");
+        let Some(outlier_copy) = self.round.copy(outlier, part) else {
+            return format!("{outlier} lacks {name}, although {reference} has it and both are members");
         };
 
         // Name all differing fields, but quote only the first.
         let named = listed(fields.iter().map(|field| shortened(field)).collect());
         let first = fields.first().copied().unwrap_or_default();
         let path = self.path_in(first);
-        let [at_odd, at_usual] = [odd_copy, usual_copy].map(|copy| value(copy, first, &path));
-        let values = format!("{}{path} is {at_odd} on {odd}, but {at_usual} on {usual}", shortened(first));
+        let [at_outlier, at_reference] = [outlier_copy, reference_copy].map(|copy| value(copy, first, &path));
+        let values =
+            format!("{}{path} is {at_outlier} on {outlier}, but {at_reference} on {reference}", shortened(first));
 
         match shape {
             Shape::Members => {
                 format!(
-                    "{odd} and {usual} disagree about the members of {name}: {} and {}",
-                    members(odd_copy),
-                    members(usual_copy)
+                    "{outlier} and {reference} disagree about the members of {name}: {} and {}",
+                    members(outlier_copy),
+                    members(reference_copy)
                 )
             }
-            Shape::Diverged => format!("{odd} has diverged from {usual} in {named} of {name}: {values}"),
-            Shape::Stuck => format!("{odd} is stuck, and differs from {usual} in {named} of {name}: {values}"),
+            Shape::Diverged => format!("{outlier} has diverged from {reference} in {named} of {name}: {values}"),
+            Shape::Stuck => format!("{outlier} is stuck, and differs from {reference} in {named} of {name}: {values}"),
         }
     }
 
-    /// The place of a field to quote: the whole field, unless its excerpts would end before they differ.
+    /// The path within a field to quote: the whole field, unless its excerpts would end before they differ.
     fn path_in(&self, field: &str) -> DifferencePath {
-        match self.usual_and_odd().map(|node| field_of(self.round.copy(node, &self.disagreement.part)?, field)) {
-            [Some(usual), Some(odd)] if excerpt(usual) == excerpt(odd) => DifferencePath::between(usual, odd),
+        match self.reference_and_outlier().map(|node| field_of(self.round.copy(node, &self.disagreement.part)?, field))
+        {
+            [Some(reference), Some(outlier)] if excerpt(reference) == excerpt(outlier) => {
+                DifferencePath::between(reference, outlier)
+            }
             _ => DifferencePath::default(),
         }
     }
 
-    /// The step with a node's copy; `None` if it has never reported the part.
+    /// The op of the witness that shows a node's copy; `None` if the node has never reported the part.
     fn point(&self, node: &str, fields: &BTreeSet<&str>) -> Option<Point> {
         let part = &self.disagreement.part;
         let at = self.end.ledger.copies.line(node, part)?;
@@ -221,11 +217,11 @@ impl Witness<'_> {
 fn field_of<'c>(copy: &'c PartCopy, field: &str) -> Option<&'c Value> {
     match &copy.state {
         Value::Object(fields) => fields.get(field),
-        whole => Some(whole),
+        state => Some(state),
     }
 }
 
-/// What a copy has at this place of a field, for a witness.
+/// What a copy has at this path of a field, for a witness.
 fn value(copy: &PartCopy, field: &str, path: &DifferencePath) -> String {
     field_of(copy, field).and_then(|value| path.follow(value)).as_ref().map_or("missing".to_owned(), excerpt)
 }

@@ -8,10 +8,10 @@ use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges echoes.
+/// Checks echoes.
 struct Echoes;
 
-/// Judges unique ids.
+/// Checks unique ids.
 struct Ids;
 
 /// A checker of echoes.
@@ -28,7 +28,7 @@ impl Property for Echoes {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for wrong in &end.ledger.answers.wrong_echoes {
-            tally.add(None, Rank::First, wrong.answer.at.index, || echo(wrong, end));
+            tally.add(None, Rank::First, wrong.answer.at.index, || wrong_echo_proof(wrong, end));
         }
         Finding::of_safety(tally, end.ledger.answers.echoes)
     }
@@ -38,15 +38,16 @@ impl Property for Ids {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for repeated in &end.ledger.answers.repeated_ids {
-            tally.add(None, Rank::First, repeated.again.at.index, || id(repeated, end));
+            tally.add(None, Rank::First, repeated.again.at.index, || repeated_id_proof(repeated, end));
         }
         Finding::of_safety(tally, end.ledger.answers.ids.saturating_sub(1))
     }
 }
 
-fn echo(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
+fn wrong_echo_proof(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
     let WrongEcho { asked, sent, answer, received } = wrong;
-    let (client, node) = (format!("client {}", answer.client), end.name(answer.node));
+    let client = format!("client {}", answer.client);
+    let node = end.name(answer.node);
     let points = vec![
         Point::known(*asked, &client, format!("asks {node} to echo {sent}"), "the reply must be the same"),
         Point::known(answer.at, &client, format!("gets {received} from {node}"), "the reply is different"),
@@ -56,17 +57,19 @@ fn echo(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
     Proof { sentence, points, nodes, messages: Vec::new(), shape: "wrong-echo", consequence_of: None }
 }
 
-fn id(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
+fn repeated_id_proof(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
     let RepeatedId { id, first, again } = repeated;
     let point = |answer: &RecordedReply, fact: &str| {
         let what = format!("gets the id {id} from {}", end.name(answer.node));
         Point::known(answer.at, &format!("client {}", answer.client), what, fact)
     };
     let points = vec![point(first, "the id is taken now"), point(again, "the id was already taken")];
-    let by = (end.name(first.node), end.name(again.node));
+
+    let first_node = end.name(first.node);
+    let second_node = end.name(again.node);
     let sentence = match first.node == again.node {
-        true => format!("{} gave the id {id} twice", by.0),
-        false => format!("{} and {} both gave the id {id}", by.0, by.1),
+        true => format!("{first_node} gave the id {id} twice"),
+        false => format!("{first_node} and {second_node} both gave the id {id}"),
     };
     let mut nodes = vec![again.node, first.node];
     nodes.dedup();

@@ -1,8 +1,8 @@
 //! Consensus on a single value: agreement, integrity, validity and termination.
 //!
-//! A broadcast request is a proposal, and a delivery is a decision. Cachin, Guerraoui and Rodrigues 2011, modules 5.1 and 5.2
-//! (uniform consensus); the lectures, "Consensus". Most systems broadcast many messages, so these are judged only if they are
-//! promised.
+//! A broadcast request is a proposal, and a delivery is a decision. Cachin, Guerraoui and Rodrigues 2011, modules 5.1
+//! and 5.2 (uniform consensus); the lectures, "Consensus". Most systems broadcast many messages, so these are judged
+//! only if they are promised.
 //!
 //! - Agreement: no two nodes decide differently, faulty or not.
 //! - Integrity: no node decides twice. It may report the same decision again after a restart.
@@ -20,9 +20,15 @@ use crate::tally::{Rank, Tally};
 fn decisions(ledger: &Ledger) -> Vec<(Node, Vec<Id>)> {
     let mut ids: Vec<Id> = ledger.messages.iter().map(|(id, _)| id).collect();
     ids.sort_by_key(|id| ledger.messages.get(*id).number);
-    let of = |state: &crate::ledger::nodes::NodeState| ids.iter().copied().filter(|id| state.ever(*id)).collect();
-    let all = ledger.nodes.iter().map(|(node, state)| (node, of(state)));
-    all.filter(|(_, decided): &(Node, Vec<Id>)| !decided.is_empty()).collect()
+
+    let mut decisions = Vec::new();
+    for (node, state) in ledger.nodes.iter() {
+        let decided: Vec<Id> = ids.iter().copied().filter(|id| state.ever(*id)).collect();
+        if !decided.is_empty() {
+            decisions.push((node, decided));
+        }
+    }
+    decisions
 }
 
 /// Runs a checker if its property is promised; otherwise the result is unknown.
@@ -34,11 +40,11 @@ fn where_promised(name: &str, end: &Ending<'_>, find: impl FnOnce() -> Finding) 
     Finding::of_safety(Tally::new(), 0).or_unknown(unknown)
 }
 
-fn decides(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> Point {
+fn decision_point(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> Point {
     Point::find(OpRef::DeliveryAt(end.ledger.messages.get(id).number, node), fact)
 }
 
-/// Judges agreement: all at the end.
+/// Checks agreement, at the end of the history.
 struct Agreement;
 
 /// A checker of the agreement of consensus.
@@ -57,7 +63,9 @@ impl Property for Agreement {
             for (node, theirs) in others {
                 if let Some(other) = theirs.iter().find(|id| **id != decided[0]) {
                     let order = u64::from(node.0);
-                    tally.add(None, Rank::First, order, || disagree([(*first, decided[0]), (*node, *other)], end));
+                    tally.add(None, Rank::First, order, || {
+                        two_decisions_proof([(*first, decided[0]), (*node, *other)], end)
+                    });
                 }
             }
             Finding::of_safety(tally, others.len() as u64)
@@ -65,25 +73,28 @@ impl Property for Agreement {
     }
 }
 
-fn disagree([(first, this), (second, that)]: [(Node, Id); 2], end: &Ending<'_>) -> Proof {
+fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: &Ending<'_>) -> Proof {
     let number = |id: Id| end.ledger.messages.get(id).number;
     Proof {
         sentence: format!(
             "{} decided {}, but {} decided {}",
             end.name(first),
-            end.message(this),
+            end.message(one),
             end.name(second),
-            end.message(that)
+            end.message(another)
         ),
-        points: vec![decides(first, this, "a decision", end), decides(second, that, "a different decision", end)],
+        points: vec![
+            decision_point(first, one, "a decision", end),
+            decision_point(second, another, "a different decision", end),
+        ],
         nodes: vec![second, first],
-        messages: vec![number(this), number(that)],
+        messages: vec![number(one), number(another)],
         shape: "two-decisions",
         consequence_of: None,
     }
 }
 
-/// Judges integrity: all at the end.
+/// Checks integrity, at the end of the history.
 struct Integrity;
 
 /// A checker of the integrity of consensus.
@@ -97,26 +108,31 @@ impl Property for Integrity {
             let mut tally = Tally::new();
             let decisions = decisions(end.ledger);
             for (node, decided) in decisions.iter().filter(|(_, decided)| decided.len() > 1) {
-                tally.add(None, Rank::First, u64::from(node.0), || changed(*node, [decided[0], decided[1]], end));
+                tally.add(None, Rank::First, u64::from(node.0), || {
+                    decided_twice_proof(*node, [decided[0], decided[1]], end)
+                });
             }
             Finding::of_safety(tally, decisions.len() as u64)
         })
     }
 }
 
-fn changed(node: Node, [this, that]: [Id; 2], end: &Ending<'_>) -> Proof {
+fn decided_twice_proof(node: Node, [one, another]: [Id; 2], end: &Ending<'_>) -> Proof {
     let number = |id: Id| end.ledger.messages.get(id).number;
     Proof {
-        sentence: format!("{} decided twice: {} and {}", end.name(node), end.message(this), end.message(that)),
-        points: vec![decides(node, this, "a decision", end), decides(node, that, "a different decision", end)],
+        sentence: format!("{} decided twice: {} and {}", end.name(node), end.message(one), end.message(another)),
+        points: vec![
+            decision_point(node, one, "a decision", end),
+            decision_point(node, another, "a different decision", end),
+        ],
         nodes: vec![node],
-        messages: vec![number(this), number(that)],
+        messages: vec![number(one), number(another)],
         shape: "decides-twice",
         consequence_of: None,
     }
 }
 
-/// Judges validity.
+/// Checks validity.
 struct Validity {
     tally: Tally<Invention>,
 }
@@ -137,12 +153,12 @@ impl Property for Validity {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         where_promised("consensus-validity", end, || {
-            Finding::of_safety(self.tally.map(|invention| unproposed(&invention, end)), end.deliveries)
+            Finding::of_safety(self.tally.map(|invention| unproposed_proof(&invention, end)), end.deliveries)
         })
     }
 }
 
-fn unproposed(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
+fn unproposed_proof(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} decided m{message}, which nobody proposed"),
@@ -154,7 +170,7 @@ fn unproposed(&Invention { node, message, at }: &Invention, end: &Ending<'_>) ->
     }
 }
 
-/// Judges termination: all at the end.
+/// Checks termination, at the end of the history.
 struct Termination;
 
 /// A checker of termination.
@@ -174,16 +190,17 @@ impl Property for Termination {
             let Some((proposal, _)) = proposed.min_by_key(|(_, entry)| entry.number) else {
                 return end.finding_of_liveness(tally, 0);
             };
+
             let decided: Vec<Node> = decisions(end.ledger).into_iter().map(|(node, _)| node).collect();
             for node in correct.iter().filter(|node| !decided.contains(node)) {
-                tally.add(None, Rank::First, u64::from(node.0), || undecided(*node, proposal, end));
+                tally.add(None, Rank::First, u64::from(node.0), || no_decision_proof(*node, proposal, end));
             }
             end.finding_of_liveness(tally, correct.len() as u64)
         })
     }
 }
 
-fn undecided(node: Node, proposal: Id, end: &Ending<'_>) -> Proof {
+fn no_decision_proof(node: Node, proposal: Id, end: &Ending<'_>) -> Proof {
     let name = end.distinct_name(node);
     let entry = end.ledger.messages.get(proposal);
     let fact = format!("{name} has not decided, and never will");

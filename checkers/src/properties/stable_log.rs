@@ -1,8 +1,9 @@
 //! Stable log: in crash mode `recover` a node's delivery log never changes, even across restarts.
 //!
-//! Each position keeps its message for good, and no position is skipped. A restarted node can't know which reports were read, so
-//! it may report the same positions again; these are not duplicates. An installed snapshot replaces the deliveries that other
-//! nodes have at these positions, and its hash must match theirs. Cachin, Guerraoui and Rodrigues 2011, 3.5 (logged delivery).
+//! Each position keeps its message for good, and no position is skipped. A restarted node can't know which reports were
+//! read, so it may report the same positions again; these are not duplicates. An installed snapshot replaces the
+//! deliveries that other nodes have at these positions, and its hash must match theirs. Cachin, Guerraoui and Rodrigues
+//! 2011, 3.5 (logged delivery).
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
@@ -12,7 +13,7 @@ use crate::property::{Ending, Finding, LogError, NodeReport, Property, ReportCon
 use crate::steps::Action;
 use crate::tally::{Rank, Tally};
 
-/// Judges stable logs.
+/// Checks stable logs.
 struct StableLog {
     tally: Tally<(Node, Moment, LogError)>,
     /// How often a position was reported again.
@@ -28,23 +29,23 @@ impl Property for StableLog {
     fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         match report.what {
             ReportContent::Repeated => self.repeated += 1,
-            ReportContent::LogError(displaced) => {
+            ReportContent::LogError(error) => {
                 self.repeated += 1;
-                let (node, at) = (report.node, report.at);
-                self.tally.add(None, Rank::First, at.index, || (node, at, displaced));
+                let NodeReport { node, at, .. } = *report;
+                self.tally.add(None, Rank::First, at.index, || (node, at, error));
             }
             _ => {}
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|(node, at, displaced)| proof(node, at, displaced, end)), self.repeated)
+        Finding::of_safety(self.tally.map(|(node, at, error)| proof(node, at, error, end)), self.repeated)
     }
 }
 
-fn proof(node: Node, at: Moment, displaced: LogError, end: &Ending<'_>) -> Proof {
+fn proof(node: Node, at: Moment, error: LogError, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
-    let (sentence, points, messages) = match displaced {
+    let (sentence, points, messages) = match error {
         LogError::Other { position, before, after } => {
             let sentence =
                 format!("{name} delivered m{before} at position {position}, and later m{after} at the same position");
@@ -58,16 +59,16 @@ fn proof(node: Node, at: Moment, displaced: LogError, end: &Ending<'_>) -> Proof
         }
         LogError::Skipped { expected, position, message } => {
             let sentence = format!("{name} delivered m{message} at position {position}, but nothing at {expected}");
-            let step = format!("delivers m{message} at position {position}");
-            let point = Point::known(at, name, step, format!("it skipped position {expected}"));
+            let what = format!("delivers m{message} at position {position}");
+            let point = Point::known(at, name, what, format!("it skipped position {expected}"));
             (sentence, vec![point.doing(Action::Delivers(message))], vec![message])
         }
         LogError::Snapshot { through } => {
             let sentence = format!(
                 "{name} installed a snapshot up to position {through} that differs from what other nodes delivered"
             );
-            let step = format!("installs a snapshot up to position {through}");
-            (sentence, vec![Point::known(at, name, step, "its hash does not match these deliveries")], Vec::new())
+            let what = format!("installs a snapshot up to position {through}");
+            (sentence, vec![Point::known(at, name, what, "its hash does not match these deliveries")], Vec::new())
         }
     };
     Proof { sentence, points, nodes: vec![node], messages, shape: "displaced", consequence_of: None }

@@ -1,8 +1,8 @@
 //! Survives: no node exits, hangs or breaks the protocol, unless a fault caused it.
 //!
-//! Every node promises this. A fault explains an exit if the nemesis killed that node before and the exit status fits; each
-//! kill explains one exit. `judge/exits.rs` has the other excuses, also for forbidden lines in a log. A node that violates this
-//! still counts as correct, and must still deliver everything.
+//! Every node promises this. A fault explains an exit if the nemesis killed that node before and the exit status fits;
+//! each kill explains one exit. `judge/exits.rs` has the other excuses, also for forbidden lines in a log. A node that
+//! violates this property still counts as correct, and must still deliver everything.
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
@@ -18,7 +18,7 @@ use crate::verdict::NEVER_STARTED;
 /// The shape of a failure before the first start was complete. Many correct systems don't survive a fault then.
 pub(super) const FIRST_START: &str = "first-start";
 
-/// Judges `survives`.
+/// Checks `survives`.
 struct Survives {
     tally: Tally<Failure>,
     /// The nodes that have failed already, and how.
@@ -32,7 +32,7 @@ struct Failure {
     at: Moment,
     shape: &'static str,
     what: String,
-    /// The lines of its log, if they are the proof.
+    /// The lines of the node's log, if they are the evidence.
     lines: Vec<String>,
     details: Details,
     consequence_of: Option<String>,
@@ -53,15 +53,16 @@ impl Property for Survives {
             ReportContent::Exited(ExitCause::Itself, status, Some(daemon)) => {
                 ("exit", format!("stopped because its daemon {daemon} exited by itself ({status})"))
             }
-            ReportContent::Logged(what, logged, whole) => {
-                whole_line = whole;
+            ReportContent::Logged(what, logged, full_line) => {
+                whole_line = full_line;
                 lines.clone_from(logged);
                 ("forbidden-line", what.clone())
             }
-            ReportContent::Misbehaved(misdeed, what) => (shape_of(*misdeed), what.clone()),
+            ReportContent::Misbehaved(misbehaviour, what) => (shape_of(*misbehaviour), what.clone()),
             ReportContent::Nonsense(line) => ("nonsense", format!("printed a line that is not a message: {line:?}")),
             _ => return,
         };
+
         let mut details = Details::default();
         match &report.what {
             ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
@@ -71,6 +72,7 @@ impl Property for Survives {
             }
             _ => {}
         }
+
         let what = match ledger.nodes.get(report.node).version {
             // The history has the end of an upgrade's SIGTERM only after the next start.
             Some(_) if shape == "crash" => what,
@@ -79,6 +81,7 @@ impl Property for Survives {
             None => what,
         };
         let shape = if ledger.service.is_first_start { FIRST_START } else { shape };
+
         let earlier = self.failed.iter().find(|(node, _)| *node == report.node);
         let consequence_of = earlier.map(|(_, what)| what.clone());
         let rank = if consequence_of.is_some() { Rank::Consequence } else { Rank::First };
@@ -97,10 +100,10 @@ impl Property for Survives {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let lives = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
-        // The cause is the set-up far more often than the system.
+        let started_nodes = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
+        // If the system never started, the cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
-        Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), lives)
+        Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), started_nodes)
             .or_doubt(doubt)
             .or_unknown(excused_silence(end))
     }
@@ -130,8 +133,8 @@ impl Failure {
     }
 }
 
-fn shape_of(misdeed: Misbehaviour) -> &'static str {
-    match misdeed {
+fn shape_of(misbehaviour: Misbehaviour) -> &'static str {
+    match misbehaviour {
         Misbehaviour::Silent => "silent",
         Misbehaviour::Flood => "flood",
         Misbehaviour::Breach => "breach",

@@ -4,13 +4,7 @@
 //! each node's own reports, so we find the mistake even if no second leader follows. Ongaro and Ousterhout 2014, figure
 //! 2 (persistent state); the lectures, "Leader election". A pre-vote is no vote.
 //!
-//! In a system with several replication groups, each group has terms of its own. A [`Moment`] is a line of the history,
-//! and a [`Proof`] explains a violation with a sentence and such lines.
-//!
-//! `reported` is called for each report of a node, then `finish` once. A `Tally` collects the violations. Its `add`
-//! takes the sender to file one under (if any), whether it is new or a consequence of another, a sort key, and a
-//! closure that builds it. The `Finding` also counts how often the property was *exercised*, that is, could have been
-//! violated.
+//! In a system with several replication groups, each group has terms of its own.
 
 use std::collections::BTreeMap;
 
@@ -22,17 +16,17 @@ use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
 
-/// Judges that terms rise.
+/// Checks that terms rise.
 struct RisingTerms {
     /// By node and group: its highest term, and the line that reported it.
     highest: BTreeMap<(Node, Option<String>), TermReport>,
-    tally: Tally<Fall>,
+    tally: Tally<TermDecrease>,
     /// How many reports were compared with an earlier one.
     reports: u64,
 }
 
 /// A node returned to a lower term.
-struct Fall {
+struct TermDecrease {
     node: Node,
     /// The node's highest term until then.
     from: TermReport,
@@ -68,18 +62,18 @@ impl Property for RisingTerms {
         self.reports += 1;
         if term < highest.term {
             let is_vote = matches!(report.what, ReportContent::Voted(..));
-            self.tally.add(None, Rank::First, at.index, || Fall { node, from: *highest, to: current, is_vote });
+            self.tally.add(None, Rank::First, at.index, || TermDecrease { node, from: *highest, to: current, is_vote });
         } else if term > highest.term {
             *highest = current;
         }
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        Finding::of_safety(self.tally.map(|fall| fall_proof(&fall, end)), self.reports)
+        Finding::of_safety(self.tally.map(|decrease| decrease_proof(&decrease, end)), self.reports)
     }
 }
 
-fn fall_proof(&Fall { node, from, to, is_vote }: &Fall, end: &Ending<'_>) -> Proof {
+fn decrease_proof(&TermDecrease { node, from, to, is_vote }: &TermDecrease, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     let shape = if is_vote { "vote-in-the-past" } else { "term-falls" };
     let does = if is_vote { "votes in" } else { "is in" };
@@ -100,7 +94,7 @@ fn fall_proof(&Fall { node, from, to, is_vote }: &Fall, end: &Ending<'_>) -> Pro
     }
 }
 
-/// Judges one vote per term.
+/// Checks one vote per term.
 struct OneVotePerTerm {
     /// By node, term and group: the first vote, and the line that reported it.
     votes: BTreeMap<(Node, u64, Option<String>), Vote>,
@@ -169,7 +163,7 @@ fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) 
     }
 }
 
-/// The line of a vote, as a step of a proof.
+/// A vote as an op of a witness.
 fn vote_point(voter: &str, term: u64, vote: Vote, fact: &str, end: &Ending<'_>) -> Point {
     let candidate = end.name(vote.candidate);
     Point::known(vote.at, voter, format!("votes for {candidate} in term {term}"), fact)

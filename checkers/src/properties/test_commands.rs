@@ -1,16 +1,11 @@
 //! Checks `tests-pass`: the system's own test commands, which temblor runs around its faults, must succeed.
 //!
-//! A test either *judges*, so that any failure is a violation, or is only *load*, which may fail under faults. No test
-//! may fail without a fault after it has passed. One that has never passed and fails before any fault shows a mistake
-//! in the set-up; `judge/findings.rs` reports that.
+//! A test is either a check, so that any failure is a violation, or only load, which may fail under faults. No test may
+//! fail without a fault after it has passed. One that has never passed and fails before any fault shows a mistake in
+//! the set-up; `judge/findings.rs` reports that.
 //!
-//! The *ledger* (the facts of the history) has already collected the violating [`Failure`]s among all [`Executions`].
-//! This file excuses timeouts on a busy machine, decides whether the tests met enough faults to earn an OK, and
-//! explains each failure. The *heal* is the moment at which all faults have ended. *Contacts* record when tests used
-//! which nodes.
-//!
-//! An *execution* is one run of a test command. The `Part` of a failure says whether it is about the `Whole` execution
-//! or one test `Case` in it. Moments such as `began` have a line number (`index`) and a `time` in ns.
+//! The ledger has already collected the violating [`Failure`]s among all [`Executions`]. This file excuses timeouts on
+//! a busy machine, decides whether the tests met enough faults to earn an OK, and explains each failure.
 
 use crate::ledger::contact::Met;
 use crate::ledger::executions::{Executions, Failure, Part};
@@ -38,7 +33,6 @@ impl Property for TestsPass {
         let (excused, failures): (Vec<_>, Vec<_>) =
             executions.failures.iter().partition(|failure| is_timeout_on_busy_machine(failure, end));
 
-        // Each failure is a violation of its own (`First`), filed under no sender (`None`) and sorted by its last line.
         let mut tally = Tally::keeping_all();
         for failure in &failures {
             tally.add(None, Rank::First, failure.ended.index, || proof(failure, end));
@@ -54,19 +48,20 @@ impl Property for TestsPass {
             .first()
             .map(|failure| format!("{} reached its limit while the host was busy", shortened(&failure.name)));
         // `doubt` is the harness's reason why an execution that neither passed nor failed leaves the verdict open.
-        let undecided = executions.doubt.clone().or(busy);
+        let why_no_verdict = executions.doubt.clone().or(busy);
         let faults = Vec::from_iter(end.ledger.faults.all());
-        let judged = count_judged_after_fault(executions, &faults);
-        // The finding reports `judged` as the number of times that the property could have failed.
-        let mut finding = Finding::of_safety(tally, judged).or_unknown(setup_mistake).or_unknown(undecided.clone());
-        // If the property is promised and the run reached the heal or has a judging test, an OK also needs evidence.
+        let completed_checks = count_checks_after_fault(executions, &faults);
+        // The finding reports `completed_checks` as the number of times that the property could have failed.
+        let mut finding =
+            Finding::of_safety(tally, completed_checks).or_unknown(setup_mistake).or_unknown(why_no_verdict.clone());
+        // If the property is promised and the run reached the heal or has a check, an OK also needs evidence.
         let needs_evidence =
             end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || executions.has_judge);
         if needs_evidence {
-            finding = finding.or_unknown(missing_evidence(executions, judged, &faults, end));
+            finding = finding.or_unknown(missing_evidence(executions, completed_checks, &faults, end));
         }
 
-        if let Some(why) = undecided {
+        if let Some(why) = why_no_verdict {
             return Finding { remark: Some(Remark::Undecided(why)), ..finding };
         }
         let overlaps_only_in_time = !executions.has_suite && best_overlap(executions, &faults) == Some(Met::InTime);
@@ -82,7 +77,8 @@ fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
         return false;
     }
 
-    // A test that outlasts the faults gets its whole limit from the heal, except in old histories without contacts.
+    // A test that outlasts the faults gets its whole limit from the heal, except in old histories that don't record
+    // when tests used which nodes.
     let mut since_ns = failure.began.time;
     if end.ledger.executions.contacts.are_recorded
         && let Some(healed) = end.ledger.service.healed
@@ -93,9 +89,9 @@ fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
     end.ledger.service.late_ns(since_ns, failure.ended.time) > 0
 }
 
-/// How many tests that judge ended after the first effective fault began. If no fault had an effect, the first of all
-/// is used, since the verdict reports that lack by itself.
-fn count_judged_after_fault(executions: &Executions, faults: &[&RecordedFault]) -> u64 {
+/// How many checks ended after the first effective fault began. If no fault had an effect, the first of all is used,
+/// since the verdict reports that lack by itself.
+fn count_checks_after_fault(executions: &Executions, faults: &[&RecordedFault]) -> u64 {
     let first_fault = faults.iter().min_by_key(|fault| (!fault.had_effect(), fault.began.index));
     let first_line = first_fault.map_or(0, |fault| fault.began.index);
     executions.judged.iter().filter(|ended| **ended > first_line).count() as u64
@@ -104,12 +100,12 @@ fn count_judged_after_fault(executions: &Executions, faults: &[&RecordedFault]) 
 /// Why the executions earn no OK, if they don't.
 fn missing_evidence(
     executions: &Executions,
-    judged: u64,
+    completed_checks: u64,
     faults: &[&RecordedFault],
     end: &Ending<'_>,
 ) -> Option<Unknown> {
     let has_only_tests = end.requests.asked == 0;
-    // Among the executions that never ended, only those that judge have a name here.
+    // Among the executions that never ended, only checks have a name here.
     if let Some(name) = executions.unended().find_map(|(_, name)| name) {
         return Some(format!("the test {} has not ended", shortened(name)).into());
     }
@@ -119,7 +115,7 @@ fn missing_evidence(
         return Some(why.into());
     }
 
-    // A suite that can only show crashes is untested, but not undecided.
+    // A suite that can only show crashes is untested, but still has a verdict.
     if executions.has_suite && !executions.has_judge {
         if executions.suite_ended == 0 && (executions.suite_begun > 0 || !faults.is_empty()) {
             return Some("no execution of the suite ended".to_owned().into());
@@ -127,14 +123,14 @@ fn missing_evidence(
         return if faults.is_empty() { None } else { faults_missed_tests(executions, faults) };
     }
 
-    // Some test must have judged the run, unless temblor's own requests did and the tests were only load. `undecided`
-    // describes the latest judging test without an outcome. That matters if no other ended, or if it had no second
-    // chance (`lacks_final`).
+    // Some check must have completed, unless temblor's own requests checked the run and the tests were only load.
+    // `executions.undecided` describes the latest check without an outcome. That matters if no other ended, or if it
+    // had no second chance (`lacks_final`).
     match &executions.undecided {
-        Some(which) if judged == 0 || executions.lacks_final => {
+        Some(which) if completed_checks == 0 || executions.lacks_final => {
             return Some(format!("a test that judges {which}").into());
         }
-        _ if judged == 0 && (has_only_tests || executions.has_judge) => {
+        _ if completed_checks == 0 && (has_only_tests || executions.has_judge) => {
             let when = if faults.is_empty() { "" } else { " after a fault had begun" };
             return Some(format!("no check ran to its end{when}").into());
         }
@@ -159,7 +155,7 @@ fn faults_missed_tests(executions: &Executions, faults: &[&RecordedFault]) -> Op
         return best_overlap(executions, faults).is_none().then(|| UnknownKind::FaultsMissedTests.because(why));
     }
 
-    // Without contacts, an overlap in time has to do.
+    // If the history doesn't record which nodes the tests used, an overlap in time has to do.
     for fault in faults.iter().filter(|fault| fault.had_effect()) {
         let ended = fault.ended.map_or(u64::MAX, |ended| ended.index);
         let mut spans =
@@ -176,7 +172,7 @@ fn best_overlap(executions: &Executions, faults: &[&RecordedFault]) -> Option<Me
     faults.iter().filter_map(|fault| executions.contacts.met(fault)).max()
 }
 
-/// What became of the executions that don't judge.
+/// A note on the outcomes of the executions that were only load.
 fn load_note(executions: &Executions) -> Option<String> {
     let [passed, failed, unknown] = executions.load;
     let assertion = executions
@@ -227,7 +223,7 @@ fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
 fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
     let mut points = Vec::new();
 
-    // A witness shows the faults between its first step and its last. If the test met none, begin earlier: at its last
+    // A witness shows the faults between its first op and its last. If the test met none, begin earlier: at its last
     // success, or else at the start of its node.
     if !is_under_fault(failure, end) {
         if let Some(passed) = failure.passed
@@ -258,17 +254,17 @@ fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
     points
 }
 
-/// Explains a failure with a sentence and the lines of the history (*points*) that show it.
+/// Builds the witness of a failure.
 fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let Failure { name, node, began, ended, part, .. } = failure;
     let test = shortened(name);
-    let place = end.name(*node);
+    let node_name = end.name(*node);
     let when = describe_timing(failure, end);
 
     let mut points = earlier_points(failure, end);
-    points.push(Point::known(*began, place, format!("starts {test}"), "it has to end with code 0"));
+    points.push(Point::known(*began, node_name, format!("starts {test}"), "it has to end with code 0"));
 
-    // The last point quotes the end of the test's output.
+    // The last op quotes the end of the test's output.
     let message = match part {
         Part::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
         _ => None,
@@ -282,7 +278,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         is_before_faults: !failure.is_disturbed && failure.lost.is_none(),
         ..Details::default()
     };
-    points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output).with_details(details));
+    points.push(Point::known(*ended, node_name, format!("{test} {}", failure.how()), output).with_details(details));
 
     // The shape tells kinds of failure apart. `Rest` stands for cases beyond those kept, and `End` for a kill or
     // timeout that the failed cases don't explain.
@@ -295,7 +291,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     };
     Proof {
         // `how()` is a text like "failed (code 1)", and `words()` appends the error message or signal, if any.
-        sentence: format!("{what} {} on {place} {when}{}", failure.how(), failure.words()),
+        sentence: format!("{what} {} on {node_name} {when}{}", failure.how(), failure.words()),
         points,
         // A test may have used any node.
         nodes: [*node].into_iter().chain(end.processes.iter().copied().filter(|other| other != node)).collect(),

@@ -1,22 +1,17 @@
 //! Total order, in the forms that the lectures and the literature distinguish.
 //!
-//! - *Total order*: two correct nodes that both deliver m and m' deliver them in the same order.
-//! - *Uniform total order*: any two nodes, faulty or not.
-//! - *One order*: a single sequence contains every node's deliveries in order. Three nodes can break this though every
+//! - Total order: two correct nodes that both deliver m and m' deliver them in the same order.
+//! - Uniform total order: any two nodes, faulty or not.
+//! - One order: a single sequence contains every node's deliveries in order. Three nodes can break this though every
 //!   two agree: m before m', m' before m'', and m'' before m.
-//! - *Gap-free order*: given two nodes, the deliveries of one are a prefix of the other's. Replicas need this.
+//! - Gap-free order: given two nodes, the deliveries of one are a prefix of the other's. Replicas need this.
 //!
 //! Hadzilacos and Toueg 1994 (total order, uniform and local); Défago, Schiper and Urbán 2004; the lectures, "Total
 //! order broadcast".
 //!
-//! [`crate::orders`] compares the delivery orders while the history is read; the *ledger* holds all other facts. These
-//! checkers run at the end. Each picks the conflicts that violate its form and turns them into [`Proof`]s: a sentence,
-//! and the lines of the history (*points*) that show it. A conflict that also violates a weaker form may be ranked as a
-//! *consequence* of that.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! [`crate::orders`] compares the delivery orders while the history is read. These checkers run at the end, and each
+//! reports the conflicts that violate its form. A conflict that also violates a weaker form may be ranked as a
+//! consequence of that violation.
 
 mod restarts;
 
@@ -51,20 +46,19 @@ pub fn gap_free_order() -> Box<dyn Property> {
     Box::new(GapFree)
 }
 
-/// Judges total order on pairs of nodes. The variant selects the nodes to compare.
+/// Checks total order on pairs of nodes. The variant selects the nodes to compare.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pairwise {
     Correct,
     All,
 }
 
-/// Judges whether one sequence fits all nodes.
+/// Checks whether one sequence fits all nodes.
 struct OneOrder;
 
-/// Judges whether the nodes' deliveries are prefixes of one another.
+/// Checks whether the nodes' deliveries are prefixes of one another.
 struct GapFree;
 
-// `Ending` has all that is known at the end of the history: the ledger, the orders, and the `last` line.
 impl Property for Pairwise {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
@@ -108,8 +102,8 @@ impl Property for OneOrder {
 impl Property for GapFree {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
-        // A *fork* is the first position at which nodes delivered different messages. Each side is a node, its message,
-        // and the line of that delivery, if known.
+        // Report the first position at which nodes delivered different messages. Each side is a node, its message, and
+        // the line of that delivery, if known.
         if let Some((position, sides)) = end.orders.fork()
             && let Some((first, others)) = sides.split_first()
         {
@@ -155,7 +149,7 @@ fn check_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
     finding.or_unknown(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
 }
 
-/// Proves that a message has different neighbours at two nodes. Each step is two consecutive deliveries of a node.
+/// Proves that a message has different neighbours at two nodes. Each [`Step`] is two consecutive deliveries of a node.
 fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
     let mut points = Vec::new();
     let mut messages = Vec::new();
@@ -163,7 +157,7 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
         if let Some(from) = step.from {
             points.push(delivery_point(from, step.node, "no line is missing after this one".to_owned(), end));
         }
-        points.push(delivery_point(step.to, step.node, format!("it comes {}", describe_place(step, end)), end));
+        points.push(delivery_point(step.to, step.node, format!("it comes {}", describe_position(step, end)), end));
 
         for id in step.from.into_iter().chain([step.to]) {
             let message = number(id, end);
@@ -174,7 +168,7 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
     }
 
     let [one, other] = steps.map(|step| {
-        format!("{} delivered {} {}", end.name(step.node), end.message(step.to), describe_place(&step, end))
+        format!("{} delivered {} {}", end.name(step.node), end.message(step.to), describe_position(&step, end))
     });
     Proof {
         sentence: format!("{one}, but {other}"),
@@ -187,8 +181,8 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
     }
 }
 
-/// Where `step.to` comes in its node's order, in words.
-fn describe_place(step: &Step, end: &Ending<'_>) -> String {
+/// Describes where `step.to` comes in its node's order.
+fn describe_position(step: &Step, end: &Ending<'_>) -> String {
     match step.from {
         Some(from) => format!("right after {}", end.message(from)),
         None => "first".to_owned(),
@@ -270,7 +264,7 @@ fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
     }
 }
 
-/// The point for the delivery on one side of a fork.
+/// The delivery on one side of a fork, as an op of a witness.
 fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> Point {
     match at {
         Some(at) => Point::delivery(at, end.name(node), number(id, end), fact),
@@ -278,7 +272,7 @@ fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> Point
     }
 }
 
-/// The point for a delivery whose line a second reading of the history has to find.
+/// A delivery as an op of a witness. A second pass over the history has to find its line.
 fn delivery_point(id: Id, node: Node, fact: String, end: &Ending<'_>) -> Point {
     Point::find(OpRef::DeliveryAt(number(id, end), node), fact)
 }

@@ -4,12 +4,7 @@
 //!
 //! A store took effect if it was acknowledged, or if a load returned its value. Each store has a value of its own.
 //!
-//! The checker runs at the end, on the loads and stores in the *ledger* (the facts of the history). Keys and values are
-//! interned as [`Id`]s. A request has two lines in the history: `asked`, its invocation, and `at`, its completion.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! The checker runs at the end, on the loads and stores in the ledger. Keys and values are interned as [`Id`]s.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +23,7 @@ struct Update<'a> {
     store: &'a Store,
     /// The load from which the stored value was computed.
     base: Load,
-    /// The line that proves its effect.
+    /// The line that proves that the store took effect.
     line: u64,
 }
 
@@ -111,14 +106,14 @@ fn lost_update_proof(first: Update<'_>, second: Update<'_>, end: &Ending<'_>) ->
     );
 
     // Show both loads and both effects, in the order of the history.
-    let mut steps = Vec::new();
+    let mut facts = Vec::new();
     for update in [first, second] {
         let value = text(update.store.value);
-        steps.push((update.base.line, format!("it computes {value} from {base}")));
-        steps.push((update.line, format!("{value} took effect")));
+        facts.push((update.base.line, format!("it computes {value} from {base}")));
+        facts.push((update.line, format!("{value} took effect")));
     }
-    steps.sort();
-    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    facts.sort();
+    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
 
     let mut nodes = vec![other.node, one.node];
     nodes.dedup();

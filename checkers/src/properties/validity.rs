@@ -5,16 +5,17 @@
 //! are best-effort broadcast.
 //!
 //! A message counts as broadcast if the node reported the broadcast or acknowledged the request. So there are two more
-//! kinds of violation. *Acknowledged, not taken*: a node that reports its broadcasts acknowledged a request but never
-//! reported the broadcast, whether or not it delivered the message. A node that crashed or is faulty is excused: its
-//! last reports may be lost. *Acknowledged for ever*: if the system's `ok` promises delivery, some correct node must
-//! have delivered the message, even if the sender crashed.
+//! kinds of violation:
+//! - A node that reports its broadcasts acknowledged a request but never reported the broadcast, whether or not it
+//!   delivered the message. A node that crashed or is faulty is excused: its last reports may be lost.
+//! - The system's `ok` promises delivery, but no correct node delivered an acknowledged message. This holds even if the
+//!   sender crashed.
 //!
-//! A *publisher* is a node that only sends, so some receiver has to deliver its messages. In a real system, as opposed
-//! to one of temblor's own algorithms, a sender that crashed owes only what it had acknowledged.
+//! If a node only sends, some receiver has to deliver its messages. In a real system, a sender that crashed owes only
+//! what it had acknowledged.
 //!
-//! The deliveries of correct nodes are complete only at the end, so this is liveness: judged at the `drained` line,
-//! which ends the wait for the healed system to settle. The *ledger* then holds all facts of the history.
+//! The deliveries of correct nodes are complete only at the end, so this is a liveness property, checked after the
+//! drain.
 //!
 //! Deliveries may come from log files that lack lines, so an [`Absence`] grades each missing delivery. The grades are
 //! ordered by how certain it is that the delivery never happened:
@@ -32,7 +33,7 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// Judges validity, entirely at the end.
+/// Checks validity, entirely at the end.
 struct Validity;
 
 /// A checker of validity.
@@ -42,25 +43,25 @@ pub fn validity() -> Box<dyn Property> {
 
 /// How validity was violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Breach {
+enum Violation {
     /// The message was broadcast, but its sender never delivered it.
     Undelivered,
     /// The request was acknowledged, but the message was never broadcast.
     NotBroadcast,
-    /// The request was acknowledged for ever, but no correct node delivered the message.
+    /// The acknowledgement promised delivery, but no correct node delivered the message.
     Forgotten,
-    /// The message of a publisher reached no receiver.
+    /// The message of a node that only sends reached no receiver.
     Unreceived,
 }
 
-impl Breach {
+impl Violation {
     /// The name of this kind of violation in a verdict.
     fn shape(self) -> &'static str {
         match self {
-            Breach::Undelivered => "undelivered",
-            Breach::NotBroadcast => "acknowledged-not-taken",
-            Breach::Forgotten => "forgotten",
-            Breach::Unreceived => "unreceived",
+            Violation::Undelivered => "undelivered",
+            Violation::NotBroadcast => "acknowledged-not-taken",
+            Violation::Forgotten => "forgotten",
+            Violation::Unreceived => "unreceived",
         }
     }
 }
@@ -86,13 +87,12 @@ impl Property for Validity {
 
         for (id, entry) in ledger.messages.iter().filter(|(id, _)| is_owed(*id, end)) {
             let sender = entry.sender;
-            match find_breach(id, &receivers, end) {
-                // An open message may never have left: its sender crashed without acknowledging it.
+            match find_violation(id, &receivers, end) {
+                // The message may never have left: its sender crashed without acknowledging it.
                 Some(_) if ledger.is_open(id) => absences.add(Absence::SenderCrashed),
-                Some((breach, Absence::Proven)) => {
+                Some((violation, Absence::Proven)) => {
                     exercised += 1;
-                    // The tally keeps the earliest messages of each sender. `First`: no other violation caused this.
-                    tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, breach));
+                    tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, violation));
                 }
                 Some((_, absence)) => absences.add(absence),
                 // Losing this message would have been excused, so its delivery does not test the property.
@@ -109,7 +109,7 @@ impl Property for Validity {
             }
         }
 
-        let tally = tally.map(|(id, sender, breach)| breach_proof(id, sender, breach, end));
+        let tally = tally.map(|(id, sender, violation)| violation_proof(id, sender, violation, end));
         end.finding_of_deliveries(tally, exercised, &absences).noting([ledger.logs.sends.failures()])
     }
 }
@@ -123,7 +123,7 @@ impl Receivers {
         Self { correct: end.correct_receivers(), all, must_agree }
     }
 
-    /// How sure it is that none of these nodes delivered a message; `None` if one did, in any of its incarnations.
+    /// How certain it is that none of these nodes delivered a message; `None` if one did, in any of its incarnations.
     fn absence(&self, nodes: &[Node], id: Id, end: &Ending<'_>) -> Option<Absence> {
         if nodes.iter().any(|node| end.ledger.has_received(*node, id)) {
             return None;
@@ -150,7 +150,7 @@ impl Receivers {
     }
 }
 
-/// Whether a message was acknowledged for ever, or broadcast by a correct node.
+/// Whether a message's acknowledgement promised its delivery, or a correct node broadcast it.
 fn is_owed(id: Id, end: &Ending<'_>) -> bool {
     let entry = end.ledger.messages.get(id);
     if end.ledger.is_forgotten(id, u64::MAX) {
@@ -166,24 +166,24 @@ fn is_owed(id: Id, end: &Ending<'_>) -> bool {
 }
 
 /// Finds the broadcast or delivery that a message lacks, if any, and how certain its absence is.
-fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breach, Absence)> {
+fn find_violation(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Violation, Absence)> {
     let ledger = end.ledger;
     let entry = ledger.messages.get(id);
     let sender = entry.sender;
 
-    // The sender is a publisher, or the probe command that ran on its node.
+    // The sender only sends, or is the probe command that ran on its node.
     if !ledger.is_receiver(sender) || ledger.logs.sends.is_probe(id) {
         if receivers.correct.is_empty() {
             return None;
         }
         // A worker may take a message and then crash. Nobody else gets that message.
         let nodes = if receivers.must_agree { &receivers.correct } else { &receivers.all };
-        return Some((Breach::Unreceived, receivers.absence(nodes, id, end)?));
+        return Some((Violation::Unreceived, receivers.absence(nodes, id, end)?));
     }
 
-    // A faulty sender's message is owed only because it was acknowledged for ever.
+    // A faulty sender's message is owed only because its acknowledgement promised delivery.
     if ledger.faulty(sender) {
-        return Some((Breach::Forgotten, receivers.absence(&receivers.correct, id, end)?));
+        return Some((Violation::Forgotten, receivers.absence(&receivers.correct, id, end)?));
     }
 
     // A missing report of the broadcast counts only if the node never crashed, and no kill has cut lines off its log.
@@ -194,7 +194,7 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
         && state.crashes == 0
         && !ledger.logs.has_cut(sender)
     {
-        return Some((Breach::NotBroadcast, ledger.absence(sender, id)));
+        return Some((Violation::NotBroadcast, ledger.absence(sender, id)));
     }
 
     // The normal case: some incarnation of the sender delivered the message.
@@ -203,13 +203,13 @@ fn find_breach(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Breac
     }
 
     // Where the sender's log is inconclusive, the other logs may still prove that the message was lost.
-    let own = ledger.absence(sender, id);
-    let at_receivers = receivers.absence(&receivers.correct, id, end).unwrap_or(own);
-    Some((Breach::Undelivered, own.max(at_receivers)))
+    let at_sender = ledger.absence(sender, id);
+    let at_receivers = receivers.absence(&receivers.correct, id, end).unwrap_or(at_sender);
+    Some((Violation::Undelivered, at_sender.max(at_receivers)))
 }
 
-/// Explains a violation with a sentence and the lines of the history that show it.
-fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
+/// Builds the witness of a violation.
+fn violation_proof(id: Id, sender: Node, violation: Violation, end: &Ending<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
     let name = end.distinct_name(sender);
     let message = end.message(id);
@@ -218,24 +218,24 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
     let sends = &end.ledger.logs.sends;
     let is_reported = entry.is(MessageFlag::Broadcast) || sends.last_attempt(id).is_some();
 
-    let (sentence, fact) = match breach {
-        Breach::Undelivered if is_reported => {
+    let (sentence, fact) = match violation {
+        Violation::Undelivered if is_reported => {
             let sentence = format!("{name} broadcast {message} but never delivered it{except}");
             (sentence, format!("{name} must deliver its own message"))
         }
-        Breach::Undelivered => {
+        Violation::Undelivered => {
             let sentence = format!("{name} acknowledged {message} but never delivered it{except}");
             (sentence, format!("{name} must deliver the message that it acknowledged"))
         }
-        Breach::NotBroadcast => {
+        Violation::NotBroadcast => {
             let sentence = format!("{name} acknowledged {message} but never broadcast it");
             (sentence, format!("{name} reports its broadcasts, but not this one"))
         }
-        Breach::Forgotten => {
+        Violation::Forgotten => {
             let sentence = format!("{message} was acknowledged as delivered, but no correct node delivered it");
             (sentence, "an acknowledged message must never be lost".to_owned())
         }
-        Breach::Unreceived => {
+        Violation::Unreceived => {
             let verb = if is_reported { "broadcast" } else { "acknowledged" };
             let sentence = format!("{name} {verb} {message}, but no correct receiver delivered it");
             (sentence, "some receiver must deliver it".to_owned())
@@ -243,7 +243,7 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
     };
 
     // Show where the obligation arose, then the end of the history, where it is still unmet.
-    let is_owed_by_broadcast = is_reported && matches!(breach, Breach::Undelivered | Breach::Unreceived);
+    let is_owed_by_broadcast = is_reported && matches!(violation, Violation::Undelivered | Violation::Unreceived);
     let mut points = if let Some(acknowledgement) = sends.acknowledgement(id) {
         vec![
             Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
@@ -257,15 +257,15 @@ fn breach_proof(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof
             Point::find(OpRef::Acknowledgement(entry.number), fact),
         ]
     };
-    let missing_step = if breach == Breach::NotBroadcast { "broadcast" } else { "delivered" };
-    points.push(end.last_point(format!("{message} was never {missing_step}")));
+    let missing_event = if violation == Violation::NotBroadcast { "broadcast" } else { "delivered" };
+    points.push(end.last_point(format!("{message} was never {missing_event}")));
 
     Proof {
         sentence,
         points,
         nodes: vec![sender],
         messages: vec![entry.number],
-        shape: breach.shape(),
+        shape: violation.shape(),
         consequence_of: None,
     }
 }

@@ -1,18 +1,13 @@
 //! Checks that the acknowledgements, watches and listings of an etcd-like store all describe one history.
 //!
-//! An [`Effect`] is a key and its new value (`None` for a delete). A [`Change`] is an effect at a revision, and its
-//! [`Sighting`] is the first reply that showed it. A [`Listing`] is a read of all keys at a revision. The *ledger* has
-//! collected these from the history, with the changes sorted by revision. The rules:
+//! The ledger has collected each [`Change`] that any reply showed, sorted by revision, and each [`Listing`] of all
+//! keys. The rules:
 //!
 //! - Each change was requested, not refused, and has one revision.
 //! - One revision of a key has one change.
 //! - A revision is higher than all that were acknowledged before its request; that of a listing is at least as high.
 //! - A listing has the latest known change of each key, unless a request with an unknown outcome explains the
 //!   difference.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +23,9 @@ use crate::unknown::Unknown;
 
 /// A change, and the reply that first showed it.
 #[derive(Clone, Copy)]
-struct Known<'a> {
+struct ObservedChange<'a> {
     change: &'a Change,
-    sighting: &'a Sighting,
+    observation: &'a Sighting,
 }
 
 struct Consistent;
@@ -44,10 +39,10 @@ impl Property for Consistent {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let watches = &end.ledger.watches;
         let mut tally = Tally::new();
-        let mut by_key: BTreeMap<Id, Vec<Known<'_>>> = BTreeMap::new();
-        for known in known_changes(end) {
-            let (key, _) = known.change.effect;
-            by_key.entry(key).or_default().push(known);
+        let mut by_key: BTreeMap<Id, Vec<ObservedChange<'_>>> = BTreeMap::new();
+        for observed in observed_changes(end) {
+            let (key, _) = observed.change.effect;
+            by_key.entry(key).or_default().push(observed);
         }
 
         for changes in by_key.values() {
@@ -70,24 +65,24 @@ impl Property for Consistent {
 }
 
 /// All changes that any reply has shown, in the order of their revisions.
-fn known_changes<'a>(end: &Ending<'a>) -> impl Iterator<Item = Known<'a>> {
-    end.ledger.watches.changes.known.iter().map(|(change, sighting)| Known { change, sighting })
+fn observed_changes<'a>(end: &Ending<'a>) -> impl Iterator<Item = ObservedChange<'a>> {
+    end.ledger.watches.changes.known.iter().map(|(change, observation)| ObservedChange { change, observation })
 }
 
 /// Reports each revision that occurs more than once among the changes of one key.
-fn check_one_change_per_revision(changes: &[Known<'_>], tally: &mut Tally<Proof>, end: &Ending<'_>) {
+fn check_one_change_per_revision(changes: &[ObservedChange<'_>], tally: &mut Tally<Proof>, end: &Ending<'_>) {
     for same in changes.chunk_by(|one, other| one.change.revision == other.change.revision) {
         let [one, other, ..] = *same else { continue };
         let (first, second) =
-            if one.sighting.at.index <= other.sighting.at.index { (one, other) } else { (other, one) };
-        tally.add(None, Rank::First, second.sighting.at.index, || conflict_proof(first, second, end));
+            if one.observation.at.index <= other.observation.at.index { (one, other) } else { (other, one) };
+        tally.add(None, Rank::First, second.observation.at.index, || conflict_proof(first, second, end));
     }
 }
 
 /// Reports the first key of a listing that neither its latest change nor an `unmatched` request explains.
 fn check_listing(
     listing: &Listing,
-    by_key: &BTreeMap<Id, Vec<Known<'_>>>,
+    by_key: &BTreeMap<Id, Vec<ObservedChange<'_>>>,
     unmatched: &BTreeMap<Effect, u64>,
     tally: &mut Tally<Proof>,
     end: &Ending<'_>,
@@ -97,7 +92,7 @@ fn check_listing(
         let value = listing.entries.get(key).copied();
         let listed = (*key, value);
         let changes = by_key.get(key).map_or(&[][..], Vec::as_slice);
-        let before = &changes[..changes.partition_point(|known| known.change.revision <= listing.revision)];
+        let before = &changes[..changes.partition_point(|observed| observed.change.revision <= listing.revision)];
         let latest = before.last().copied();
 
         let fits_latest = match latest {
@@ -105,8 +100,8 @@ fn check_listing(
             Some(latest) => before
                 .iter()
                 .rev()
-                .take_while(|known| known.change.revision == latest.change.revision)
-                .any(|known| known.change.effect == listed),
+                .take_while(|observed| observed.change.revision == latest.change.revision)
+                .any(|observed| observed.change.effect == listed),
             None => value.is_none(),
         };
         let is_explained = fits_latest || unmatched.get(&listed).is_some_and(|asked| *asked < listing.line);
@@ -122,59 +117,62 @@ fn check_listing(
 fn match_requests(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeMap<Effect, u64> {
     let changes = &end.ledger.watches.changes;
     // By effect: the lines of the requests with an unknown outcome (`undecided`), in rising order.
-    let mut left: BTreeMap<Effect, Vec<u64>> =
+    let mut unmatched: BTreeMap<Effect, Vec<u64>> =
         changes.attempts.iter().map(|(effect, attempts)| (*effect, attempts.undecided.clone())).collect();
-    let mut unacknowledged = Vec::from_iter(known_changes(end).filter(|known| known.sighting.acknowledged.is_none()));
-    unacknowledged.sort_by_key(|known| known.sighting.at.index);
+    let mut unacknowledged =
+        Vec::from_iter(observed_changes(end).filter(|observed| observed.observation.acknowledged.is_none()));
+    unacknowledged.sort_by_key(|observed| observed.observation.at.index);
 
-    for known in unacknowledged {
-        let asked = left.entry(known.change.effect).or_default();
-        let line = known.sighting.at.index;
+    for observed in unacknowledged {
+        let asked = unmatched.entry(observed.change.effect).or_default();
+        let line = observed.observation.at.index;
         // The latest request that fits leaves the most for listings to explain.
         match asked.partition_point(|asked| *asked < line).checked_sub(1) {
             Some(at) => {
                 asked.remove(at);
             }
-            None => tally.add(None, Rank::First, line, || unrequested_proof(known, end)),
+            None => tally.add(None, Rank::First, line, || unrequested_proof(observed, end)),
         }
     }
 
-    left.into_iter().filter_map(|(effect, asked)| Some((effect, *asked.first()?))).collect()
+    unmatched.into_iter().filter_map(|(effect, asked)| Some((effect, *asked.first()?))).collect()
 }
 
 /// Explains a change for which no request is left: its request was refused, was applied twice, or never existed.
-fn unrequested_proof(Known { change, sighting }: Known<'_>, end: &Ending<'_>) -> Proof {
+fn unrequested_proof(ObservedChange { change, observation }: ObservedChange<'_>, end: &Ending<'_>) -> Proof {
     let watches = &end.ledger.watches;
-    let name = end.name(sighting.node);
+    let name = end.name(observation.node);
     let what = watches.text(change.effect);
     let got = format!("a watcher on {name} got revision {} ({what})", change.revision);
 
     // Only a put has a value of its own that tells which request is meant.
     let is_put = change.effect.1.is_some();
-    let twin = known_changes(end).find(|other| other.change.effect == change.effect && other.change != change);
+    let same_effect =
+        observed_changes(end).find(|other| other.change.effect == change.effect && other.change != change);
     let refused = watches.changes.attempts.get(&change.effect).and_then(|attempts| attempts.refused);
     let (why, cause, shape) = if is_put && let Some(line) = refused {
         let refusal = Point::find(OpRef::Line(line), "a refused change must not take effect");
         ("that request was refused".to_owned(), Some(refusal), "refused")
-    } else if is_put && let Some(twin) = twin {
-        let point = change_point(twin.change, twin.sighting, end);
-        (format!("that request has revision {}", twin.change.revision), Some(point), "applied-twice")
+    } else if is_put && let Some(same_effect) = same_effect {
+        let point = change_point(same_effect.change, same_effect.observation, end);
+        (format!("that request has revision {}", same_effect.change.revision), Some(point), "applied-twice")
     } else {
         ("no request can have caused it".to_owned(), None, "invented")
     };
 
-    let points = cause.into_iter().chain([change_point(change, sighting, end)]).collect();
-    proof(format!("{got}, though {why}"), points, sighting.node, shape)
+    let points = cause.into_iter().chain([change_point(change, observation, end)]).collect();
+    proof(format!("{got}, though {why}"), points, observation.node, shape)
 }
 
 /// Explains that one revision of a key has two changes.
-fn conflict_proof(first: Known<'_>, second: Known<'_>, end: &Ending<'_>) -> Proof {
-    let [one, other] = [first, second]
-        .map(|known| format!("{} on {}", end.ledger.watches.text(known.change.effect), end.name(known.sighting.node)));
+fn conflict_proof(first: ObservedChange<'_>, second: ObservedChange<'_>, end: &Ending<'_>) -> Proof {
+    let [one, other] = [first, second].map(|observed| {
+        format!("{} on {}", end.ledger.watches.text(observed.change.effect), end.name(observed.observation.node))
+    });
     let sentence = format!("revision {} is {one}, but {other}", first.change.revision);
     let points =
-        vec![change_point(first.change, first.sighting, end), change_point(second.change, second.sighting, end)];
-    proof(sentence, points, second.sighting.node, "two-changes")
+        vec![change_point(first.change, first.observation, end), change_point(second.change, second.observation, end)];
+    proof(sentence, points, second.observation.node, "two-changes")
 }
 
 /// Explains a reply whose revision is too low for what had been acknowledged before its request.
@@ -191,18 +189,23 @@ fn low_revision_proof(low: &LowRevision, end: &Ending<'_>) -> Proof {
 }
 
 /// Explains that a listing differs from the latest change of a key.
-fn wrong_listing_proof(listing: &Listing, listed: Effect, latest: Option<Known<'_>>, end: &Ending<'_>) -> Proof {
+fn wrong_listing_proof(
+    listing: &Listing,
+    listed: Effect,
+    latest: Option<ObservedChange<'_>>,
+    end: &Ending<'_>,
+) -> Proof {
     let watches = &end.ledger.watches;
     let what = match listed {
         (key, None) => format!("no key {}", watches.values.text(key)),
         _ => watches.text(listed),
     };
-    let why = latest.map_or("no request can have caused that".to_owned(), |Known { change, .. }| {
+    let why = latest.map_or("no request can have caused that".to_owned(), |ObservedChange { change, .. }| {
         format!("its last change was revision {} ({})", change.revision, watches.text(change.effect))
     });
     let sentence = format!("{} listed {what} at revision {}, though {why}", end.name(listing.node), listing.revision);
 
-    let cause = latest.map(|Known { change, sighting }| change_point(change, sighting, end));
+    let cause = latest.map(|ObservedChange { change, observation }| change_point(change, observation, end));
     let points = cause.into_iter().chain([Point::find(OpRef::Line(listing.line), format!("it has {what}"))]).collect();
     proof(sentence, points, listing.node, "wrong-listing")
 }

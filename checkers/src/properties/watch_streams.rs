@@ -5,13 +5,8 @@
 //! - Completeness: a watcher skips no change that was acknowledged, or that any watcher got. In the end, watchers on
 //!   correct nodes have all of them. A watcher that is told "compacted" goes on from a later revision, which is no gap.
 //!
-//! Both are judged at the end, from the *ledger* (the facts of the history). A [`Change`] is a put or delete of a key
-//! at a revision, and its [`Sighting`] is the first reply that showed it. A [`Batch`] is one reply to a watcher, which
-//! wanted the changes from revision `from` on. The *heal* is the moment at which all faults have ended.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! Both are checked at the end, from the ledger. A [`Batch`] is one reply to a watcher, which wanted the changes from
+//! revision `from` on.
 
 use std::collections::BTreeSet;
 
@@ -23,21 +18,21 @@ use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
 
-struct Order;
+struct WatchOrder;
 
-struct Complete;
+struct WatchComplete;
 
 /// A checker of `watch-order`.
 pub fn order() -> Box<dyn Property> {
-    Box::new(Order)
+    Box::new(WatchOrder)
 }
 
 /// A checker of `watch-complete`.
 pub fn complete() -> Box<dyn Property> {
-    Box::new(Complete)
+    Box::new(WatchComplete)
 }
 
-impl Property for Order {
+impl Property for WatchOrder {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         let mut reported_watchers = BTreeSet::new();
@@ -52,7 +47,7 @@ impl Property for Order {
     }
 }
 
-impl Property for Complete {
+impl Property for WatchComplete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let watches = &end.ledger.watches;
         let mut tally = Tally::new();
@@ -119,10 +114,10 @@ pub(super) fn count_delivered(end: &Ending<'_>) -> u64 {
     end.ledger.watches.batches.iter().map(|batch| batch.changes.len() as u64).sum()
 }
 
-/// The reply that proves a change, as a step.
-pub(super) fn change_point(change: &Change, sighting: &Sighting, end: &Ending<'_>) -> Point {
+/// The reply that proves a change, as an op of a witness.
+pub(super) fn change_point(change: &Change, observation: &Sighting, end: &Ending<'_>) -> Point {
     let fact = format!("revision {} is {}", change.revision, end.ledger.watches.text(change.effect));
-    Point::find(OpRef::Line(sighting.acknowledged.unwrap_or(sighting.at.index)), fact)
+    Point::find(OpRef::Line(observation.acknowledged.unwrap_or(observation.at.index)), fact)
 }
 
 /// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the
@@ -143,14 +138,14 @@ fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a S
         .watches
         .changes
         .since(wanted_revision)
-        .find(|(_, sighting)| sighting.at.time.max(ready_ns) < latest_start_ns)
+        .find(|(_, observation)| observation.at.time.max(ready_ns) < latest_start_ns)
 }
 
 /// A correct node whose watchers have not shown that it has all changes from before the heal.
 fn unproven_node(end: &Ending<'_>) -> Option<String> {
     let watches = &end.ledger.watches;
     let healed = end.ledger.service.healed?;
-    let (last, _) = watches.changes.known.iter().rfind(|(_, sighting)| sighting.at.index < healed.index)?;
+    let (last, _) = watches.changes.known.iter().rfind(|(_, observation)| observation.at.index < healed.index)?;
 
     // `positions` has the line and node of each reply to a watcher, and the revision that the watcher wants next.
     let complete = watches.positions.iter().filter(|(line, _, next)| *line > healed.index && *next > last.revision);
@@ -177,7 +172,7 @@ fn out_of_order_proof(batch: &Batch, before: Option<u64>, revision: u64, end: &E
 }
 
 /// Explains that a batch skipped a change, and `more` after it.
-fn skip_proof(batch: &Batch, (change, sighting): (&Change, &Sighting), more: usize, end: &Ending<'_>) -> Proof {
+fn skip_proof(batch: &Batch, (change, observation): (&Change, &Sighting), more: usize, end: &Ending<'_>) -> Proof {
     let name = end.name(batch.node);
     let revision = change.revision;
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
@@ -185,19 +180,19 @@ fn skip_proof(batch: &Batch, (change, sighting): (&Change, &Sighting), more: usi
     let sentence = format!("watcher {} on {name} skipped revision {revision} ({what}){more}", batch.watcher);
 
     let gap = Point::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
-    let points = vec![change_point(change, sighting, end), position_point(batch), gap];
+    let points = vec![change_point(change, observation, end), position_point(batch), gap];
     Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape: "gap", consequence_of: None }
 }
 
 /// Explains that a watcher's stream stayed empty, though a change was overdue.
-fn stuck_proof(number: u64, watcher: &Watcher, (change, sighting): (&Change, &Sighting), end: &Ending<'_>) -> Proof {
+fn stuck_proof(number: u64, watcher: &Watcher, (change, observation): (&Change, &Sighting), end: &Ending<'_>) -> Proof {
     let name = end.name(watcher.node);
     let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {number} on {name} never got revision {} ({what})", change.revision);
 
     let quiet_s = watcher.replied.time.saturating_sub(watcher.quiet_ns) as f64 / 1e9;
     let points = vec![
-        change_point(change, sighting, end),
+        change_point(change, observation, end),
         Point::find(
             OpRef::Line(watcher.replied.index),
             format!("its stream has been open and empty for {quiet_s:.1} s"),

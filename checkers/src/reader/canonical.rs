@@ -1,8 +1,8 @@
 //! The fast path: lines exactly as the recorder writes them.
 //!
-//! It reads the most frequent ops (a client's request and its completion, a node's `broadcast`, `deliver` and `start`) by
-//! comparing bytes. It does not allocate or search for the end of the line, and reads numbers eight digits at a time. `None`
-//! only means "not in this form"; then the tolerant path decides.
+//! It reads the most frequent ops (a client's request and its completion, a node's `broadcast`, `deliver` and `start`)
+//! by comparing bytes. It does not allocate or search for the end of the line, and reads numbers eight digits at a
+//! time. `None` only means "not in this form"; then the tolerant path decides.
 
 pub(super) mod transactions;
 
@@ -16,108 +16,108 @@ use crate::op::{Event, Kind, MAX_MESSAGE, NULL, Op, Process, error_code};
 /// LF.
 #[inline(always)]
 pub(super) fn read(bytes: &[u8], names: &NameTable) -> Option<(Op, usize)> {
-    let mut at = Cursor { rest: bytes };
-    let (index, time) = at.beginning()?;
+    let mut cursor = Cursor { rest: bytes };
+    let (index, time) = cursor.index_and_time()?;
     let (process, kind, event) =
-        if *at.rest.first()? == b'"' { node(&mut at, names)? } else { client(&mut at, names)? };
-    at.literal(b"}\n")?;
-    Some((Op { index, time, process, kind, event }, bytes.len() - at.rest.len()))
+        if *cursor.rest.first()? == b'"' { node(&mut cursor, names)? } else { client(&mut cursor, names)? };
+    cursor.literal(b"}\n")?;
+    Some((Op { index, time, process, kind, event }, bytes.len() - cursor.rest.len()))
 }
 
-/// The same for a whole line with a broadcast or a delivery whose id is a string, as those from logs are.
-pub(super) fn read_named(line: &[u8], context: &mut Context) -> Option<Op> {
-    let mut at = Cursor { rest: line };
-    let (index, time) = at.beginning()?;
-    let node = context.table.find(at.text()?)?;
-    at.literal(b",\"type\":\"info\",\"f\":\"")?;
-    let is_delivery = at.literal(b"deliver\",\"value\":").is_some();
+/// Reads a whole line with a broadcast or a delivery whose id is a string, as those from logs are.
+pub(super) fn read_with_string_id(line: &[u8], context: &mut Context) -> Option<Op> {
+    let mut cursor = Cursor { rest: line };
+    let (index, time) = cursor.index_and_time()?;
+    let node = context.table.find(cursor.text()?)?;
+    cursor.literal(b",\"type\":\"info\",\"f\":\"")?;
+    let is_delivery = cursor.literal(b"deliver\",\"value\":").is_some();
     if !is_delivery {
-        at.literal(b"broadcast\",\"value\":")?;
+        cursor.literal(b"broadcast\",\"value\":")?;
     }
-    let id = at.text()?;
-    at.literal(b"}\n")?;
+    let id = cursor.text()?;
+    cursor.literal(b"}\n")?;
     let message = context.ids.number_of(id, &mut context.names);
     let event = if is_delivery { Event::Deliver { message, pos: None } } else { Event::Broadcast(message) };
     Some(Op { index, time, process: Process::Node(node), kind: Kind::Info, event })
 }
 
 #[inline(always)]
-fn node(at: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
-    let node = names.find_packed(at.name()?)?;
-    at.literal(b",\"type\":\"info\",\"f\":\"")?;
-    let event = if at.literal(b"deliver\",\"value\":").is_some() {
-        deliver(at)?
-    } else if at.literal(b"broadcast\",\"value\":").is_some() {
-        Event::Broadcast(at.message()?)
+fn node(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
+    let node = names.find_packed(cursor.name()?)?;
+    cursor.literal(b",\"type\":\"info\",\"f\":\"")?;
+    let event = if cursor.literal(b"deliver\",\"value\":").is_some() {
+        deliver(cursor)?
+    } else if cursor.literal(b"broadcast\",\"value\":").is_some() {
+        Event::Broadcast(cursor.message()?)
     } else {
-        at.literal(b"start\",\"value\":{\"incarnation\":")?;
-        let incarnation = u32::try_from(at.number()?).ok()?;
-        at.literal(b"}")?;
+        cursor.literal(b"start\",\"value\":{\"incarnation\":")?;
+        let incarnation = u32::try_from(cursor.number()?).ok()?;
+        cursor.literal(b"}")?;
         Event::Start { incarnation }
     };
     Some((Process::Node(node), Kind::Info, event))
 }
 
 #[inline(always)]
-fn deliver(at: &mut Cursor<'_>) -> Option<Event> {
-    if at.literal(b"{\"message\":").is_none() {
-        return Some(Event::Deliver { message: at.message()?, pos: None });
+fn deliver(cursor: &mut Cursor<'_>) -> Option<Event> {
+    if cursor.literal(b"{\"message\":").is_none() {
+        return Some(Event::Deliver { message: cursor.message()?, pos: None });
     }
-    let message = at.message()?;
-    at.literal(b",\"pos\":")?;
-    let pos = NonZeroU32::new(u32::try_from(at.number()?).ok()?)?;
-    at.literal(b"}")?;
+    let message = cursor.message()?;
+    cursor.literal(b",\"pos\":")?;
+    let pos = NonZeroU32::new(u32::try_from(cursor.number()?).ok()?)?;
+    cursor.literal(b"}")?;
     Some(Event::Deliver { message, pos: Some(pos) })
 }
 
 #[inline(always)]
-fn client(at: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
-    let client = u32::try_from(at.number()?).ok()?;
-    at.literal(b",\"type\":\"")?;
-    let kind = at.kind()?;
-    at.literal(b"\",\"f\":")?;
-    let event = if at.literal(b"\"broadcast\",\"value\":{\"node\":").is_some() {
-        let node = names.find_packed(at.name()?)?;
-        at.literal(b",\"message\":")?;
-        Event::Request { node, message: at.message()? }
+fn client(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<(Process, Kind, Event)> {
+    let client = u32::try_from(cursor.number()?).ok()?;
+    cursor.literal(b",\"type\":\"")?;
+    let kind = cursor.kind()?;
+    cursor.literal(b"\",\"f\":")?;
+    let event = if cursor.literal(b"\"broadcast\",\"value\":{\"node\":").is_some() {
+        let node = names.find_packed(cursor.name()?)?;
+        cursor.literal(b",\"message\":")?;
+        Event::Request { node, message: cursor.message()? }
     } else {
-        register(at, names)?
+        register(cursor, names)?
     };
-    at.literal(b"}")?;
-    let code = if at.literal(b",\"error\":[").is_some() { Some(at.error()?) } else { None };
+    cursor.literal(b"}")?;
+    let code = if cursor.literal(b",\"error\":[").is_some() { Some(cursor.error()?) } else { None };
     let event = if kind == Kind::Fail { event.refused(code) } else { event };
     Some((Process::Client(client), kind, event))
 }
 
 /// An operation on a register, up to the last key of its value.
 #[inline(always)]
-fn register(at: &mut Cursor<'_>, names: &NameTable) -> Option<Event> {
-    let f = at.name()?;
-    at.literal(b",\"value\":{\"node\":")?;
-    let node = names.find_packed(at.name()?)?;
-    at.literal(b",\"key\":")?;
-    let key = u32::try_from(at.number()?).ok()?;
+fn register(cursor: &mut Cursor<'_>, names: &NameTable) -> Option<Event> {
+    let f = cursor.name()?;
+    cursor.literal(b",\"value\":{\"node\":")?;
+    let node = names.find_packed(cursor.name()?)?;
+    cursor.literal(b",\"key\":")?;
+    let key = u32::try_from(cursor.number()?).ok()?;
     match &f.to_le_bytes() {
         b"read\"\0\0\0" => {
-            let value = if at.literal(b",\"value\":").is_some() { at.value()? } else { NULL };
+            let value = if cursor.literal(b",\"value\":").is_some() { cursor.value()? } else { NULL };
             Some(Event::Read { node, key, value })
         }
         b"write\"\0\0" => {
-            at.literal(b",\"value\":")?;
-            Some(Event::Write { node, key, value: at.value()? })
+            cursor.literal(b",\"value\":")?;
+            Some(Event::Write { node, key, value: cursor.value()? })
         }
         b"cas\"\0\0\0\0" => {
-            at.literal(b",\"from\":")?;
-            let from = at.value()?;
-            at.literal(b",\"to\":")?;
-            Some(Event::Cas { node, key, from, to: at.value()? })
+            cursor.literal(b",\"from\":")?;
+            let from = cursor.value()?;
+            cursor.literal(b",\"to\":")?;
+            Some(Event::Cas { node, key, from, to: cursor.value()? })
         }
         _ => None,
     }
 }
 
-/// The rest of the input. All methods are inlined into one function, so that the cursor stays in CPU registers; this saves a
-/// fifth of the time.
+/// The rest of the input. All methods are inlined into one function, so that the cursor stays in CPU registers; this
+/// saves a fifth of the time.
 struct Cursor<'a> {
     rest: &'a [u8],
 }
@@ -125,7 +125,7 @@ struct Cursor<'a> {
 impl<'a> Cursor<'a> {
     /// The index and the time of a line. Its process comes next.
     #[inline(always)]
-    fn beginning(&mut self) -> Option<(u64, u64)> {
+    fn index_and_time(&mut self) -> Option<(u64, u64)> {
         self.literal(b"{\"index\":")?;
         let index = self.number()?;
         self.literal(b",\"time\":")?;
@@ -153,7 +153,8 @@ impl<'a> Cursor<'a> {
     #[inline(always)]
     fn number(&mut self) -> Option<u64> {
         let zero = self.rest.first() == Some(&b'0');
-        let (mut number, mut length) = (0_u64, 0);
+        let mut number = 0_u64;
+        let mut length = 0;
         loop {
             let (part, digits) = digits(self.eight(length));
             length += digits;
@@ -161,7 +162,7 @@ impl<'a> Cursor<'a> {
             if length == 0 || length > 19 || zero && length > 1 {
                 return None;
             }
-            number = number * TEN_TO_THE[digits] + part;
+            number = number * POWERS_OF_TEN[digits] + part;
             if digits < 8 {
                 self.rest = &self.rest[length..];
                 return Some(number);
@@ -180,8 +181,8 @@ impl<'a> Cursor<'a> {
         if self.literal(b"null").is_some() { Some(NULL) } else { self.message() }
     }
 
-    /// A string of at most eight bytes, packed as in [`NameTable`]. We need not check for escapes, because the table has no
-    /// names that need them.
+    /// A string of at most eight bytes, packed as in [`NameTable`]. We need not check for escapes, because the table
+    /// has no names that need them.
     #[inline(always)]
     fn name(&mut self) -> Option<u64> {
         self.literal(b"\"")?;
@@ -229,10 +230,10 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The tolerant path reads longer texts.
+/// The longest string on the fast path. The tolerant path reads longer ones.
 const TEXT_MAX: usize = 4096;
 
-const TEN_TO_THE: [u64; 9] = [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
+const POWERS_OF_TEN: [u64; 9] = [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000];
 
 /// The digits at the beginning of eight bytes: their value and their count.
 #[inline(always)]
@@ -287,8 +288,8 @@ mod tests {
     fn numbers_of_every_length_are_read() {
         for number in (0..19).map(|power| 10_u64.pow(power)).flat_map(|ten| [ten - 1, ten, ten * 3 / 2]) {
             let text = format!("{number}}}");
-            let mut at = Cursor { rest: text.as_bytes() };
-            assert_eq!((at.number(), at.rest), (Some(number), &b"}"[..]));
+            let mut cursor = Cursor { rest: text.as_bytes() };
+            assert_eq!((cursor.number(), cursor.rest), (Some(number), &b"}"[..]));
         }
         for bad in ["", "-1", "01", "00", "x", "12345678901234567890", "999999999999999999999999999"] {
             assert_eq!(Cursor { rest: bad.as_bytes() }.number(), None, "{bad}");

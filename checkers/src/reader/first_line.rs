@@ -1,8 +1,9 @@
-//! The first line says how to judge a history. Damage there must never make the verdict milder, so we read it strictly.
+//! Reads the header, which says how to check a history. Damage there must never make the verdict milder, so we read it
+//! strictly.
 //!
-//! If there is a checksum, it must match. Older histories and other tools have none; then a key that is almost a known one is an
-//! error, because a typo is more likely than a new meaning. A line with the content of a header but another name is an error too,
-//! because without a header hardly anything would be judged.
+//! If there is a checksum, it must match. Older histories and other tools have none; then a key that is almost a known
+//! one is an error, because a typo is more likely than a new meaning. A line with the content of a header but another
+//! name is an error too, because without a header hardly anything would be judged.
 
 use std::collections::BTreeMap;
 
@@ -45,25 +46,27 @@ pub(super) fn header(value: &Value) -> Result<Header, String> {
         Some(1..) => {}
         _ => return Err(format!("the first line has no format version: {}", excerpt(value.to_string().as_bytes()))),
     }
-    is_whole(value)?;
+    check_integrity(value)?;
     let header = Header::deserialize(value)
         .map_err(|error| format!("the first line is not a header: {}", abridged(&error.to_string())))?;
-    has_one_role_each(&header)?;
+    check_roles(&header)?;
     Guarantees::read(value)?;
     Ok(header)
 }
 
 /// Checks that roles and spares are nodes, and that each node has one role if any has.
-fn has_one_role_each(header: &Header) -> Result<(), String> {
+fn check_roles(header: &Header) -> Result<(), String> {
     let shown = |name: &str| excerpt(name.as_bytes());
     let mut roles: BTreeMap<&str, usize> = header.nodes.iter().map(|name| (name.as_str(), 0)).collect();
     if let Some(spare) = header.spares.iter().find(|name| !roles.contains_key(name.as_str())) {
         return Err(format!("the first line has the spare {}, which is not among its nodes", shown(spare)));
     }
+
     for (role, name) in header.roles.iter().flat_map(|role| role.nodes.iter().map(move |name| (role, name))) {
         let unknown = || format!("the role {} has {}, which is not among the nodes", shown(&role.name), shown(name));
         *roles.get_mut(name.as_str()).ok_or_else(unknown)? += 1;
     }
+
     match roles.into_iter().find(|(_, count)| *count != 1 && !header.roles.is_empty()) {
         Some((name, count)) => {
             Err(format!("the first line gives {} {count} roles, but each node needs one", shown(name)))
@@ -73,7 +76,7 @@ fn has_one_role_each(header: &Header) -> Result<(), String> {
 }
 
 /// Checks that a first line with another name is not a header.
-pub(super) fn is_no_header(value: &Value) -> Result<(), String> {
+pub(super) fn check_not_a_header(value: &Value) -> Result<(), String> {
     let known = REQUIRED.iter().filter(|key| value.get(key).is_some()).count();
     if known < REQUIRED.len() - 1 {
         return Ok(());
@@ -82,21 +85,22 @@ pub(super) fn is_no_header(value: &Value) -> Result<(), String> {
 }
 
 /// Checks that the value was not changed since it was written, as far as possible.
-fn is_whole(value: &Value) -> Result<(), String> {
+fn check_integrity(value: &Value) -> Result<(), String> {
     if let Some(written) = value.get(CHECKSUM) {
-        let (written, found) = (written.as_str().unwrap_or_default(), checksum(value));
-        return if written == found { Ok(()) } else { Err(changed(written, &found)) };
+        let written = written.as_str().unwrap_or_default();
+        let computed = checksum(value);
+        return if written == computed { Ok(()) } else { Err(checksum_error(written, &computed)) };
     }
     // People note the version of their system there.
-    has_no_typo(value, &[&REQUIRED[..], &OPTIONAL, &["version"]].concat())?;
-    has_no_typo(&value[guarantees::KEY], &guarantees::KEYS)
+    check_no_typo(value, &[&REQUIRED[..], &OPTIONAL, &["version"]].concat())?;
+    check_no_typo(&value[guarantees::KEY], &guarantees::KEYS)
 }
 
 /// Checks that no key of an object is almost a known one.
-fn has_no_typo(value: &Value, known: &[&str]) -> Result<(), String> {
+fn check_no_typo(value: &Value, known: &[&str]) -> Result<(), String> {
     let keys = value.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     for key in keys.filter(|key| !known.contains(key)) {
-        if let Some(meant) = known.iter().find(|known| is_almost(known, key)) {
+        if let Some(meant) = known.iter().find(|known| differs_by_one_letter(known, key)) {
             return Err(format!(
                 "the first line has the unknown key {}; did you mean {meant}?",
                 excerpt(key.as_bytes())
@@ -106,35 +110,35 @@ fn has_no_typo(value: &Value, known: &[&str]) -> Result<(), String> {
     Ok(())
 }
 
-fn changed(written: &str, found: &str) -> String {
+fn checksum_error(written: &str, computed: &str) -> String {
     format!(
-        "the first line was changed: its checksum is {}, but its content gives {found}. If you changed it yourself, \
+        "the first line was changed: its checksum is {}, but its content gives {computed}. If you changed it yourself, \
          remove \"{CHECKSUM}\" from it",
         excerpt(written.as_bytes())
     )
 }
 
 /// Whether two words differ by one changed, missing or additional letter.
-fn is_almost(a: &str, b: &str) -> bool {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
-    let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let (a, b) = (&a[same..], &b[same..]);
-    let without_first = |word: &[u8]| word.get(1..).map(<[u8]>::to_vec);
-    let (shorter_a, shorter_b) = (without_first(a), without_first(b));
-    shorter_a.is_some() && shorter_a == shorter_b || shorter_a.as_deref() == Some(b) || shorter_b.as_deref() == Some(a)
+fn differs_by_one_letter(a: &str, b: &str) -> bool {
+    let common = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
+    let a = &a.as_bytes()[common..];
+    let b = &b.as_bytes()[common..];
+
+    let is_changed = a.get(1..).is_some_and(|rest| b.get(1..) == Some(rest));
+    is_changed || a.get(1..) == Some(b) || b.get(1..) == Some(a)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_almost;
+    use super::differs_by_one_letter;
 
     #[test]
     fn one_letter_makes_words_almost_the_same() {
         for other in ["requesteD", "requestedd", "equested", "reqested", "xrequested", "requeste"] {
-            assert!(is_almost("requested", other) && is_almost(other, "requested"), "{other}");
+            assert!(differs_by_one_letter("requested", other) && differs_by_one_letter(other, "requested"), "{other}");
         }
         for other in ["require", "request", "", "detseuqer", "reqeusted"] {
-            assert!(!is_almost("requested", other), "{other}");
+            assert!(!differs_by_one_letter("requested", other), "{other}");
         }
     }
 }

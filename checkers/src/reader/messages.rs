@@ -1,5 +1,5 @@
-//! The ids of messages in histories that people record themselves. They may be strings, and a common mistake is to count them
-//! for each sender, which would look like duplicates.
+//! Numbers and checks the ids of messages in histories that people record themselves. They may be strings, and a common
+//! mistake is to count them for each sender, which would look like duplicates.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,7 +13,7 @@ use crate::op::{Event, MAX_MESSAGE, Message, Names, Node, Op, Process};
 pub(super) struct MessageIds {
     /// Whether the first line has a checksum. temblor's own ids are unique, and need no memory here.
     pub(super) has_checksum: bool,
-    /// Never iterated, so its order decides nothing.
+    /// The number of each string id. Never iterated, so its order decides nothing.
     numbers: HashMap<String, Message>,
     /// Whether the id of the current op is a string.
     is_string: bool,
@@ -21,19 +21,19 @@ pub(super) struct MessageIds {
     senders: Senders,
 }
 
-/// By message: the node that broadcast it, plus one, or [`ASKED`]. Most ids are small numbers, which need no map.
+/// By message: the node that broadcast it, plus one, or [`REQUESTED`]. Most ids are small numbers, which need no map.
 #[derive(Default)]
 struct Senders {
-    /// With 0 for a message that is not here.
+    /// Indexed by message, with 0 for one that is unknown or in `sparse`.
     dense: Vec<u32>,
     sparse: BTreeMap<Message, u32>,
     count: usize,
 }
 
 /// Stands for the sender if a client asked for the message, perhaps at several nodes.
-const ASKED: u32 = u32::MAX;
-/// Ids are dense up to so many times their number, and up to this one.
-const SPREAD: usize = 4;
+const REQUESTED: u32 = u32::MAX;
+/// An id is stored in `dense` if it is below this multiple of the number of messages, or below [`DENSE_MIN`].
+const DENSE_FACTOR: usize = 4;
 const DENSE_MIN: usize = 1 << 16;
 
 impl Senders {
@@ -41,10 +41,10 @@ impl Senders {
     fn first(&mut self, message: Message, sender: Option<Node>) -> Option<Node> {
         let at = usize::try_from(message).unwrap_or(usize::MAX);
         let known = self.dense.get(at).filter(|first| **first != 0).or_else(|| self.sparse.get(&message)).copied();
-        let first = known.unwrap_or(sender.map_or(ASKED, |node| u32::from(node.0) + 1));
+        let first = known.unwrap_or(sender.map_or(REQUESTED, |node| u32::from(node.0) + 1));
         if known.is_none() {
             self.count += 1;
-            if at < DENSE_MIN.max(SPREAD * self.count) {
+            if at < DENSE_MIN.max(DENSE_FACTOR * self.count) {
                 self.dense.resize(self.dense.len().max(at + 1), 0);
                 self.dense[at] = first;
             } else {
@@ -56,25 +56,25 @@ impl Senders {
 }
 
 impl MessageIds {
-    /// Whether [`follow`](Self::follow) has anything to check.
+    /// Whether [`check_next`](Self::check_next) has anything to check.
     #[inline]
     pub(super) fn are_checked(&self) -> bool {
         !self.has_checksum || !self.numbers.is_empty()
     }
 
     /// The number of the message in an op. Strings are numbered from 1, in the order of the file.
-    pub(super) fn number(&mut self, id: Option<&Value>, of: &str, names: &mut Names) -> Result<Message, String> {
+    pub(super) fn number(&mut self, id: Option<&Value>, subject: &str, names: &mut Names) -> Result<Message, String> {
         if let Some(Value::String(id)) = id {
             return Ok(self.number_of(id, names));
         }
         let found = || id.map_or("none".to_owned(), |id| excerpt(id.to_string().as_bytes()));
         let number = id.and_then(Value::as_u64).filter(|number| *number <= MAX_MESSAGE);
         number.ok_or_else(|| {
-            format!("{of} needs a message, a whole number up to 2^53 - 1 or a string; found {}", found())
+            format!("{subject} needs a message, a whole number up to 2^53 - 1 or a string; found {}", found())
         })
     }
 
-    /// The same for an id that is a string.
+    /// The number of the message with this string id.
     pub(super) fn number_of(&mut self, id: &str, names: &mut Names) -> Message {
         self.is_string = true;
         self.intern(id, names)
@@ -82,7 +82,11 @@ impl MessageIds {
 
     /// Replaces the strings among the messages that a client read, if ids are strings.
     pub(super) fn number_all(&mut self, read: &mut Value, names: &mut Names) {
-        let ids = read.get_mut("messages").and_then(Value::as_array_mut).filter(|_| !self.numbers.is_empty());
+        if self.numbers.is_empty() {
+            return;
+        }
+
+        let ids = read.get_mut("messages").and_then(Value::as_array_mut);
         for id in ids.into_iter().flatten() {
             if let Value::String(text) = id {
                 *id = self.intern(text, names).into();
@@ -99,7 +103,7 @@ impl MessageIds {
 
     /// Checks that the id of an op fits the earlier ones.
     #[inline]
-    pub(super) fn follow(&mut self, op: &Op, names: &Names) -> Result<(), String> {
+    pub(super) fn check_next(&mut self, op: &Op, names: &Names) -> Result<(), String> {
         let message = match &op.event {
             Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
                 Some(*message)
@@ -112,21 +116,23 @@ impl MessageIds {
         if self.has_numbers && !self.numbers.is_empty() {
             return Err("message ids must be all numbers or all strings; this history has both".to_owned());
         }
+
         let sender = match (op.process, &op.event) {
             (Process::Node(node), Event::Broadcast(_)) => Some(node),
             (_, Event::Request { .. }) => None,
             _ => return Ok(()),
         };
-        self.sent(message, sender, names)
+        self.check_sender(message, sender, names)
     }
 
-    fn sent(&mut self, message: Message, sender: Option<Node>, names: &Names) -> Result<(), String> {
+    /// Records the sender of a message. It is an error if another node has broadcast the same id.
+    fn check_sender(&mut self, message: Message, sender: Option<Node>, names: &Names) -> Result<(), String> {
         match self.senders.first(message, sender).zip(sender) {
             Some((first, second)) if first != second => {
                 let id = names.message(message).map_or(format!("number {message}"), |id| format!("id \"{id}\""));
                 Err(format!(
-                    "two senders, {} and {}, use the message {id}; an id must be unique in the whole history, so put the \
-                     sender in it: \"{}-1\"",
+                    "two senders, {} and {}, use the message {id}; an id must be unique in the whole history, so put \
+                     the sender in it: \"{}-1\"",
                     excerpt(names.name(first).as_bytes()),
                     excerpt(names.name(second).as_bytes()),
                     excerpt(names.name(second).as_bytes()),

@@ -1,7 +1,8 @@
 //! Finds the node with a given name, fast enough for canonical lines.
 //!
 //! Nearly all names have at most eight bytes, so they fit into a 64-bit number, which we look up in a table with open
-//! addressing. Longer names are in a separate map. A history without a header may name 65,536 nodes, so the table can grow.
+//! addressing. Longer names are in a separate map. A history without a header may name 65,536 nodes, so the table can
+//! grow.
 
 use std::collections::BTreeMap;
 
@@ -53,8 +54,8 @@ impl NameTable {
         }
     }
 
-    /// The node whose packed name is this number: the bytes of the name, the first one lowest, then the closing quotation mark
-    /// if there is room.
+    /// The node whose packed name is this number: the bytes of the name, the first one lowest, then the closing
+    /// quotation mark if there is room.
     #[inline]
     pub(super) fn find_packed(&self, key: u64) -> Option<Node> {
         let mut slot = self.slot(key);

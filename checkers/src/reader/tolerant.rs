@@ -3,8 +3,8 @@
 //!
 //! As in Jepsen, an op belongs to a client or the nemesis; in addition, nodes report their own events. Frequent ops
 //! become compact [`Event`]s, and the rest keep their JSON in `Event::Other`. The [`Context`] carries the header (the
-//! nemesis's `run` op in the first line), and interns node names and message ids as numbers. If it `has_own_requests`,
-//! the user has defined the requests, so names such as `read` have no built-in meaning.
+//! nemesis's `run` op in the first line), and interns node names and message ids as numbers. If the user has defined
+//! the requests, names such as `read` have no built-in meaning.
 //!
 //! `read` is the entry point. A line looks like this:
 //!
@@ -36,8 +36,8 @@ const MISMATCH: u32 = 22;
 /// The keys of a line. Unknown ones are ignored.
 #[derive(Deserialize)]
 struct Line {
-    index: Whole,
-    time: Whole,
+    index: Unsigned,
+    time: Unsigned,
     process: ProcessKey,
     #[serde(rename = "type")]
     kind: KindKey,
@@ -54,8 +54,8 @@ enum ProcessKey {
     Name(String),
 }
 
-/// A whole number.
-struct Whole(u64);
+/// A non-negative integer.
+struct Unsigned(u64);
 
 /// The type of an op.
 struct KindKey(Kind);
@@ -79,7 +79,7 @@ pub(super) fn read(line: &[u8], context: &mut Context) -> Result<Op, String> {
 
     // Reject a first line that looks like a header but is not labelled as one.
     if context.index == 0 && !line.is_header() {
-        first_line::is_no_header(&line.value)?;
+        first_line::check_not_a_header(&line.value)?;
     }
 
     let (process, event) = match line.process {
@@ -119,7 +119,7 @@ fn refused(mut event: Event, code: Option<u32>, context: &mut Context) -> Result
     }
 
     let Other { f, value } = &**other;
-    if context.has_own_requests || !is_register_op(f, value) {
+    if context.has_custom_requests || !is_register_op(f, value) {
         return Ok(event);
     }
     let Some(node) = value.get("node").and_then(Value::as_str) else { return Ok(event) };
@@ -174,7 +174,7 @@ fn request(f: &str, mut value: Value, context: &mut Context) -> Result<Event, St
     // If message ids are strings, replace those in a read's `messages` with their numbers.
     context.ids.number_all(&mut value, &mut context.names);
     match f {
-        _ if context.has_own_requests => Ok(other(f.to_owned(), value)),
+        _ if context.has_custom_requests => Ok(other(f.to_owned(), value)),
         "broadcast" => broadcast_request(&value, context),
         "charge" | "ledger" => payment(f, value, context),
         _ if is_register_op(f, &value) => register(f, value, context),
@@ -275,7 +275,7 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
     Ok(other(f.to_owned(), value))
 }
 
-/// Parses an event that a node reports. It may name a *group*, such as a topic, which is stored in the context.
+/// Parses an event that a node reports. It may name a group, which is stored in the context.
 fn node_event(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
     let mut has_group = false;
     if messaging::takes_group(&f) {
@@ -343,7 +343,7 @@ fn nemesis(f: String, value: Value, context: &mut Context) -> Result<Event, Stri
         if context.index > 0 {
             return Err("a second header: \"f\":\"run\" belongs in the first line only".to_owned());
         }
-        context.begin(first_line::header(&value)?)?;
+        context.set_header(first_line::header(&value)?)?;
     }
     Ok(other(f, value))
 }
@@ -360,23 +360,23 @@ fn json(value: &Value) -> String {
     excerpt(value.to_string().as_bytes())
 }
 
-impl<'de> Deserialize<'de> for Whole {
+impl<'de> Deserialize<'de> for Unsigned {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_u64(WholeVisitor)
+        deserializer.deserialize_u64(UnsignedVisitor)
     }
 }
 
-struct WholeVisitor;
+struct UnsignedVisitor;
 
-impl Visitor<'_> for WholeVisitor {
-    type Value = Whole;
+impl Visitor<'_> for UnsignedVisitor {
+    type Value = Unsigned;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("a whole number from 0 to 2^64 - 1")
     }
 
-    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Whole, E> {
-        Ok(Whole(number))
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Unsigned, E> {
+        Ok(Unsigned(number))
     }
 }
 

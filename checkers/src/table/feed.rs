@@ -1,4 +1,4 @@
-//! The events that a property is about. `judge/evidence.rs` looks for them.
+//! The events that each property is about. `judge/evidence.rs` looks for them.
 
 /// What a history must have before a property can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub enum Feed {
     Broadcasts,
     /// The order of the deliveries at each node.
     DeliveryOrder,
-    /// That, and the order of each node's broadcasts.
+    /// The order of the deliveries at each node, and of each node's broadcasts.
     SenderOrder,
     Leaders,
     Terms,
@@ -18,7 +18,7 @@ pub enum Feed {
     Commits,
     /// A request of one of these kinds.
     Requests(&'static [&'static str]),
-    /// These three share the request `read`.
+    /// Operations on registers. This and the next two variants share the request `read`.
     Registers,
     Elements,
     Sums,
@@ -60,7 +60,7 @@ impl Feed {
         matches!(self, Self::Requests(_) | Self::Registers | Self::Elements | Self::Sums)
     }
 
-    /// The events, in words.
+    /// Describes the events, for a verdict.
     pub fn events(self) -> String {
         let words = match self {
             Self::Requests(kinds) => return format!("`{}` requests", kinds.join("` or `")),
@@ -85,7 +85,7 @@ impl Feed {
 }
 
 impl super::Checker {
-    /// The requests or workloads of which its property needs one; `None` if any will do.
+    /// The requests or workloads of which the property needs one; `None` if any will do.
     pub fn fed_by(&self) -> Option<&'static [&'static str]> {
         match self.feed {
             Feed::Requests(kinds) => Some(kinds),

@@ -1,4 +1,4 @@
-//! The other lines of the table: the checkers of what clients get.
+//! The second half of the table: the checkers of the replies that clients get.
 
 use super::{Checker, Feed, PropertyKind};
 use crate::isolation::levels::{LEVELS, Level};
@@ -8,7 +8,7 @@ use crate::properties::{
     test_commands, updates, watch_contents, watch_streams,
 };
 
-/// The line of the isolation level at this position.
+/// The row of the isolation level at this position.
 const fn level<const AT: usize>() -> Checker {
     let Level { name, definition, source, .. } = LEVELS[AT];
     let exercise = "reads in acknowledged transactions that returned a written value";
@@ -94,8 +94,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "reads-lose-nothing",
         kind: PropertyKind::Liveness,
         feed: Feed::Elements,
-        definition: "the final read of every correct node returns each element that an earlier read returned, though its \
-                     add was not acknowledged",
+        definition: "the final read of every correct node returns each element that an earlier read returned, though \
+                     its add was not acknowledged",
         source: "Kingsbury, Jepsen's set-full checker (lost)",
         exercise: "such elements in final reads, if this is promised",
         start: |_| reads::kept(),
@@ -226,8 +226,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "fencing",
         kind: PropertyKind::Safety,
         feed: Feed::Requests(&["acquire"]),
-        definition: "each grant of a lock has a token of its own, higher than all before, and nodes refuse a token once \
-                     there is a higher one",
+        definition: "each grant of a lock has a token of its own, higher than all before, and nodes refuse a token \
+                     once there is a higher one",
         source: "Kleppmann 2016, How to do distributed locking",
         exercise: "grants of a lock after the first one, and replies to releases and renewals with an old token",
         start: |_| locks::fencing(),
@@ -236,7 +236,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "lease-kept",
         kind: PropertyKind::Safety,
         feed: Feed::Requests(&["acquire"]),
-        definition: "until a holder releases its lock or its lease ends, no node refuses its token or grants the lock again",
+        definition: "until a holder releases its lock or its lease ends, no node refuses its token or grants the lock \
+                     again",
         source: "Gray and Cheriton 1989",
         exercise: "replies to a holder's token within its lease, and requests for a lock that another client held",
         start: |_| leases::lease_kept(),
@@ -245,8 +246,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "no-lost-update",
         kind: PropertyKind::Safety,
         feed: Feed::Requests(&["load", "store"]),
-        definition: "no two stores to the resource of a lock take effect that are based on the same loaded value, and a \
-                     load only returns what a client stored",
+        definition: "no two stores to the resource of a lock take effect that are based on the same loaded value, and \
+                     a load only returns what a client stored",
         source: "Berenson et al. 1995 (lost update); Kleppmann 2016, How to do distributed locking",
         exercise: "stores to a resource that took effect, after the first one",
         start: |_| updates::no_lost_update(),
@@ -312,8 +313,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "batches-survive",
         kind: PropertyKind::Safety,
         feed: Feed::Requests(&["scan"]),
-        definition: "a scan has what the latest acknowledged batch put under each key, or a later write, and nothing that no batch \
-                     wrote there",
+        definition: "a scan has what the latest acknowledged batch put under each key, or a later write, and nothing \
+                     that no batch wrote there",
         source: "Härder and Reuter 1983 (durability)",
         exercise: "batches whose loss a scan would show",
         start: |_| batches::batches_survive(),
@@ -453,7 +454,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "majority-serves",
         kind: PropertyKind::Liveness,
         feed: Feed::AnyRequest,
-        definition: "while a majority is healthy and all other nodes are away, some request to it succeeds within a bound",
+        definition: "while a majority is healthy and all other nodes are away, some request to it succeeds within a \
+                     bound",
         source: "the availability that quorum systems claim: Ongaro and Ousterhout 2014",
         exercise: "healthy majorities that got requests for longer than the bound",
         start: |_| majority::majority_serves(),
@@ -462,7 +464,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "recovers",
         kind: PropertyKind::Liveness,
         feed: Feed::Start,
-        definition: "after the heal, every restarted node gets ready, and every key, lock and log is served again in time",
+        definition: "after the heal, every restarted node gets ready, and every key, lock and log is served again in \
+                     time",
         source: "every real system promises it",
         exercise: "heals after which clients kept asking",
         start: |_| recovers::recovers(),
@@ -471,7 +474,8 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         name: "survives",
         kind: PropertyKind::Both,
         feed: Feed::Start,
-        definition: "no node exits, crashes, hangs, logs a forbidden text or breaks the protocol, unless a fault caused it",
+        definition: "no node exits, crashes, hangs, logs a forbidden text or breaks the protocol, unless a fault \
+                     caused it",
         source: "every node promises it",
         exercise: "nodes in the history",
         start: |_| survives::survives(),

@@ -1,4 +1,4 @@
-//! The first lines of the table: the checkers of what nodes report about broadcasts, leaders and logs.
+//! The first half of the table: the checkers of what nodes report about broadcasts, leaders and logs.
 
 use super::{Checker, Feed, PropertyKind};
 use crate::properties::{
@@ -15,8 +15,8 @@ pub(super) const OF_NODES: &[Checker] = &[
         name: "validity",
         kind: PropertyKind::Liveness,
         feed: Feed::Broadcasts,
-        definition: "a correct node delivers every message that it broadcast or acknowledged; if it only publishes, some \
-                     receiver does",
+        definition: "a correct node delivers every message that it broadcast or acknowledged; if it only publishes, \
+                     some receiver does",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, RB1",
         exercise: "messages that had to be delivered",
         start: |_| validity::validity(),
@@ -129,8 +129,8 @@ pub(super) const OF_NODES: &[Checker] = &[
         name: "one-leader-per-term",
         kind: PropertyKind::Safety,
         feed: Feed::Leaders,
-        definition: "no two nodes, and no two incarnations of one node, lead the same term, and no node follows a different \
-                     leader in it",
+        definition: "no two nodes, and no two incarnations of one node, lead the same term, and no node follows a \
+                     different leader in it",
         source: "Ongaro and Ousterhout 2014, election safety",
         exercise: "reports that name the leader of a term, after the first one",
         start: |_| leadership::one_leader_per_term(),
@@ -220,8 +220,8 @@ pub(super) const OF_NODES: &[Checker] = &[
         name: "commit-order",
         kind: PropertyKind::Safety,
         feed: Feed::Commits,
-        definition: "between restarts, the commit index never falls or passes the end of the log, and committed entries \
-                     stay in the log",
+        definition: "between restarts, the commit index never falls or passes the end of the log, and committed \
+                     entries stay in the log",
         source: "Ongaro and Ousterhout 2014, figure 2, commitIndex",
         exercise: "reported commit indices",
         start: |_| commitment::commit_order(),

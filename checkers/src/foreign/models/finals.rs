@@ -1,34 +1,35 @@
-//! Which reads of a set or a counter are final. Only those have to be complete; earlier ones may be stale.
+//! Decides which reads of a set or a counter are final. Only those have to be complete; earlier ones may be stale.
 //!
-//! Jepsen's checkers go by the last read. Maelstrom waits for the system to recover, and then each of its workers reads its own
-//! node. It marks those reads with `:final?`, but tables and logs lose that mark.
+//! Jepsen's checkers go by the last read. Maelstrom waits for the system to recover, and then each of its workers reads
+//! its own node. It marks those reads with `:final?`, but tables and logs lose that mark.
 
 use std::collections::BTreeMap;
 
 use super::Setup;
 use crate::foreign::requests::Request;
-use crate::foreign::translation::NODE;
+use crate::foreign::translation::DEFAULT_NODE;
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::requests::NEVER;
 use crate::op::Kind;
 
-/// The reads of a history, as far as they may be final.
+/// The candidates for a history's final reads and, once they are chosen, the node that each one stands for.
 #[derive(Default)]
-pub struct Finals {
-    /// By client: its last read with the mark.
+pub struct FinalReads {
+    /// By client: its last read that is marked with `:final?`.
     marked: BTreeMap<u32, Span>,
     /// By client: its last request, and whether that is a read.
     latest: BTreeMap<u32, (Span, bool)>,
     /// The acknowledged read that began last.
-    last: Option<Span>,
-    /// The last position of an op of a change.
-    changed: u64,
+    last_read: Option<Span>,
+    /// The position of the last change: its completion if it was acknowledged, or else its invocation.
+    last_change: u64,
     /// The final reads, each with its node.
     chosen: Vec<(Span, String)>,
     /// The number of Maelstrom's workers. A client's number modulo this is its worker.
     workers: u32,
 }
 
+/// A request, without its values.
 #[derive(Clone, Copy, Debug)]
 struct Span {
     client: u32,
@@ -37,23 +38,24 @@ struct Span {
     outcome: Kind,
 }
 
-impl Finals {
-    pub fn take_change(&mut self, request: &Request) {
-        self.changed = self.changed.max(if request.is_ok() { request.end } else { request.begin });
-        self.note(request, false);
+impl FinalReads {
+    pub fn record_change(&mut self, request: &Request) {
+        self.last_change = self.last_change.max(if request.is_ok() { request.end } else { request.begin });
+        self.record_latest(request, false);
     }
 
-    pub fn take_read(&mut self, request: &Request) {
-        let span = self.note(request, true);
+    pub fn record_read(&mut self, request: &Request) {
+        let span = self.record_latest(request, true);
         if request.is_final || request.f == "final-read" {
             self.marked.insert(span.client, span);
         }
-        if request.is_ok() && self.last.is_none_or(|last| last.begin < span.begin) {
-            self.last = Some(span);
+        if request.is_ok() && self.last_read.is_none_or(|last| last.begin < span.begin) {
+            self.last_read = Some(span);
         }
     }
 
-    fn note(&mut self, request: &Request, is_read: bool) -> Span {
+    /// Records a request as its client's latest, unless another one began later.
+    fn record_latest(&mut self, request: &Request, is_read: bool) -> Span {
         let span = Span { client: request.client, begin: request.begin, end: request.end, outcome: request.outcome };
         let latest = self.latest.entry(span.client).or_insert((span, is_read));
         if latest.0.begin < span.begin {
@@ -62,59 +64,66 @@ impl Finals {
         span
     }
 
-    pub fn has_marks(&self) -> bool {
+    pub fn has_marked_reads(&self) -> bool {
         !self.marked.is_empty()
     }
 
     /// Whether there are several clients, and each ends with a read after all changes.
-    pub fn has_round(&self) -> bool {
-        self.round().len() > 1
+    pub fn every_client_ends_with_read(&self) -> bool {
+        self.last_read_per_client().len() > 1
     }
 
     /// Whether a read began after all changes.
     pub fn ends_with_read(&self) -> bool {
-        self.last.is_some_and(|last| last.begin >= self.changed)
+        self.last_read.is_some_and(|last| last.begin >= self.last_change)
     }
 
-    fn round(&self) -> Vec<Span> {
+    /// The last request of each client, if all of those are reads that began after all changes. Otherwise empty.
+    fn last_read_per_client(&self) -> Vec<Span> {
         // After an unknown outcome Jepsen replaces the client.
-        let living = || self.latest.values().filter(|(span, _)| span.outcome != Kind::Info || span.end == NEVER);
-        let is_round = living().all(|(span, is_read)| *is_read && span.begin > self.changed);
-        living().filter(|_| is_round).map(|(span, _)| *span).collect()
+        let active_clients =
+            || self.latest.values().filter(|(span, _)| span.outcome != Kind::Info || span.end == NEVER);
+        let all_end_with_read = active_clients().all(|(span, is_read)| *is_read && span.begin > self.last_change);
+        if all_end_with_read { active_clients().map(|(span, _)| *span).collect() } else { Vec::new() }
     }
 
     /// Chooses the marked reads, or else the last one.
     pub fn choose(&mut self, setup: &mut Setup) {
-        if self.has_marks() {
+        if self.has_marked_reads() {
             setup.assume("only the reads marked as final have to be complete");
             self.assign(self.marked.values().copied().collect(), setup);
         } else {
             setup.assume("only the last read has to be complete");
-            self.assign(self.last.into_iter().collect(), setup);
+            self.assign(self.last_read.into_iter().collect(), setup);
         }
     }
 
     /// Chooses the last read of each client.
-    pub fn choose_round(&mut self, setup: &mut Setup) {
+    pub fn choose_last_per_client(&mut self, setup: &mut Setup) {
         setup.assume("only the last read of each client has to be complete");
-        self.assign(self.round(), setup);
+        self.assign(self.last_read_per_client(), setup);
     }
 
+    /// Makes `reads` the final reads, and gives each one that got a reply its own node.
     fn assign(&mut self, reads: Vec<Span>, setup: &mut Setup) {
         self.workers = reads.len().max(1) as u32;
         let answered: Vec<Span> = reads.iter().filter(|read| read.outcome == Kind::Ok).copied().collect();
         if answered.is_empty() || answered.len() > MAX_NODES {
             let why = if answered.is_empty() { "no final read got a reply" } else { "there are too many final reads" };
-            setup.unsettled = Some(why.to_owned());
+            setup.why_no_final_reads = Some(why.to_owned());
             return;
         }
-        let is_distinct =
-            |read: &Span| reads.iter().filter(|of| self.worker(of.client) == self.worker(read.client)).count() == 1;
+
+        // Each node is named after its worker, or after its client if two final reads have the same worker.
+        let is_distinct = |read: &Span| {
+            reads.iter().filter(|other| self.worker(other.client) == self.worker(read.client)).count() == 1
+        };
         let has_workers = reads.iter().all(is_distinct);
         let name = |read: &Span| match reads.len() {
-            1 => NODE.to_owned(),
+            1 => DEFAULT_NODE.to_owned(),
             _ => format!("w{}", if has_workers { self.worker(read.client) } else { read.client }),
         };
+
         self.chosen = answered.iter().map(|read| (*read, name(read))).collect();
         setup.nodes = self.chosen.iter().map(|(_, node)| node.clone()).collect();
         setup.nodes.sort_by_key(|node| (node.len(), node.clone()));
@@ -133,15 +142,15 @@ impl Finals {
 
     /// The node of a client's requests.
     pub fn node(&self, client: u32) -> &str {
-        let own = self.chosen.iter().find(|(read, _)| read.client == client);
+        let of_client = self.chosen.iter().find(|(read, _)| read.client == client);
         let of_worker = || self.chosen.iter().find(|(read, _)| self.worker(read.client) == self.worker(client));
-        own.or_else(of_worker).or(self.chosen.first()).map_or(NODE, |(_, node)| node)
+        of_client.or_else(of_worker).or(self.chosen.first()).map_or(DEFAULT_NODE, |(_, node)| node)
     }
 
-    /// Why a read has to be left out. The judge takes the last reply of each node as final.
-    pub fn excludes(&self, request: &Request) -> Option<&'static str> {
+    /// Why a read has to be skipped, if it has to. The judge takes the last reply of each node as final.
+    pub fn why_skipped(&self, request: &Request) -> Option<&'static str> {
         let node = self.node(request.client);
-        match self.chosen.iter().find(|(_, of)| of == node) {
+        match self.chosen.iter().find(|(_, read_node)| read_node == node) {
             _ if !request.is_ok() => Some("without a result"),
             Some((read, _)) if read.end < request.end => Some("that ends after the final one"),
             _ => None,

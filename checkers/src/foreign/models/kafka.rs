@@ -1,18 +1,18 @@
-//! Logs of messages, as in `jepsen.tests.kafka`, which Maelstrom uses too.
+//! Imports histories of message logs, as in `jepsen.tests.kafka`, which Maelstrom uses too.
 //!
 //! ```text
 //! :send [[:send "7" 99]], then [[:send "7" [12 99]]]          99 got offset 12 of log "7"
 //! :poll [[:poll]], then [[:poll {"7" [[12 99] [13 4]]}]]
 //! ```
 //!
-//! A poll names no offsets. It has to continue where the client's last poll ended, unless the client was assigned other keys
-//! in between. In a test with subscriptions, the system may move any client at any time.
+//! A poll names no offsets. It has to continue where the client's last poll ended, unless the client was assigned other
+//! keys in between. In a test with subscriptions, the system may move any client at any time.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::{Context, Model, Setup, expected, pair};
+use super::{Context, Model, Setup, pair, shape_error};
 use crate::edn::{items, key_text};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
@@ -35,8 +35,8 @@ fn steps(value: &Value) -> Option<&[Value]> {
 impl Kafka {
     fn send(request: &Request, asked: &Value, answered: &Value) -> Translation {
         let key = Value::String(key_text(&asked[1]));
-        let placed = pair(&answered[2]).filter(|(_, message)| *message == &asked[2] || asked == answered);
-        let (offset, message) = placed.unwrap_or((&Value::Null, &asked[2]));
+        let offset_and_message = pair(&answered[2]).filter(|(_, message)| *message == &asked[2] || asked == answered);
+        let (offset, message) = offset_and_message.unwrap_or((&Value::Null, &asked[2]));
         let fields = [("key", &key), ("msg", message)];
         // Jepsen's clients may not know the offset of a message that was acknowledged.
         if request.is_ok() && offset.is_null() {
@@ -50,6 +50,7 @@ impl Kafka {
         let nothing = Value::Object(Map::new());
         let messages =
             Some(&answered[1]).filter(|messages| messages.is_object() && request.is_ok()).unwrap_or(&nothing);
+
         let mut offsets = Map::new();
         for (key, pairs) in messages.as_object().into_iter().flatten() {
             offsets.extend(positions.get(key).map(|from| (key.clone(), from.clone())));
@@ -64,42 +65,44 @@ impl Kafka {
 }
 
 impl Model for Kafka {
-    fn survey(&mut self, request: &Request) -> bool {
+    fn scan(&mut self, request: &Request) -> bool {
         self.has_subscriptions |= request.f == "subscribe";
-        let is_answered = |asked: &[Value]| steps(&request.answered).is_some_and(|steps| steps.len() == asked.len());
+        let is_answered = |asked: &[Value]| steps(&request.reply_value).is_some_and(|steps| steps.len() == asked.len());
         matches!(request.f.as_str(), "assign" | "subscribe")
-            || steps(&request.asked).is_some_and(|steps| !steps.is_empty() && (!request.is_ok() || is_answered(steps)))
+            || steps(&request.invoke_value)
+                .is_some_and(|steps| !steps.is_empty() && (!request.is_ok() || is_answered(steps)))
     }
 
-    fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         if self.has_subscriptions {
             setup.assume("a poll may begin anywhere, since clients subscribe");
         }
-        setup.unsettled = context.is_unfinished.then(|| "the log ends before the final polls".to_owned());
+        setup.why_no_final_reads = context.is_unfinished.then(|| "the log ends before the final polls".to_owned());
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         if matches!(request.f.as_str(), "assign" | "subscribe") {
-            let keys = Vec::from_iter(items(&request.asked).into_iter().flatten().map(key_text));
+            let keys = Vec::from_iter(items(&request.invoke_value).into_iter().flatten().map(key_text));
             let positions = self.positions.entry(request.client).or_default();
             positions.retain(|key, _| request.outcome == Kind::Fail || keys.contains(key));
             return Ok(Translation::skipped("that only moves a client"));
         }
-        let asked =
-            steps(&request.asked).ok_or_else(|| expected(request, "a list of sends and polls", &request.asked))?;
+        let asked = steps(&request.invoke_value)
+            .ok_or_else(|| shape_error(request, "a list of sends and polls", &request.invoke_value))?;
         // Without its invocation, a poll that returns the message is a violation, as it is for Jepsen.
         if request.outcome == Kind::Fail {
             return Ok(Translation::skipped("that failed"));
         }
-        let mut whole = Translation::default();
+
+        let mut translation = Translation::default();
         for (at, asked) in asked.iter().enumerate() {
-            let answered = &request.answered[at];
+            let answered = &request.reply_value[at];
             let step =
                 if asked[0] == "send" { Self::send(request, asked, answered) } else { self.poll(request, answered) };
-            whole.opening.extend(step.opening);
-            whole.closing.extend(step.closing);
+            translation.invocation.extend(step.invocation);
+            translation.completion.extend(step.completion);
         }
-        Ok(whole)
+        Ok(translation)
     }
 }

@@ -1,4 +1,4 @@
-//! Locks: Knossos's mutex, and locks with tokens and leases.
+//! Imports histories of locks: Knossos's mutex, and locks with tokens and leases.
 
 use serde_json::Value;
 
@@ -12,25 +12,27 @@ pub const FUNCTIONS: [&str; 4] = ["acquire", "release", "lock", "unlock"];
 /// A register that `acquire` changes from free to held, and `release` back. As in Knossos, any client may release it.
 pub struct Mutex;
 
-/// `:acquire {:key 4, :lease_ms 500}`, whose reply adds `:token`. Or the reply is the token itself.
+/// Locks with leases: `:acquire {:key 4, :lease_ms 500}`. The reply adds `:token`, or is the token itself.
 pub struct Leases;
 
 fn has_lease(request: &Request) -> bool {
-    [&request.asked, &request.answered].iter().any(|value| value.get("token").or(value.get("lease_ms")).is_some())
+    [&request.invoke_value, &request.reply_value]
+        .iter()
+        .any(|value| value.get("token").or(value.get("lease_ms")).is_some())
 }
 
 /// The lock of a request.
 fn key(request: &Request) -> Value {
-    let keys = [request.asked.get("key"), pair(&request.asked).map(|(key, _)| key), Some(&request.key)];
+    let keys = [request.invoke_value.get("key"), pair(&request.invoke_value).map(|(key, _)| key), Some(&request.key)];
     keys.into_iter().flatten().find(|key| !key.is_null()).cloned().unwrap_or_else(|| Value::from("lock"))
 }
 
 impl Model for Mutex {
-    fn survey(&mut self, request: &Request) -> bool {
+    fn scan(&mut self, request: &Request) -> bool {
         !has_lease(request)
     }
 
-    fn settle(&mut self, _: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, _: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         setup.initially = Value::from("free");
         setup.assume("the mutex starts free, is not reentrant, and has no lease");
         Ok(())
@@ -44,20 +46,21 @@ impl Model for Mutex {
 }
 
 impl Model for Leases {
-    fn survey(&mut self, _: &Request) -> bool {
+    fn scan(&mut self, _: &Request) -> bool {
         true
     }
 
-    fn settle(&mut self, _: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, _: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         setup.assume("a lock without `lease_ms` is held until its client releases it");
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         let key = key(request);
-        let asked = ["lease_ms", "token"].into_iter().filter_map(|name| Some((name, request.asked.get(name)?)));
+        let asked = ["lease_ms", "token"].into_iter().filter_map(|name| Some((name, request.invoke_value.get(name)?)));
         let asked: Vec<_> = [("key", &key)].into_iter().chain(asked).collect();
-        let token = Some(request.answered.get("token").unwrap_or(&request.answered)).filter(|token| token.is_i64());
+        let token =
+            Some(request.reply_value.get("token").unwrap_or(&request.reply_value)).filter(|token| token.is_i64());
         Ok(Translation::of(request, &request.f, &asked, token.map(|token| ("token", token)).as_slice()))
     }
 }

@@ -1,8 +1,6 @@
 //! Imports histories of registers, as Knossos and Porcupine check them.
 //!
-//! The file is read twice. `survey` sees each request of the first reading, `settle` then decides how to interpret the
-//! values and lists its assumptions for the user, and `translate` turns each request into temblor's ops. A request's
-//! `asked` is the value of its invocation, and `answered` that of its completion. These forms are understood:
+//! These forms are understood:
 //!
 //! ```text
 //! :write 3    :read 3    :cas [3 4]                      one register
@@ -11,9 +9,6 @@
 //! :write [7 [nil 3]], then [7 [12 3]]                    the reply adds version 12 (etcd's tests)
 //! :append "x", with :key "a" in the op                   texts by key (Porcupine)
 //! ```
-//!
-//! `Translation::of(request, f, arguments, results)` builds the JSON lines that replace the invocation (`opening`) and
-//! the completion (`closing`). `Translation::skipped` drops the request, with a phrase for the user: a read "of nil".
 
 mod initial;
 mod nil_reads;
@@ -22,7 +17,7 @@ mod shapes;
 use serde_json::Value;
 
 use super::transactions::is_transaction;
-use super::{Context, Model, Setup, Structures, expected, has_only_key, pair};
+use super::{Context, Model, Setup, Structures, has_only_key, pair, shape_error};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
@@ -57,7 +52,7 @@ enum Access {
 
 #[derive(Default)]
 pub struct Registers {
-    /// `None` until `settle`, unless the user chose it.
+    /// `None` until `configure`, unless the user chose it.
     layout: Option<Layout>,
     /// The evidence for the layout.
     shapes: Shapes,
@@ -120,7 +115,7 @@ impl Registers {
         }
     }
 
-    /// Tells the user how the history is interpreted.
+    /// Lists the assumptions about the history, for the user.
     fn list_assumptions(&self, setup: &mut Setup) {
         let subject = if self.is_single() { "the register" } else { "each register" };
         let first = if setup.initially.is_null() { "empty".to_owned() } else { format!("as {}", setup.initially) };
@@ -145,7 +140,7 @@ impl Registers {
         let (key, rest) = match (self.layout, pair(value)) {
             (Some(Layout::Pairs), Some(pair)) => pair,
             (Some(Layout::Pairs), None) if Access::of(&request.f) == Access::Delete => (value, &Value::Null),
-            (Some(Layout::Pairs), None) => return Err(expected(request, "a key and a value", value)),
+            (Some(Layout::Pairs), None) => return Err(shape_error(request, "a key and a value", value)),
             _ if self.shapes.has_key_fields() && request.key.is_null() => {
                 return Err(format!("`{}` has no key, but other requests have one", request.f));
             }
@@ -162,25 +157,25 @@ impl Registers {
 
     /// Translates a read. Its key may be in the invocation, in the reply, or in both.
     fn read(&mut self, request: &Request) -> Result<Translation, String> {
-        let asked = match &request.asked {
+        let asked = match &request.invoke_value {
             Value::Null => None,
             asked => Some(self.split(request, asked).map_or(asked, |(key, _)| key)),
         };
-        let (key, value) = match (self.split(request, &request.answered), asked) {
+        let (key, value) = match (self.split(request, &request.reply_value), asked) {
             (Ok((key, _)), Some(asked)) if request.is_ok() && key != asked => {
                 return Err(format!("a read of key {asked} returns key {key}"));
             }
             (Ok((key, value)), asked) => (asked.unwrap_or(key), value),
             // The client returned the value without its key.
-            (Err(_), Some(key)) if !request.is_ok() || !request.answered.is_null() => (key, &request.answered),
-            (Err(why), _) if request.is_ok() && !request.answered.is_null() => return Err(why),
+            (Err(_), Some(key)) if !request.is_ok() || !request.reply_value.is_null() => (key, &request.reply_value),
+            (Err(why), _) if request.is_ok() && !request.reply_value.is_null() => return Err(why),
             (Err(_), _) => return Ok(Translation::skipped("without a result")),
         };
 
         if request.is_ok() {
             match &mut self.nil_reads {
-                Some(nil_reads) if value.is_null() => nil_reads.take_nil(key, request),
-                Some(nil_reads) => nil_reads.take_value(key, request),
+                Some(nil_reads) if value.is_null() => nil_reads.record_nil(key, request),
+                Some(nil_reads) => nil_reads.record_value(key, request),
                 None => {}
             }
             if self.skips_nil && value.is_null() {
@@ -192,29 +187,27 @@ impl Registers {
     }
 
     fn cas(&mut self, request: &Request, key: &Value, change: &Value) -> Result<Translation, String> {
-        let (from, to) = shapes::change(change).ok_or_else(|| expected(request, "two values", change))?;
+        let (from, to) = shapes::change(change).ok_or_else(|| shape_error(request, "two values", change))?;
         self.structures.write(to);
         let mut translation = Translation::of(request, "cas", &[("key", key), ("from", from), ("to", to)], &[]);
 
         // A failure with a reason of its own need not be a mismatch. Give it an error, so that it is not taken for one.
-        let has_reason = !request.error.is_null() || request.answered != request.asked;
+        let has_reason = !request.error.is_null() || request.reply_value != request.invoke_value;
         if self.observes_refusals && request.outcome == Kind::Fail && has_reason {
-            translation.closing[0].text.extend_from_slice(b",\"error\":[\"unknown\",\"\"]");
+            translation.completion[0].text.extend_from_slice(b",\"error\":[\"unknown\",\"\"]");
         }
         Ok(translation)
     }
 }
 
 impl Model for Registers {
-    /// Collects evidence from a request. Returns whether it can be a register's.
-    fn survey(&mut self, request: &Request) -> bool {
+    fn scan(&mut self, request: &Request) -> bool {
         let access = Access::of(&request.f);
 
         // Transactions belong to other models, and so do writes such as `[7 nil]`, whose value only the reply has.
-        // `argument` is the invocation's value or, if that is nil, the value of a successful reply.
-        let has_steps = |value| is_transaction(value) || pair(value).is_some_and(|(_, rest)| is_transaction(rest));
-        let is_chosen_later = access == Access::Write && request.is_ok() && request.answered != request.asked;
-        if has_steps(request.argument()) || is_chosen_later && has_only_key(&request.asked) {
+        let has_micro_ops = |value| is_transaction(value) || pair(value).is_some_and(|(_, rest)| is_transaction(rest));
+        let is_chosen_later = access == Access::Write && request.is_ok() && request.reply_value != request.invoke_value;
+        if has_micro_ops(request.argument()) || is_chosen_later && has_only_key(&request.invoke_value) {
             return false;
         }
 
@@ -222,7 +215,7 @@ impl Model for Registers {
         let paired = shapes::paired(request, access);
         let request = paired.as_ref().unwrap_or(request);
         self.shapes.record(request, access);
-        self.initial.take(request, access);
+        self.initial.record(request, access);
         true
     }
 
@@ -230,9 +223,7 @@ impl Model for Registers {
         self.shapes.is_plausible()
     }
 
-    /// Decides how to read the values. `context` has the user's settings and the file's origin. `setup` receives the
-    /// decisions, for the checker and the user.
-    fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         let layout = self.layout.map_or_else(|| self.shapes.layout(), Ok).map_err(ImportError::of_file)?;
         self.layout = Some(layout);
         self.is_versioned = self.shapes.is_versioned(layout);
@@ -277,12 +268,12 @@ impl Model for Registers {
             && request.is_ok()
             && !value.is_null()
         {
-            nil_reads.take_value(key, request);
+            nil_reads.record_value(key, request);
         }
 
         Ok(match access {
             Access::Cas => self.cas(request, key, value)?,
-            Access::Append if !value.is_string() => return Err(expected(request, "a string", value)),
+            Access::Append if !value.is_string() => return Err(shape_error(request, "a string", value)),
             Access::Append => Translation::of(request, "append", &[("key", key), ("value", value)], &[]),
             Access::Delete => Translation::of(request, "delete", &[("key", key)], &[]),
             Access::Read | Access::Write => Translation::of(request, "write", &[("key", key), ("value", value)], &[]),

@@ -1,4 +1,4 @@
-//! Maelstrom's `echo`, and `unique-ids` of Jepsen and Maelstrom.
+//! Imports histories of Maelstrom's `echo`, and of `unique-ids` in Jepsen and Maelstrom.
 
 use super::{Context, Model, Setup};
 use crate::foreign::ImportError;
@@ -12,30 +12,30 @@ pub struct Echo;
 pub struct Ids;
 
 impl Model for Echo {
-    fn survey(&mut self, _: &Request) -> bool {
+    fn scan(&mut self, _: &Request) -> bool {
         true
     }
 
-    fn settle(&mut self, _: &Context<'_>, _: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, _: &Context<'_>, _: &mut Setup) -> Result<(), ImportError> {
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
-        let echo = request.answered.get("echo").unwrap_or(&request.answered);
-        Ok(Translation::of(request, "echo", &[("echo", &request.asked)], &[("echo", echo)]))
+        let echo = request.reply_value.get("echo").unwrap_or(&request.reply_value);
+        Ok(Translation::of(request, "echo", &[("echo", &request.invoke_value)], &[("echo", echo)]))
     }
 }
 
 impl Model for Ids {
-    fn survey(&mut self, _: &Request) -> bool {
+    fn scan(&mut self, _: &Request) -> bool {
         true
     }
 
-    fn settle(&mut self, _: &Context<'_>, _: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, _: &Context<'_>, _: &mut Setup) -> Result<(), ImportError> {
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
-        Ok(Translation::of(request, "generate", &[("number", &request.begin.into())], &[("id", &request.answered)]))
+        Ok(Translation::of(request, "generate", &[("number", &request.begin.into())], &[("id", &request.reply_value)]))
     }
 }

@@ -6,24 +6,17 @@
 //! ```
 //!
 //! Many sets are judged as one set of pairs, which is read once: the last read of each key is a part of that read.
-//!
-//! The file is read twice. `survey` says whether each request fits a set, `settle` then decides which reads are *final*
-//! (have to be complete), and `translate` turns each request into temblor's ops. A request's `asked` and `begin` are
-//! the value and position of its invocation; `answered` and `end` are those of its completion.
-//!
-//! `Translation::at(node, request, f, arguments, results)` builds the lines that replace a request's invocation and
-//! completion; `Translation::of` does so at the default node, `NODE`. `setup.assume` lists an assumption for the user.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::finals::Finals;
-use super::{Context, Model, Setup, Structures, expected, has_only_key, pair};
+use super::finals::FinalReads;
+use super::{Context, Model, Setup, Structures, has_only_key, pair, shape_error};
 use crate::edn::items;
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
-use crate::foreign::translation::{Line, NODE, Translation};
+use crate::foreign::translation::{DEFAULT_NODE, Line, Translation};
 use crate::ledger::values::identity;
 use crate::op::{Kind, MAX_MESSAGE};
 use crate::reader::LINE_MAX;
@@ -32,7 +25,7 @@ use crate::reader::LINE_MAX;
 pub struct Set {
     is_broadcast: bool,
     /// Decides which reads are final, and which node each client talks to.
-    finals: Finals,
+    finals: FinalReads,
     /// The structures of added and read elements. If they differ, the history is probably not of this model.
     structures: Structures,
     /// Whether any add is not a pair, which rules out keys.
@@ -40,13 +33,13 @@ pub struct Set {
     /// Whether an add that may have taken effect does not say its element.
     has_unknown_add: bool,
     /// Whether an element is not a number that a message may have.
-    has_other_elements: bool,
+    has_non_messages: bool,
     /// The last read of each key, if reads name keys. Keys and elements are stored by `identity`, their canonical JSON.
     last_reads: BTreeMap<String, Request>,
     /// Whether there are many sets.
     is_keyed: bool,
     /// By key: the elements that its last read has to return.
-    due: BTreeMap<String, BTreeSet<String>>,
+    required_elements: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Set {
@@ -54,31 +47,30 @@ impl Set {
         Self { is_broadcast: true, ..Self::default() }
     }
 
-    /// Notes an add of the first reading. Returns whether it fits a set.
-    fn survey_add(&mut self, request: &Request) -> bool {
-        // `finals` tracks when the set last changed. `argument` is the invocation's value or, if nil, the reply's.
-        self.finals.take_change(request);
+    /// Records an add in the first pass. Returns whether it fits a set.
+    fn scan_add(&mut self, request: &Request) -> bool {
+        self.finals.record_change(request);
         self.has_plain_adds |= pair(request.argument()).is_none();
-        self.has_other_elements |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
-        self.has_unknown_add |= request.outcome == Kind::Info && request.asked.is_null();
+        self.has_non_messages |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
+        self.has_unknown_add |= request.outcome == Kind::Info && request.invoke_value.is_null();
 
         // An add does not fit if the system makes up its element. Then the invocation leaves it open, and an `ok` fills
         // it in: after `[7 nil]`, or after nil with a row (a map), as in Jepsen's test `monotonic`.
-        let is_row = request.answered.is_object() && items(&request.answered).is_none();
-        let is_left_open = has_only_key(&request.asked) || request.asked.is_null() && is_row;
-        !request.is_ok() || !is_left_open || request.answered == request.asked
+        let is_row = request.reply_value.is_object() && items(&request.reply_value).is_none();
+        let is_left_open = has_only_key(&request.invoke_value) || request.invoke_value.is_null() && is_row;
+        !request.is_ok() || !is_left_open || request.reply_value == request.invoke_value
     }
 
-    /// Notes a read of the first reading. Returns whether it fits a set.
-    fn survey_read(&mut self, request: &Request) -> bool {
-        self.finals.take_read(request);
+    /// Records a read in the first pass. Returns whether it fits a set.
+    fn scan_read(&mut self, request: &Request) -> bool {
+        self.finals.record_read(request);
         if !request.is_ok() {
             return true;
         }
 
         if let Some(key) = key_of(request) {
             // A reply like `[7 3]` is a key with a single value, unless earlier reads have shown sets.
-            let is_single_value = pair(&request.answered)
+            let is_single_value = pair(&request.reply_value)
                 .is_some_and(|(first, second)| identity(first) == key && elements(second).is_none());
             if is_single_value && self.last_reads.is_empty() {
                 return false;
@@ -87,18 +79,18 @@ impl Set {
                 self.last_reads.insert(key, request.clone());
             }
         }
-        elements(&request.answered).is_some()
+        elements(&request.reply_value).is_some()
     }
 
     /// Whether the last read of a key lacks an element that it has to return.
     fn is_incomplete(&self, key: &str, read: &Request) -> bool {
         let found: BTreeSet<String> = elements_of_key(read).iter().map(identity).collect();
-        self.due.get(key).is_some_and(|due| !due.is_subset(&found))
+        self.required_elements.get(key).is_some_and(|required_elements| !required_elements.is_subset(&found))
     }
 
     /// The field of a read's reply. A broadcast is translated as a plain set unless all elements are message numbers.
     fn field(&self) -> &'static str {
-        if self.is_broadcast && !self.has_other_elements { "messages" } else { "value" }
+        if self.is_broadcast && !self.has_non_messages { "messages" } else { "value" }
     }
 
     /// Translates an add. With many sets, also notes whether the last read of its key has to return the element.
@@ -114,9 +106,9 @@ impl Set {
             if self.last_reads.get(&key).is_none_or(|read| request.is_ok() && read.begin < request.end) {
                 return self.late_add(request, &key);
             }
-            let due = self.due.entry(key).or_default();
+            let required_elements = self.required_elements.entry(key).or_default();
             if request.is_ok() {
-                due.insert(identity(element));
+                required_elements.insert(identity(element));
             }
         }
 
@@ -128,20 +120,26 @@ impl Set {
 
     /// Translates an add that no read has to return as `info`, so that its element is allowed but not required.
     fn late_add(&self, request: &Request, key: &str) -> Translation {
-        let unsure = Request { outcome: Kind::Info, ..request.clone() };
+        let indeterminate = Request { outcome: Kind::Info, ..request.clone() };
         let why = if self.last_reads.contains_key(key) {
             "after the last read of its key"
         } else {
             "to a key that is never read"
         };
         // The lines are still written. `skipped` only tells the user why the add was not checked.
-        Translation { skipped: Some(why), ..Translation::of(&unsure, "add", &[("element", request.argument())], &[]) }
+        Translation {
+            skipped: Some(why),
+            ..Translation::of(&indeterminate, "add", &[("element", request.argument())], &[])
+        }
     }
 
     fn read(&mut self, request: &Request) -> Result<Translation, String> {
         if request.is_ok() {
-            let found =
-                if self.is_keyed { elements_of_key(request) } else { elements(&request.answered).unwrap_or_default() };
+            let found = if self.is_keyed {
+                elements_of_key(request)
+            } else {
+                elements(&request.reply_value).unwrap_or_default()
+            };
             for element in found {
                 self.structures.read(request.line, element);
             }
@@ -160,25 +158,25 @@ impl Set {
             });
         }
 
-        if let Some(why) = self.finals.excludes(request) {
+        if let Some(why) = self.finals.why_skipped(request) {
             return Ok(Translation::skipped(why));
         }
         let elements =
-            elements(&request.answered).ok_or_else(|| expected(request, "a collection", &request.answered))?;
+            elements(&request.reply_value).ok_or_else(|| shape_error(request, "a collection", &request.reply_value))?;
         let node = self.finals.node(request.client);
-        let opening = vec![Line::new(request.client, Kind::Invoke, "read", node, &[])];
-        Ok(Translation { opening, closing: self.reply(request.client, node, elements), skipped: None })
+        let invocation = vec![Line::new(request.client, Kind::Invoke, "read", node, &[])];
+        Ok(Translation { invocation, completion: self.reply(request.client, node, elements), skipped: None })
     }
 
     /// The reply to a read, in as many parts as the limit on lines requires.
     fn reply(&self, client: u32, node: &str, elements: &[Value]) -> Vec<Line> {
-        let whole = Line::new(client, Kind::Ok, "read", node, &[(self.field(), &Value::from(elements))]);
-        if whole.text.len() < LINE_MAX / 2 || elements.len() < 2 {
-            return vec![whole];
+        let single_line = Line::new(client, Kind::Ok, "read", node, &[(self.field(), &Value::from(elements))]);
+        if single_line.text.len() < LINE_MAX / 2 || elements.len() < 2 {
+            return vec![single_line];
         }
 
         // Aim at parts of about a sixteenth of the limit.
-        let mut parts = elements.chunks((elements.len() / (16 * whole.text.len() / LINE_MAX)).max(1));
+        let mut parts = elements.chunks((elements.len() / (16 * single_line.text.len() / LINE_MAX)).max(1));
         let last = Value::from(parts.next_back().unwrap_or_default());
         let part = |part| Line::part(client, &json!({ "node": node, self.field(): part }));
         parts.map(part).chain([Line::new(client, Kind::Ok, "read", node, &[(self.field(), &last)])]).collect()
@@ -192,27 +190,27 @@ fn elements(value: &Value) -> Option<&[Value]> {
 
 /// The key of a read, as JSON.
 fn key_of(read: &Request) -> Option<String> {
-    pair(&read.asked).filter(|(_, rest)| rest.is_null()).map(|(key, _)| identity(key))
+    pair(&read.invoke_value).filter(|(_, rest)| rest.is_null()).map(|(key, _)| identity(key))
 }
 
 /// The elements in the reply to a read of a key. Some clients leave the key out.
 fn elements_of_key(read: &Request) -> &[Value] {
-    let inner = pair(&read.answered).and_then(|(_, inner)| elements(inner));
-    inner.or(elements(&read.answered)).unwrap_or_default()
+    let inner = pair(&read.reply_value).and_then(|(_, inner)| elements(inner));
+    inner.or(elements(&read.reply_value)).unwrap_or_default()
 }
 
 impl Model for Set {
-    fn survey(&mut self, request: &Request) -> bool {
+    fn scan(&mut self, request: &Request) -> bool {
         match request.f.as_str() {
             // `init` is no sign of a set, but the caller does not count it as a misfit either.
             "init" => false,
-            "add" | "broadcast" => self.survey_add(request),
-            _ if super::transactions::is_transaction(&request.asked) => false,
-            _ => self.survey_read(request),
+            "add" | "broadcast" => self.scan_add(request),
+            _ if super::transactions::is_transaction(&request.invoke_value) => false,
+            _ => self.scan_read(request),
         }
     }
 
-    fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+    fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         self.is_keyed = !self.has_plain_adds && !self.last_reads.is_empty();
         if self.has_unknown_add {
             setup.promises.retain(|name| *name != "reads-invent-nothing");
@@ -225,29 +223,29 @@ impl Model for Set {
             return Ok(());
         }
 
-        // Maelstrom ends with a round in which each worker reads its node. It marks those reads with `:final?`, but
-        // tables and logs lose the marks. `context.has_marks` says whether the file's format can show them.
-        let has_round = self.finals.has_round();
-        if self.is_broadcast && !context.has_marks && has_round {
-            self.finals.choose_round(setup);
+        // At the end, each of Maelstrom's workers reads its node. Tables and logs lose the `:final?` marks of those
+        // reads.
+        let every_client_ends_with_read = self.finals.every_client_ends_with_read();
+        if self.is_broadcast && !context.can_mark_final && every_client_ends_with_read {
+            self.finals.choose_last_per_client(setup);
             return Ok(());
         }
-        // Take the marked reads, or else the last one. This sets `unsettled` if they are unusable, as without a reply.
+        // Take the marked reads, or else the last one. They may be unusable, for example if none got a reply.
         self.finals.choose(setup);
-        if setup.unsettled.is_some() {
+        if setup.why_no_final_reads.is_some() {
             return Ok(());
         }
 
-        // Without final reads, an eventually consistent set is `unsettled`: a missing element proves nothing.
+        // Without final reads, a missing element proves nothing about an eventually consistent set.
         let is_eventual = self.is_broadcast || context.test.is_maelstrom;
         // There are final reads if some are marked, or if a read began after all adds.
-        if self.finals.has_marks() || self.finals.ends_with_read() {
-            // But in a Maelstrom log that breaks off before the last round, such a read is an ordinary one.
-            if context.is_unfinished && !has_round {
-                setup.unsettled = Some("the log ends before the final reads".to_owned());
+        if self.finals.has_marked_reads() || self.finals.ends_with_read() {
+            // But in a Maelstrom log that breaks off before the final reads, such a read is an ordinary one.
+            if context.is_unfinished && !every_client_ends_with_read {
+                setup.why_no_final_reads = Some("the log ends before the final reads".to_owned());
             }
         } else if is_eventual {
-            setup.unsettled = Some("the history ends before the final reads".to_owned());
+            setup.why_no_final_reads = Some("the history ends before the final reads".to_owned());
         } else {
             setup.assume("an add that ends after the last read began need not be in it");
         }
@@ -274,15 +272,15 @@ impl Model for Set {
 
         // Attribute the combined read to the earliest incomplete one, so that a violation points at the right line.
         let incomplete = self.last_reads.iter().filter(|(key, read)| self.is_incomplete(key, read));
-        let (_, shown) = incomplete.min_by_key(|(_, read)| read.begin).or(self.last_reads.last_key_value())?;
+        let (_, attributed) = incomplete.min_by_key(|(_, read)| read.begin).or(self.last_reads.last_key_value())?;
 
-        let mut all = Vec::new();
+        let mut pairs = Vec::new();
         for read in self.last_reads.values() {
-            let key = pair(&read.asked).map(|(key, _)| key);
-            all.extend(elements_of_key(read).iter().map(|element| json!([key, element])));
+            let key = pair(&read.invoke_value).map(|(key, _)| key);
+            pairs.extend(elements_of_key(read).iter().map(|element| json!([key, element])));
         }
-        let mut lines = vec![Line::new(shown.client, Kind::Invoke, "read", NODE, &[])];
-        lines.extend(self.reply(shown.client, NODE, &all));
-        Some((shown.line, lines))
+        let mut lines = vec![Line::new(attributed.client, Kind::Invoke, "read", DEFAULT_NODE, &[])];
+        lines.extend(self.reply(attributed.client, DEFAULT_NODE, &pairs));
+        Some((attributed.line, lines))
     }
 }

@@ -1,5 +1,7 @@
-//! Registers, sets and queues hold any values, so their shapes fit many other tests too. In those, reads return another
-//! structure than requests write: a set for a number, a row for an id.
+//! Detects a history that fits a model only by accident.
+//!
+//! Registers, sets and queues hold any values, so the requests of many other tests fit them too. But in those tests,
+//! reads return values of a different structure than writes have: a set for a number, or a row for an id.
 
 use serde_json::Value;
 
@@ -7,16 +9,16 @@ use crate::edn::items;
 use crate::foreign::ImportError;
 use crate::text::excerpt;
 
-const NAMES: [&str; 3] = ["a single value", "a collection", "a map"];
+const STRUCTURE_NAMES: [&str; 3] = ["a single value", "a collection", "a map"];
 
 /// By structure: whether it was written, and the first line in which it was read, with that value.
 #[derive(Default)]
 pub struct Structures {
-    written: [bool; NAMES.len()],
-    read: [Option<(u64, String)>; NAMES.len()],
+    written: [bool; STRUCTURE_NAMES.len()],
+    read: [Option<(u64, String)>; STRUCTURE_NAMES.len()],
 }
 
-fn structure(value: &Value) -> Option<usize> {
+fn structure_index(value: &Value) -> Option<usize> {
     match value {
         Value::Null => None,
         Value::Array(_) | Value::Object(_) => Some(if items(value).is_some() { 1 } else { 2 }),
@@ -26,25 +28,25 @@ fn structure(value: &Value) -> Option<usize> {
 
 impl Structures {
     pub fn write(&mut self, value: &Value) {
-        structure(value).into_iter().for_each(|at| self.written[at] = true);
+        structure_index(value).into_iter().for_each(|at| self.written[at] = true);
     }
 
     pub fn read(&mut self, line: u64, value: &Value) {
-        if let Some(at) = structure(value) {
+        if let Some(at) = structure_index(value) {
             self.read[at].get_or_insert_with(|| (line, excerpt(value)));
         }
     }
 
     /// Refuses the history if a read has a structure that no write has.
     pub fn check(&self, model: &str) -> Result<(), ImportError> {
-        let unwritten = (0..NAMES.len()).filter(|at| !self.written[*at] && self.written.contains(&true));
+        let unwritten = (0..STRUCTURE_NAMES.len()).filter(|at| !self.written[*at] && self.written.contains(&true));
         let Some(((line, value), at)) = unwritten.filter_map(|at| Some((self.read[at].as_ref()?, at))).min() else {
             return Ok(());
         };
         let what = format!(
             "a reply contains {value}, but no request writes {}; no model has such requests (--model {model} checks \
              them anyway)",
-            NAMES[at]
+            STRUCTURE_NAMES[at]
         );
         Err(ImportError::at(*line, what))
     }

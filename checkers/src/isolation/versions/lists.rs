@@ -1,18 +1,14 @@
 //! Orders the appends to a list and finds the anomalies that its reads show directly, as Elle's list-append checker
 //! does.
 //!
-//! The longest read gives the order of the appends; those that no read shows come after all of them. Reads and appends
-//! are *micro-operations*, identified by number. A read is stored as [`Access::Prefix`], a length of the longest read,
-//! or else as [`Access::Divergent`].
+//! The longest read gives the order of the appends; those that no read shows come after all of them. A read is stored
+//! as [`Access::Prefix`], a length of the longest read, or else as [`Access::Divergent`].
 //!
 //! There are two passes, because only the first, over all keys, shows which transactions committed. `trace_list` finds
-//! the append of each element. `order_list` then gives each append its *rank* (its position in the list), and each
-//! micro-operation its *base*: the append that it follows or, for a read, ends with.
-//!
-//! `Writes` has a key's appends as `(value, has failed, micro-operation)`, sorted; `possible(value)` omits the failed
-//! ones. `self.reading` says how to treat an ambiguous history: assume nothing (`Cautious`), or guess (`Likeliest`).
+//! the append of each element. `order_list` then gives each append its position in the list, and each micro-operation
+//! its [base](Versions::base).
 
-use super::{Reading, Versions, Writes, by_transaction};
+use super::{Interpretation, Versions, Writes, by_transaction};
 use crate::isolation::anomalies::Anomaly;
 use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, NONE};
@@ -63,7 +59,7 @@ impl Versions<'_> {
         {
             // Remember the history's first such key and element.
             self.repeated.get_or_insert((key, longest[position]));
-            if self.reading == Reading::Cautious {
+            if self.interpretation == Interpretation::Cautious {
                 appends.truncate(position);
             }
         }
@@ -83,7 +79,7 @@ impl Versions<'_> {
             // Without an append that may have taken effect, this is an aborted read or garbage.
             let possible = writes.possible(element);
             if possible.is_empty() {
-                self.unexplained(reader(first_position), element, writes);
+                self.report_unwritten_value(reader(first_position), element, writes);
             }
 
             // More occurrences than appends are duplicates, unless a transaction that we couldn't parse appended them.
@@ -93,11 +89,11 @@ impl Versions<'_> {
                 self.anomalies.add(Anomaly::Duplicate { read: reader(*position), element });
             }
 
-            if possible.len() == 1 || self.reading == Reading::Likeliest {
+            if possible.len() == 1 || self.interpretation == Interpretation::Likeliest {
                 for ((_, position), (.., append)) in equal.iter().zip(possible) {
                     appends[*position] = *append;
                     // The read proves that the append's transaction committed, even if it got no reply.
-                    self.show(*append, reader(*position));
+                    self.mark_observed(*append, reader(*position));
                 }
             }
         }
@@ -129,9 +125,9 @@ impl Versions<'_> {
     pub(super) fn order_list(&mut self, list: &List, ops: &[u32]) {
         // The first append follows the empty list, which has a version number of its own.
         let mut last = self.initial(list.key);
-        for (&append, rank) in list.appends.iter().zip(0..).filter(|(append, _)| **append != NONE) {
+        for (&append, list_position) in list.appends.iter().zip(0..).filter(|(append, _)| **append != NONE) {
             self.bases[append as usize] = last;
-            self.ranks[append as usize] = rank;
+            self.list_positions[append as usize] = list_position;
             last = append;
         }
 
@@ -145,8 +141,8 @@ impl Versions<'_> {
             }
         }
 
-        // Nothing orders the unseen appends of different transactions, so they leave the key's version order open.
-        self.is_open[list.key as usize] = unseen_writers > 1;
+        // Nothing orders the unseen appends of different transactions, so they leave the key's version order unknown.
+        self.has_unknown_order[list.key as usize] = unseen_writers > 1;
     }
 
     /// Puts the unseen appends of a transaction after the last version that was seen. Returns whether there are any.
@@ -155,10 +151,12 @@ impl Versions<'_> {
         let mut base = last;
         let mut previous = None;
         for &append in transaction_ops.iter().filter(|op| self.history.op(**op).is_write()) {
-            // An unseen append has the rank `NONE`, which is `u32::MAX`, so it compares as later than all seen ones.
-            if self.ranks[append as usize] == NONE {
+            // An unseen append has the position `NONE`, which is `u32::MAX`, so it compares as later than all seen
+            // ones.
+            if self.list_positions[append as usize] == NONE {
                 self.bases[append as usize] = std::mem::replace(&mut base, append);
-            } else if let Some(first) = previous.filter(|first| self.rank(*first) > self.rank(append)) {
+            } else if let Some(first) = previous.filter(|first| self.list_position(*first) > self.list_position(append))
+            {
                 self.anomalies.add(Anomaly::Reordered { first, second: append });
             }
             previous = Some(append);
@@ -174,7 +172,7 @@ impl Versions<'_> {
         for &op in transaction_ops.iter().rev() {
             let length = match self.history.op(op).access {
                 Access::Write(_) => {
-                    if later.is_none_or(|later| self.rank(op) <= self.rank(later)) {
+                    if later.is_none_or(|later| self.list_position(op) <= self.list_position(later)) {
                         later = Some(op);
                     }
                     continue;
@@ -183,7 +181,7 @@ impl Versions<'_> {
                 Access::Read(Scalar::NULL) => 0,
                 Access::Read(_) | Access::Divergent(_) => continue,
             };
-            if let Some(write) = later.filter(|later| self.rank(*later) < length) {
+            if let Some(write) = later.filter(|later| self.list_position(*later) < length) {
                 self.anomalies.add(Anomaly::Future { read: op, write });
             }
 

@@ -4,21 +4,15 @@
 //! The mildest of these cycles names the anomaly, since only that much is certain. The witness draws it, and spells out
 //! the others.
 //!
-//! A [`Refutation`] has one dependency cycle, and further ones as its `evidence`; `is_cut` says that not all were kept.
-//! An [`Edge`] is *inferred* if it assumes an order of two writes, and its `ops` are the read or write at each end, by
-//! number. A *miss* is an rw edge. The [`Narrator`] collects the transactions of the witness (`parts`), each with a
-//! sentence (`fact`).
-//!
-//! The broken rule's `Cycles` says which cycles it forbids: `Any` all, `Nonadjacent` and `Prefix` only ones without two
-//! rw edges in a row. `Timing::Free` means that neither session nor real-time edges count. The caller uses `Cases::of`
-//! first, adds the chosen cycle to the narrator, and then calls `rule_out`.
+//! A [`Refutation`] has one dependency cycle, and further ones as its evidence. The caller uses [`Cases::of`] first,
+//! adds the chosen cycle to the [`ExplanationBuilder`], and then calls `rule_out`.
 
-use super::Narrator;
-use super::cycle::with_ops;
+use super::ExplanationBuilder;
+use super::edge_ops::with_ops;
 use crate::isolation::anomalies::Phenomenon;
 use crate::isolation::graph::{Dependency, Edge};
 use crate::isolation::levels::{Cycles, Rule, Timing};
-use crate::isolation::order::{EVIDENCE_MAX, is_same};
+use crate::isolation::order::{EVIDENCE_MAX, is_same_cycle};
 use crate::isolation::search::Refutation;
 use crate::isolation::versions::Versions;
 
@@ -37,17 +31,20 @@ pub(super) struct Cases {
 
 impl Cases {
     /// Chooses the cycle to draw, and names the anomaly.
-    pub(super) fn of(versions: &Versions<'_>, rule: Rule, Refutation { cycle, grounds, .. }: &Refutation) -> Cases {
+    pub(super) fn of(
+        versions: &Versions<'_>,
+        rule: Rule,
+        Refutation { cycle, justification, .. }: &Refutation,
+    ) -> Cases {
         let mut all: Vec<Vec<Edge>> = Vec::new();
-        // Where `keep_one_miss` assumes an order of two writes, these cycles rule out the opposite order.
+        // Where `keep_one_rw_edge` assumes an order of two writes, these cycles rule out the opposite order.
         let mut opposites = Vec::new();
-        for cycle in grounds.evidence.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
-            // `with_ops` fills in the `ops` of an edge that lacks them.
+        for cycle in justification.evidence.iter().map(|cycle| &cycle[..]).chain([&cycle[..]]) {
             let mut cycle = Vec::from_iter(cycle.iter().map(|edge| with_ops(versions, *edge)));
             // `Cursor` (lost updates) and `Single` (G-single) only forbid cycles with at most one rw edge, so the
             // witness must have that form.
             if matches!(rule.cycles, Cycles::Cursor | Cycles::Single) {
-                opposites.extend(keep_one_miss(versions, &mut cycle));
+                opposites.extend(keep_one_rw_edge(versions, &mut cycle));
             }
             all.push(cycle);
         }
@@ -57,7 +54,7 @@ impl Cases {
         let cycle = all.remove(mildest.expect("there is a cycle"));
         let mut others: Vec<Vec<Edge>> = Vec::new();
         for other in opposites.into_iter().chain(all) {
-            let is_new = others.iter().chain([&cycle]).all(|known| !is_same(known, &other));
+            let is_new = others.iter().chain([&cycle]).all(|known| !is_same_cycle(known, &other));
             if is_new {
                 others.push(other);
             }
@@ -65,7 +62,7 @@ impl Cases {
 
         // If cycles were dropped, one may be milder, so claim only the mildest phenomenon that the rule forbids. A
         // proof with several cases never claims G0 or G1c, since without rw edges some order of the writes is valid.
-        let phenomenon = match (rule.cycles, grounds.is_cut) {
+        let phenomenon = match (rule.cycles, justification.is_truncated) {
             (Cycles::Any, true) => Phenomenon::G2,
             (Cycles::Prefix | Cycles::Nonadjacent, true) => Phenomenon::Nonadjacent,
             _ if others.is_empty() => phenomenon(&cycle),
@@ -73,51 +70,52 @@ impl Cases {
         };
 
         let mut edges = others.iter().flatten().chain(&cycle);
-        let is_timed =
-            grounds.is_cut || edges.any(|edge| matches!(edge.dependency, Dependency::Session | Dependency::RealTime));
-        Cases { cycle, others, phenomenon, timing: if is_timed { rule.timing } else { Timing::Free } }
+        let is_timed = justification.is_truncated
+            || edges.any(|edge| matches!(edge.dependency, Dependency::Session | Dependency::RealTime));
+        Cases { cycle, others, phenomenon, timing: if is_timed { rule.timing } else { Timing::Unconstrained } }
     }
 }
 
 /// Classifies a cycle by its edges, with the names of Adya and Elle.
 fn phenomenon(cycle: &[Edge]) -> Phenomenon {
     let count = |dependency| cycle.iter().filter(|edge| edge.dependency == dependency).count();
-    let is_miss = |at: usize| cycle[at % cycle.len()].dependency == Dependency::Rw;
+    let is_rw = |at: usize| cycle[at % cycle.len()].dependency == Dependency::Rw;
     match count(Dependency::Rw) {
         0 if count(Dependency::Wr) == 0 => Phenomenon::G0,
         0 => Phenomenon::G1c,
         1 => Phenomenon::Single,
-        _ if (0..cycle.len()).any(|at| is_miss(at) && is_miss(at + 1)) => Phenomenon::G2,
+        _ if (0..cycle.len()).any(|at| is_rw(at) && is_rw(at + 1)) => Phenomenon::G2,
         _ => Phenomenon::Nonadjacent,
     }
 }
 
 /// Turns all rw edges but one into ww edges. Each of them leads from a transaction that writes the key too, and whose
 /// write must be the earlier one. Returns the cycles of the other orders.
-fn keep_one_miss(versions: &Versions<'_>, cycle: &mut [Edge]) -> Vec<Vec<Edge>> {
-    // Cursor reads, whose transactions go on to write the key, sort last. The first miss is the one to keep.
-    let mut misses = Vec::from_iter(cycle.iter_mut().filter(|edge| edge.dependency == Dependency::Rw));
-    misses.sort_by_key(|edge| edge.ops.is_some_and(|(read, _)| versions.is_cursor(read)));
-    misses.into_iter().skip(1).filter_map(|edge| turn_into_ww(versions, edge)).collect()
+fn keep_one_rw_edge(versions: &Versions<'_>, cycle: &mut [Edge]) -> Vec<Vec<Edge>> {
+    // Cursor reads, whose transactions go on to write the key, sort last. The first rw edge is the one to keep.
+    let mut rw_edges = Vec::from_iter(cycle.iter_mut().filter(|edge| edge.dependency == Dependency::Rw));
+    rw_edges.sort_by_key(|edge| edge.ops.is_some_and(|(read, _)| versions.is_cursor(read)));
+    rw_edges.into_iter().skip(1).filter_map(|edge| turn_into_ww(versions, edge)).collect()
 }
 
 /// Replaces an rw edge with a ww edge from the reader's own write of the key, if it has one. If no read shows the order
 /// of the two writes, returns the cycle that the opposite order would close.
 fn turn_into_ww(versions: &Versions<'_>, edge: &mut Edge) -> Option<Vec<Edge>> {
     let history = versions.history;
-    let miss = *edge;
-    let (read, write) = miss.ops?;
-    let own_write = versions.written_by(miss.from).find(|op| history.op(*op).key == history.op(read).key)?;
+    let rw_edge = *edge;
+    let (read, write) = rw_edge.ops?;
+    let own_write = versions.written_by(rw_edge.from).find(|op| history.op(*op).key == history.op(read).key)?;
 
-    // A rank is a position in the longest read of a list. Writes that no such read shows share the highest rank.
-    let is_inferred = versions.rank(own_write) >= versions.rank(write);
-    *edge = Edge { dependency: Dependency::Ww, ops: Some((own_write, write)), is_inferred, ..miss };
-    is_inferred.then(|| vec![Edge { from: miss.to, to: miss.from, ops: Some((write, own_write)), ..*edge }, miss])
+    // Writes that no read of a list shows share the highest position.
+    let is_inferred = versions.list_position(own_write) >= versions.list_position(write);
+    *edge = Edge { dependency: Dependency::Ww, ops: Some((own_write, write)), is_inferred, ..rw_edge };
+    is_inferred
+        .then(|| vec![Edge { from: rw_edge.to, to: rw_edge.from, ops: Some((write, own_write)), ..*edge }, rw_edge])
 }
 
-impl Narrator<'_> {
-    /// Adds the cycles of the other orders of the writes to the account of a cycle.
-    pub(super) fn rule_out(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_cut: bool) {
+impl ExplanationBuilder<'_> {
+    /// Adds the cycles of the other orders of the writes to the explanation of a cycle.
+    pub(super) fn rule_out(&mut self, cycle: &[Edge], mut others: Vec<Vec<Edge>>, is_truncated: bool) {
         // Add all transactions first, since the sentences name them. That includes those that an edge relies on, such
         // as a read that shows the order of two appends.
         for edge in others.iter().flatten() {
@@ -131,8 +129,8 @@ impl Narrator<'_> {
             let opposites = (0..others.len()).filter(|at| self.write_orders(&others[*at]).contains(&(later, earlier)));
             if let Some(simplest) = opposites.min_by_key(|at| self.write_orders(&others[*at]).len()) {
                 let why = self.refute_order((later, earlier), others.remove(simplest));
-                // `parts` begins with the cycle's transactions, so edge `at` leads out of part `at`.
-                self.parts[at].fact.push_str(&why);
+                // `participants` begins with the cycle's transactions, so edge `at` leads out of participant `at`.
+                self.participants[at].fact.push_str(&why);
             }
         }
 
@@ -140,11 +138,15 @@ impl Narrator<'_> {
         for other in others {
             let orders = self.describe_orders(&self.write_orders(&other));
             let reasons = self.reasons(&other);
-            let first = self.parts.iter_mut().find(|part| part.number == other[0].from).expect("it was added");
+            let first = self
+                .participants
+                .iter_mut()
+                .find(|participant| participant.number == other[0].from)
+                .expect("it was added");
             first.fact.push_str(&format!("; if {orders}, there is a cycle: {reasons}"));
         }
-        if is_cut {
-            self.parts[0].fact.push_str(&format!("; the proof has more cycles than the {EVIDENCE_MAX} shown"));
+        if is_truncated {
+            self.participants[0].fact.push_str(&format!("; the proof has more cycles than the {EVIDENCE_MAX} shown"));
         }
     }
 
@@ -198,7 +200,7 @@ impl Narrator<'_> {
 
         // The first edge is the assumption itself. Only its read, if any, is mentioned: `T1 read key 5 as 3`.
         let read = match cycle[0].ops {
-            Some((read, _)) if cycle[0].dependency == Dependency::Rw => format!(", and {}", self.reading(read)),
+            Some((read, _)) if cycle[0].dependency == Dependency::Rw => format!(", and {}", self.describe_read(read)),
             _ => String::new(),
         };
         format!("; {first} can't have come first, because {}{read}", self.reasons(&cycle[1..]))

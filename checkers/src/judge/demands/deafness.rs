@@ -1,59 +1,60 @@
-//! Finds the live subscribers that got no fresh message in a period.
+//! Finds the running subscribers that got no fresh message in a fault-free period.
 //!
-//! A session owes nothing before its first delivery, so a deaf one has no hole. But once the system has settled, each
-//! subscriber owes a fresh message on each of its *channels*: the messages of one sender in one group.
+//! A session owes nothing before its first delivery, so one that never delivers has no hole. But once the system has
+//! settled, each subscriber owes a fresh message from each sender in each of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Period, Sent, Shortfall, Traffic};
+use super::{Period, SentMessage, Shortfall, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::text::quoted;
 
+/// A sender and one of its groups.
 type Channel<'a> = (Node, Option<&'a str>);
 
 /// What one subscriber has delivered.
 #[derive(Default)]
-struct Heard<'a> {
-    /// In the whole run.
+struct Received<'a> {
+    /// The senders and groups from which it got a message, at any time of the run.
     channels: BTreeSet<Channel<'a>>,
     senders: BTreeSet<Node>,
     groups: BTreeSet<Option<&'a str>>,
-    /// By sender: the time of the youngest message of the period that it delivered, in ns.
-    youngest_ns: BTreeMap<Node, u64>,
+    /// By sender: the time of the latest message of the period that it delivered, in ns.
+    latest_ns: BTreeMap<Node, u64>,
 }
 
-/// Adds the deaf subscribers of a period.
+/// Adds the subscribers that got no fresh message in a period.
 pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortfall) {
     let ledger = traffic.end.ledger;
-    let mut offers: BTreeMap<Channel<'_>, Vec<&Sent<'_>>> = BTreeMap::new();
+    let mut sent_by_channel: BTreeMap<Channel<'_>, Vec<&SentMessage<'_>>> = BTreeMap::new();
     for message in &traffic.sent {
         let is_cut_off = period.is_final() && ledger.faulty(message.sender);
         if period.times.contains(&message.time_ns) && message.released_ns >= period.times.end && !is_cut_off {
-            offers.entry((message.sender, message.group)).or_default().push(message);
+            sent_by_channel.entry((message.sender, message.group)).or_default().push(message);
         }
     }
 
     for node in traffic.end.correct_receivers() {
-        let heard = Heard::of(traffic, node, period);
-        for (&channel, offered) in offers.iter().filter(|(_, offered)| traffic.is_subscribed(node, offered[0])) {
+        let received = Received::of(traffic, node, period);
+        for (&channel, sent) in sent_by_channel.iter().filter(|(_, sent)| traffic.is_subscribed(node, sent[0])) {
             let (sender, group) = channel;
-            let last_fresh = offered.iter().rposition(|message| {
+            let last_fresh = sent.iter().rposition(|message| {
                 message.time_ns >= period.fresh_ns && traffic.delivery(node, message.id).is_some()
             });
-            // In a stretch, a node may go deaf later. At the end, its open session would show that.
-            let offered = &offered[last_fresh.map_or(0, |at| at + 1)..];
-            if offered.is_empty() || last_fresh.is_some() && period.is_final() {
+            // Before the heal, a node may stop receiving later. In the final period, its open session would show that.
+            let sent = &sent[last_fresh.map_or(0, |at| at + 1)..];
+            if sent.is_empty() || last_fresh.is_some() && period.is_final() {
                 continue;
             }
 
             // Without `subscribes`, only its deliveries show what a node is meant to get.
             let is_declared = traffic.messaging.subscribes.contains_key(traffic.end.name(node));
-            let knows_group = is_declared || heard.groups.contains(&group);
-            let knows_sender = heard.senders.contains(&sender) || ledger.logs.sends.is_probe(offered[0].id);
-            if knows_group && (knows_sender || is_declared) || heard.senders.is_empty() {
-                add_channel(traffic, period, (node, &heard), offered, shortfall);
+            let knows_group = is_declared || received.groups.contains(&group);
+            let knows_sender = received.senders.contains(&sender) || ledger.logs.sends.is_probe(sent[0].id);
+            if knows_group && (knows_sender || is_declared) || received.senders.is_empty() {
+                add_channel(traffic, period, (node, &received), sent, shortfall);
             } else {
                 let name = traffic.end.name(node);
                 let source = describe(traffic, channel);
@@ -68,28 +69,28 @@ pub(super) fn add(traffic: &Traffic<'_>, period: &Period, shortfall: &mut Shortf
 fn add_channel(
     traffic: &Traffic<'_>,
     period: &Period,
-    (node, heard): (Node, &Heard<'_>),
-    offered: &[&Sent<'_>],
+    (node, received): (Node, &Received<'_>),
+    sent: &[&SentMessage<'_>],
     shortfall: &mut Shortfall,
 ) {
     let ledger = traffic.end.ledger;
-    let channel = (offered[0].sender, offered[0].group);
-    let is_overdue = |message: &Sent<'_>| {
+    let channel = (sent[0].sender, sent[0].group);
+    let is_overdue = |message: &SentMessage<'_>| {
         if period.is_final() {
             ledger.logs.is_due(message.id)
         } else {
             traffic.has_started(node, period) && traffic.is_overdue(message.time_ns, period)
         }
     };
-    let fresh = Vec::from_iter(offered.iter().copied().filter(|message| message.time_ns >= period.fresh_ns));
+    let fresh = Vec::from_iter(sent.iter().copied().filter(|message| message.time_ns >= period.fresh_ns));
     let overdue = Vec::from_iter(fresh.iter().copied().filter(|message| is_overdue(message)));
-    let youngest_ns = heard.youngest_ns.get(&channel.0).copied();
+    let latest_ns = received.latest_ns.get(&channel.0).copied();
 
     // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
     let is_preview = traffic.watch.demand.is_some_and(|demand| demand.ended.is_none());
     let may_have_reconnected = ["session", "subscribed"].iter().any(|key| ledger.logs.declares_at(key, node))
         && overdue.len() == 1
-        && youngest_ns >= Some(period.fresh_ns)
+        && latest_ns >= Some(period.fresh_ns)
         && !is_preview;
 
     if let Some(first) = overdue.first().filter(|_| !may_have_reconnected) {
@@ -102,10 +103,10 @@ fn add_channel(
         return shortfall.add(absence, traffic, period, || proof(traffic, period, node, first));
     }
 
-    // There was no time for a violation, or no fresh message. Yet the subscriber has not shown that it listens.
-    let is_silent = offered.iter().all(|message| traffic.delivery(node, message.id).is_none())
-        && offered.iter().any(|message| message.time_ns < period.fresh_ns)
-        && (heard.channels.contains(&channel) || youngest_ns.is_none());
+    // There was no time for a violation, or no fresh message. Yet the subscriber has not shown that it receives.
+    let is_silent = sent.iter().all(|message| traffic.delivery(node, message.id).is_none())
+        && sent.iter().any(|message| message.time_ns < period.fresh_ns)
+        && (received.channels.contains(&channel) || latest_ns.is_none());
     if may_have_reconnected || is_silent && (period.is_final() || !fresh.is_empty()) {
         let name = traffic.end.name(node);
         let source = describe(traffic, channel);
@@ -113,29 +114,29 @@ fn add_channel(
     }
 }
 
-impl<'a> Heard<'a> {
+impl<'a> Received<'a> {
     fn of(traffic: &Traffic<'a>, node: Node, period: &Period) -> Self {
-        let mut heard = Self::default();
+        let mut received = Self::default();
         for message in traffic.sent.iter().filter(|message| traffic.delivery(node, message.id).is_some()) {
-            heard.channels.insert((message.sender, message.group));
-            heard.senders.insert(message.sender);
-            heard.groups.insert(message.group);
+            received.channels.insert((message.sender, message.group));
+            received.senders.insert(message.sender);
+            received.groups.insert(message.group);
             if period.times.contains(&message.time_ns) {
-                let youngest_ns = heard.youngest_ns.entry(message.sender).or_default();
-                *youngest_ns = message.time_ns.max(*youngest_ns);
+                let latest_ns = received.latest_ns.entry(message.sender).or_default();
+                *latest_ns = message.time_ns.max(*latest_ns);
             }
         }
-        heard
+        received
     }
 }
 
-/// `of pub1 in group "news"`.
+/// A channel as part of a sentence: `of pub1 in group "news"`.
 fn describe(traffic: &Traffic<'_>, (sender, group): Channel<'_>) -> String {
     let group = group.map_or(String::new(), |group| format!(" in group {}", quoted(group)));
     format!("of {}{group}", traffic.end.name(sender))
 }
 
-fn proof(traffic: &Traffic<'_>, period: &Period, node: Node, first: &Sent<'_>) -> Proof {
+fn proof(traffic: &Traffic<'_>, period: &Period, node: Node, first: &SentMessage<'_>) -> Proof {
     let end = traffic.end;
     let name = end.name(node);
     let message = end.message(first.id);

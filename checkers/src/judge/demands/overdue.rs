@@ -1,6 +1,6 @@
-//! Finds the deliveries that validity or agreement owed in a stretch without faults, and that it ended without.
+//! Finds the deliveries that validity or agreement required in a fault-free period, and that were missing at its end.
 
-use super::{Period, Sent, Shortfall, Traffic};
+use super::{Period, SentMessage, Shortfall, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::ledger::logs::events::EventKind;
 use crate::logs::Flushing;
@@ -8,47 +8,47 @@ use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::listed;
 
-/// Adds what a stretch lacks of one property.
-pub(super) fn add(traffic: &Traffic<'_>, stretch: &Period, property: &str, shortfall: &mut Shortfall) {
+/// Adds the deliveries that one property required in a period, and that did not happen in time.
+pub(super) fn add(traffic: &Traffic<'_>, period: &Period, property: &str, shortfall: &mut Shortfall) {
     let end = traffic.end;
     let receivers = Vec::from_iter(end.processes.iter().copied().filter(|node| end.ledger.is_receiver(*node)));
-    let idle = Vec::from_iter(receivers.iter().copied().filter(|node| is_idle(traffic, *node, stretch)));
+    let idle = Vec::from_iter(receivers.iter().copied().filter(|node| is_idle(traffic, *node, period)));
 
-    for message in traffic.sent.iter().filter(|message| message.time_ns < stretch.times.end) {
-        for (nodes, since_ns) in debtors(traffic, message, property, &receivers, stretch) {
+    for message in traffic.sent.iter().filter(|message| message.time_ns < period.times.end) {
+        for (nodes, since_ns) in obliged_nodes(traffic, message, property, &receivers, period) {
             let is_delivered =
-                |node: &Node| traffic.delivery(*node, message.id).is_some_and(|at| at.time <= stretch.times.end);
+                |node: &Node| traffic.delivery(*node, message.id).is_some_and(|at| at.time <= period.times.end);
             if nodes.is_empty() || nodes.iter().any(is_delivered) {
                 continue;
             }
 
-            let has_started = nodes.iter().any(|node| traffic.has_started(*node, stretch));
-            if has_started && traffic.is_overdue(since_ns, stretch) {
+            let has_started = nodes.iter().any(|node| traffic.has_started(*node, period));
+            if has_started && traffic.is_overdue(since_ns, period) {
                 let each = nodes.iter().map(|node| absence(traffic, *node, message));
                 let best_excuse = each.min().expect("there are nodes");
-                shortfall.add(best_excuse, traffic, stretch, || proof(traffic, &nodes, message, stretch));
-            } else if since_ns < stretch.fresh_ns && nodes.iter().all(|node| idle.contains(node)) {
-                // The stretch proves no violation, but these nodes have not shown that they work.
+                shortfall.add(best_excuse, traffic, period, || proof(traffic, &nodes, message, period));
+            } else if since_ns < period.fresh_ns && nodes.iter().all(|node| idle.contains(node)) {
+                // The period proves no violation, but these nodes have not shown that they work.
                 let names = names(traffic, &nodes);
-                shortfall.unproven.get_or_insert_with(|| format!("{names} delivered nothing {}", stretch.describe()));
+                shortfall.unproven.get_or_insert_with(|| format!("{names} delivered nothing {}", period.describe()));
             }
         }
     }
 }
 
-/// The sets of nodes of which one has to deliver a message, each with the time since which it does, in ns.
-fn debtors(
+/// Who owes a message, and since when (in ns). In each set of nodes, at least one has to deliver it.
+fn obliged_nodes(
     traffic: &Traffic<'_>,
-    message: &Sent<'_>,
+    message: &SentMessage<'_>,
     property: &str,
     receivers: &[Node],
-    stretch: &Period,
+    period: &Period,
 ) -> Vec<(Vec<Node>, u64)> {
     let ledger = traffic.end.ledger;
-    let last_line = stretch.last_line.map_or(u64::MAX, |at| at.index);
+    let last_line = period.last_line.map_or(u64::MAX, |at| at.index);
     let subscribers = receivers.iter().copied().filter(|node| traffic.is_subscribed(*node, message));
     if property == "validity" {
-        if message.released_ns < stretch.times.end || ledger.is_forgotten(message.id, last_line) {
+        if message.released_ns < period.times.end || ledger.is_forgotten(message.id, last_line) {
             return Vec::new();
         }
         let is_peer = ledger.is_receiver(message.sender) && traffic.is_subscribed(message.sender, message);
@@ -59,26 +59,27 @@ fn debtors(
         receivers.iter().filter(|node| property != "agreement" || ledger.binds_others(**node, message.id, last_line));
     let delivered = binding.filter_map(|node| traffic.delivery(*node, message.id));
     let Some(first_ns) = delivered.map(|at| at.time).min() else { return Vec::new() };
-    let mut debtors = Vec::from_iter(subscribers.map(|node| (Vec::from_iter(ledger.consumers.peers(node)), first_ns)));
-    debtors.dedup();
-    debtors
+    let mut obliged = Vec::from_iter(subscribers.map(|node| (Vec::from_iter(ledger.consumers.peers(node)), first_ns)));
+    obliged.dedup();
+    obliged
 }
 
-/// Whether a node logged no new delivery in a stretch.
-fn is_idle(traffic: &Traffic<'_>, node: Node, stretch: &Period) -> bool {
+/// Whether a node logged no new delivery in a period.
+fn is_idle(traffic: &Traffic<'_>, node: Node, period: &Period) -> bool {
     let mut firsts = traffic.deliveries.get(&node).into_iter().flatten().flatten();
-    !firsts.any(|at| stretch.times.contains(&at.time))
+    !firsts.any(|at| period.times.contains(&at.time))
 }
 
-/// What it proves that a node had not logged a message by the end of a stretch.
-fn absence(traffic: &Traffic<'_>, node: Node, message: &Sent<'_>) -> Absence {
+/// Classifies a delivery that a node had not logged by the end of a period.
+fn absence(traffic: &Traffic<'_>, node: Node, message: &SentMessage<'_>) -> Absence {
     let ledger = traffic.end.ledger;
     let Some(later) = traffic.delivery(node, message.id) else { return ledger.absence(node, message.id) };
 
-    // The later line may repeat one that a kill has cut off.
+    // The later line may repeat one that a kill has lost.
     let mut events = ledger.logs.events.of_node(node).iter();
-    let follows_cut = events
-        .any(|event| event.kind == EventKind::Cut && message.time_ns <= event.at.time && event.at.index < later.index);
+    let follows_cut = events.any(|event| {
+        event.kind == EventKind::DeliveryLogCut && message.time_ns <= event.at.time && event.at.index < later.index
+    });
     match ledger.flushing(node) {
         Some(Flushing::Buffered) => Absence::Buffered,
         _ if ledger.may_be_left_out(node, message.id) => Absence::Ambiguous,
@@ -91,17 +92,17 @@ fn names(traffic: &Traffic<'_>, nodes: &[Node]) -> String {
     listed(nodes.iter().map(|node| traffic.end.name(*node).to_owned()).collect())
 }
 
-fn proof(traffic: &Traffic<'_>, nodes: &[Node], message: &Sent<'_>, stretch: &Period) -> Proof {
+fn proof(traffic: &Traffic<'_>, nodes: &[Node], message: &SentMessage<'_>, period: &Period) -> Proof {
     let end = traffic.end;
     let name = end.message(message.id);
     let number = end.ledger.messages.get(message.id).number;
     let sender = end.name(message.sender);
-    let debtors = names(traffic, nodes);
+    let receivers = names(traffic, nodes);
     Proof {
-        sentence: format!("{sender} broadcast {name}, but {debtors} did not deliver it {}", stretch.describe()),
+        sentence: format!("{sender} broadcast {name}, but {receivers} did not deliver it {}", period.describe()),
         points: vec![
             Point::find(OpRef::Broadcast(number), format!("{name} begins here")),
-            stretch.last_point(
+            period.last_point(
                 traffic,
                 format!("the system has had twice its time to settle, and {name} is still missing"),
             ),

@@ -1,10 +1,10 @@
-//! The senders that have sent no fresh message since the demand began.
+//! Finds the senders that have sent nothing since the demand began, and decides how long to wait for them.
 
 use std::collections::BTreeMap;
 
 use super::{Period, Traffic};
 use crate::ledger::logs::BROADCAST;
-use crate::ledger::logs::watch::Demand;
+use crate::ledger::logs::monitor::Demand;
 use crate::op::Node;
 use crate::property::listed;
 
@@ -52,17 +52,18 @@ pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
     Some(format!("{names} {what} once the system had settled{hint}"))
 }
 
-/// Names a sender that sent nothing in a stretch of twice `settle`, although it did earlier. A restart may have freed it.
-fn silent_in(traffic: &Traffic<'_>, stretch: &Period) -> Option<String> {
+/// Names a sender that sent nothing in a period of twice `settle`, although it did earlier. Only a later restart may
+/// have unblocked it.
+fn silent_in(traffic: &Traffic<'_>, period: &Period) -> Option<String> {
     let end = traffic.end;
-    if stretch.is_final() || end.requests.asked > 0 || !traffic.is_overdue(0, stretch) {
+    if period.is_final() || end.requests.asked > 0 || !traffic.is_overdue(0, period) {
         return None;
     }
     let (sender, _) = times_by_sender(traffic).into_iter().find(|(_, times)| {
-        let has_begun = times.first().is_some_and(|first_ns| *first_ns < stretch.times.start);
-        has_begun && !times.iter().any(|time_ns| stretch.times.contains(time_ns))
+        let has_begun = times.first().is_some_and(|first_ns| *first_ns < period.times.start);
+        has_begun && !times.iter().any(|time_ns| period.times.contains(time_ns))
     })?;
-    Some(format!("{} logged no successful send {}", end.name(sender), stretch.describe()))
+    Some(format!("{} logged no successful send {}", end.name(sender), period.describe()))
 }
 
 /// Until when the demand waits for fresh messages, in ns. This only decides how long a run takes.
@@ -104,7 +105,7 @@ fn times_by_sender(traffic: &Traffic<'_>) -> BTreeMap<Node, Vec<u64>> {
     senders
 }
 
-/// Whether a sender's messages end at a fault, for longer than it ever paused.
+/// Whether a sender fell silent at a fault, and stayed so for much longer than it had ever paused.
 fn seems_blocked(traffic: &Traffic<'_>, times: &[u64]) -> bool {
     let Some(&last_ns) = times.last() else { return true };
     let expected_ns = last_ns.saturating_add(longest_pause_ns(times).saturating_mul(2));

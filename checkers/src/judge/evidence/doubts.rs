@@ -1,17 +1,8 @@
-//! The reasons why a history can't decide a property although it may have the right events. Each method returns the
-//! sentence for the verdict, or `None` if its reason does not apply. The first reason that applies is shown.
+//! The reasons why a history can't decide a property, although it may have the right events.
 //!
-//! A checker's *feed* is the kind of events that it needs, and `Feed::report` the op of a node that supplies them. Such
-//! ops may be parsed from programs' logs, by patterns that the user *declares*; `ledger.logs` then knows which lines
-//! are missing or were not understood. A property is judged *by index* if deliveries carry their index in a replicated
-//! log.
-//!
-//! `Evidence::weigh` calls `doubt` for each checker, and then `unproven` if the property is not unknown yet. They use
-//! these `limits` of the history:
-//! - `doubt`, `unsettled`: why an imported history proves nothing at all, or nothing about liveness;
-//! - `is_crowded`: there are more than `MAX_NODES` nodes;
-//! - `has_overflowed`: so many deliveries preceded their broadcasts that messages were no longer followed;
-//! - `behind_us`, `unread_us`: how long replicas lagged or reads failed, if they recovered only in extra time.
+//! `Evidence::apply_limits` calls `doubt` for each checker, and then `unproven` if the property is not unknown yet.
+//! Each method returns the sentence for the verdict, or `None` if its reason does not apply. The first reason that
+//! applies is shown.
 
 use super::Evidence;
 use crate::ledger::logs::{BROADCAST, DELIVER, gaps};
@@ -19,7 +10,6 @@ use crate::ledger::nodes::MAX_NODES;
 use crate::table::{Checker, Feed, PropertyKind};
 use crate::text::seconds;
 
-// `end.ledger` has the facts collected from the history, and `end.promises` the properties that the system claims.
 impl Evidence<'_> {
     /// Why even a violation of this property would prove nothing.
     pub(super) fn doubt(&self, checker: &Checker) -> Option<String> {
@@ -29,7 +19,8 @@ impl Evidence<'_> {
             .or_else(|| self.unreliable_logs(checker))
     }
 
-    /// Why the lack of a violation would not prove this property.
+    /// Why the lack of a violation would not prove this property. `is_by_index` is set if deliveries are compared by
+    /// their index in a replicated log, or by their offset.
     pub(super) fn unproven(&self, checker: &Checker, is_by_index: bool) -> Option<String> {
         self.dropped(checker)
             .or_else(|| self.uncompared(checker))
@@ -50,8 +41,8 @@ impl Evidence<'_> {
         if checker.kind == PropertyKind::Liveness && ledger.service.unstarted.is_some() {
             return Some("the system never started".to_owned());
         }
-        // The user declared a pattern for leaders, but the history has no such event. `unreported` words that. An
-        // `unsettled` history is left to `incomplete_history`.
+        // The user gave a log pattern for leaders, but the history has no such event. An `unsettled` history is left to
+        // `incomplete_history`.
         if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && self.limits.unsettled.is_none()
         {
             return Some(self.unreported("leader"));
@@ -96,8 +87,8 @@ impl Evidence<'_> {
 
         let needs_dropped_lines = match checker.name {
             "majority-serves" if self.end.ledger.faults.has_dropped => true,
-            "reads-invent-nothing" => limits.is_crowded,
-            _ => is_liveness && (limits.is_crowded || limits.has_overflowed && checker.feed.is_of_messages()),
+            "reads-invent-nothing" => limits.has_too_many_nodes,
+            _ => is_liveness && (limits.has_too_many_nodes || limits.has_overflowed && checker.feed.is_of_messages()),
         };
         if needs_dropped_lines { self.dropped(checker) } else { None }
     }
@@ -210,19 +201,19 @@ impl Evidence<'_> {
         Some(format!("{what} {} after the heal, but the host was busy", seconds(us.saturating_mul(1_000))))
     }
 
-    /// What the judge has dropped at a bound of its own, if this property needed it.
+    /// What the judge has dropped at one of its own limits, if this property needed it.
     fn dropped(&self, checker: &Checker) -> Option<String> {
         let ledger = self.end.ledger;
         let feed = checker.feed;
         let why = match checker.name {
-            _ if self.limits.is_crowded => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
+            _ if self.limits.has_too_many_nodes => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
             _ if self.limits.has_overflowed && feed.is_of_messages() => {
                 "too many deliveries came before their broadcasts, so the rest was not checked"
             }
             _ if feed == Feed::SenderOrder && ledger.has_late_reporter => {
                 "a broadcast was recorded too long after its delivery to check the order there"
             }
-            _ if feed == Feed::SenderOrder && ledger.has_too_many_lives() => {
+            _ if feed == Feed::SenderOrder && ledger.has_too_many_incarnations() => {
                 "temblor can order the broadcasts of at most 255 incarnations of a node"
             }
             _ if feed == Feed::Elements && ledger.reads.elements.has_dropped => {

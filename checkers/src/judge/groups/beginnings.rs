@@ -1,10 +1,9 @@
 //! Finds the messages that a session lacks before its first delivery from a sender.
 //!
-//! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start or
-//! `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven.
+//! Once the server has confirmed a subscription, the session owes what is provably sent afterwards. After a mere start
+//! or `session` op, the subscription may still be under way, so a long loss only leaves FIFO order unproven.
 
-use super::sessions::{Placed, Session, Sessions};
-use super::silences::UNHEARD_MIN;
+use super::sessions::{MISSING_MIN, OrderedDelivery, Session, Sessions};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
@@ -18,6 +17,7 @@ use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
 impl Sessions {
+    /// The messages that are missing before the first deliveries of each session.
     pub(super) fn missing_beginnings(&self, end: &Ending<'_>) -> Finding {
         let ledger = end.ledger;
         let mut finding = Finding::of_safety(Tally::new(), 0);
@@ -39,7 +39,7 @@ impl Sessions {
                     let missing = missing_before(first, node, is_later, ledger);
                     if session.is_confirmed {
                         add_owed(&missing, (node, session, first), &mut finding, &mut absences, end);
-                    } else if missing.len() >= UNHEARD_MIN && !confirms {
+                    } else if missing.len() >= MISSING_MIN && !confirms {
                         finding = finding.or_unproven(Some(late_start(missing.len(), node, first, end)));
                     }
                 }
@@ -48,7 +48,8 @@ impl Sessions {
         finding.with_absences(&absences, &ledger.logs)
     }
 
-    /// Whether a message was requested after this moment, or reported after it by a sender that reports before it sends.
+    /// Whether a message was requested after this moment, or reported after it by a sender that reports before it
+    /// sends.
     fn is_sent_after(&self, id: Id, moment: Moment, ledger: &Ledger) -> bool {
         let entry = ledger.messages.get(id);
         if let Some(request) = self.requests.get(&entry.number) {
@@ -61,9 +62,9 @@ impl Sessions {
     }
 }
 
-/// The messages that a node lacks before its first delivery from a sender, as far as they were sent later than the session
-/// began. The earliest comes first.
-fn missing_before(first: Placed, node: Node, is_later: impl Fn(Id) -> bool, ledger: &Ledger) -> Vec<Id> {
+/// The messages that a node lacks before its first delivery from a sender, as far as they were sent later than the
+/// session began. The earliest comes first.
+fn missing_before(first: OrderedDelivery, node: Node, is_later: impl Fn(Id) -> bool, ledger: &Ledger) -> Vec<Id> {
     let sender = first.place.sender;
     if ledger.is_buffered(sender) {
         return Vec::new();
@@ -81,7 +82,7 @@ fn missing_before(first: Placed, node: Node, is_later: impl Fn(Id) -> bool, ledg
 
 fn add_owed(
     missing: &[Id],
-    (node, session, first): (Node, &Session, Placed),
+    (node, session, first): (Node, &Session, OrderedDelivery),
     finding: &mut Finding,
     absences: &mut Absences,
     end: &Ending<'_>,
@@ -108,7 +109,7 @@ fn add_owed(
     }
 }
 
-fn late_start(count: usize, node: Node, first: Placed, end: &Ending<'_>) -> String {
+fn late_start(count: usize, node: Node, first: OrderedDelivery, end: &Ending<'_>) -> String {
     format!(
         "a session of {} lacks the first {count} messages of {} (add a `subscribed` pattern for the server's confirmation)",
         end.name(node),
@@ -116,7 +117,7 @@ fn late_start(count: usize, node: Node, first: Placed, end: &Ending<'_>) -> Stri
     )
 }
 
-fn proof(id: Id, node: Node, session: &Session, first: Placed, end: &Ending<'_>) -> Proof {
+fn proof(id: Id, node: Node, session: &Session, first: OrderedDelivery, end: &Ending<'_>) -> Proof {
     let [missing, delivered] = [id, first.id].map(|id| end.ledger.messages.get(id).number);
     let name = end.name(node);
     let sender = first.place.sender;

@@ -1,4 +1,5 @@
-//! Finds the groups that the filters in `subscribes` and in `session` ops stand for, and the filters that stand for none.
+//! Finds the groups that the filters in `subscribes` and in `session` ops stand for, and the filters that stand for
+//! none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,7 +14,7 @@ const DIALECT_HINT: &str = "set `wildcards` to mqtt, nats or amqp, as the broker
 /// Which `session` ops apply to which group.
 pub(super) struct SessionFilters<'a> {
     by_group: BTreeMap<&'a str, Vec<&'a str>>,
-    /// The filters that match no group, but seem to be misread. Their ops apply to all groups.
+    /// The filters that match no group, but seem to be misspelt or in another dialect. Their ops apply to all groups.
     unmatched: Vec<&'a str>,
     /// The first other filter that matches no group. It may be for one without messages.
     unused: Option<&'a str>,
@@ -22,7 +23,8 @@ pub(super) struct SessionFilters<'a> {
 }
 
 impl Recording {
-    /// Whether a filter may be another spelling of a group, such as `orders-0` or `/orders`, or no message shows its group.
+    /// Whether a filter may be another spelling of a group, such as `orders-0` or `/orders`, or no message shows its
+    /// group.
     fn may_spell_group(&self, filter: &str) -> bool {
         let mut parts = filter.char_indices().flat_map(|(at, _)| [&filter[..at], &filter[at..]]);
         let next = self.numbers.range::<str, _>((Bound::Included(filter), Bound::Unbounded)).next();
@@ -31,7 +33,7 @@ impl Recording {
             || next.is_some_and(|(name, _)| name.starts_with(filter))
     }
 
-    /// The names that match a filter.
+    /// The names of the groups that match a filter.
     pub(super) fn matching<'a>(&'a self, filter: &str, wildcards: Wildcards) -> impl Iterator<Item = &'a str> {
         let prefix = wildcards.prefix(filter);
         let names =
@@ -58,15 +60,16 @@ impl<'a> SessionFilters<'a> {
             Self { by_group: BTreeMap::new(), unmatched: Vec::new(), unused: None, wildcards, all: all.clone() };
         for filter in all {
             let mut groups = BTreeSet::from_iter(recording.matching(filter, wildcards));
-            // `<group>` takes one word, so it cuts a list with spaces short.
-            let is_cut = groups.is_empty() && filter.ends_with(',');
-            if groups.is_empty() && !is_cut {
+            // The placeholder `<group>` matches one word, so it truncates a list with spaces.
+            let is_truncated = groups.is_empty() && filter.ends_with(',');
+            if groups.is_empty() && !is_truncated {
                 groups.extend(listed_filters(filter).flat_map(|part| recording.matching(part, wildcards)));
             }
             let meant = Vec::from_iter(groups.iter().filter_map(|name| aliases.get(name)).flatten().copied());
             groups.extend(meant);
 
-            if groups.is_empty() && (is_cut || wildcards.is_foreign(filter) || recording.may_spell_group(filter)) {
+            if groups.is_empty() && (is_truncated || wildcards.is_foreign(filter) || recording.may_spell_group(filter))
+            {
                 filters.unmatched.push(filter);
             } else if groups.is_empty() {
                 filters.unused.get_or_insert(filter);
@@ -111,15 +114,15 @@ fn listed_filters(text: &str) -> impl Iterator<Item = &str> {
     text.split(is_punctuation).filter(|part| !part.is_empty())
 }
 
-/// A filter in `subscribes` that matches no group. Its node may be deaf, and nothing would show that.
+/// A filter in `subscribes` that matches no group. Its node may receive nothing, and no check would show that.
 pub(super) struct UnusedFilter {
     why: String,
-    /// Whether it has a wildcard or a placeholder that was taken for plain text.
+    /// Whether the filter has a wildcard or a placeholder that was taken for plain text.
     is_misread: bool,
 }
 
 impl UnusedFilter {
-    /// The worst such filter.
+    /// Finds an unused filter, preferably a misread one.
     pub fn find(recording: &Recording, messaging: &Messaging) -> Option<Self> {
         let wildcards = messaging.wildcards;
         let all =
@@ -137,7 +140,7 @@ impl UnusedFilter {
         each.min_by_key(|unused| !unused.is_misread)
     }
 
-    /// Adds this to the finding of a property that says which messages a subscriber has to get.
+    /// Makes a finding about the messages that subscribers must get unknown or unproven, because of this filter.
     pub fn qualify(&self, finding: Finding) -> Finding {
         let why = Some(self.why.clone());
         if self.is_misread { finding.or_unknown(why) } else { finding.or_unproven(why) }

@@ -1,4 +1,4 @@
-//! Judges the history restricted to one group.
+//! Judges one group, by replaying its ops to a separate judge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use super::sessions::Sessions;
 use super::silences::Silences;
 use crate::guarantees::Guarantees;
 use crate::judge::Judge;
-use crate::judge::findings::finding_of;
+use crate::judge::finish::finding_of;
 use crate::ledger::logs::BROADCAST;
+use crate::ledger::nodes::OWES_NOTHING;
 use crate::messaging::{Group, Messaging, Redelivery, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::options::{FifoGaps, Options};
@@ -19,19 +20,19 @@ use crate::property::{Finding, Severity};
 use crate::table::{CHECKERS, Checker, Feed, PropertyKind};
 use crate::tally::Tally;
 
-/// Findings by their properties.
+/// Findings by property name.
 pub(super) type Findings = BTreeMap<&'static str, Finding>;
 
-/// One group of a history that has ended.
+/// The part of a finished history that concerns one group.
 pub(super) struct Projection<'a> {
     /// The judge that has seen all ops.
-    pub whole: &'a Judge,
+    pub main_judge: &'a Judge,
     pub recording: &'a Recording,
     pub messaging: &'a Messaging,
     pub filters: &'a SessionFilters<'a>,
     /// The groups whose messages reach a node under another name, each with that node.
     pub rerouted_to: &'a BTreeSet<(&'a str, Node)>,
-    /// `None` for the messages without a group.
+    /// The group's name; `None` for the messages without a group.
     pub name: Option<&'a str>,
     pub ops: Vec<&'a Op>,
     pub processes: &'a [Node],
@@ -47,39 +48,42 @@ pub(super) struct GroupResult {
 }
 
 impl Projection<'_> {
+    /// Replays the group's ops, and applies the rules for sessions and redeliveries.
     pub fn judge(&self) -> GroupResult {
         // A session may begin anywhere, so the checkers have to allow gaps. The holes within sessions are added below.
         let has_sessions = self.messaging.subscriptions == Subscriptions::FromNow;
-        let mut judge = self.start(if has_sessions { FifoGaps::Allowed } else { self.whole.fifo_gaps });
+        let mut judge = self.start(if has_sessions { FifoGaps::Allowed } else { self.main_judge.fifo_gaps });
         let sessions = self.replay(&mut judge);
         let mut findings = self.finish(&mut judge, self.names);
 
         let mut silences = Silences::default();
         if has_sessions
-            && self.whole.fifo_gaps == FifoGaps::Forbidden
+            && self.main_judge.fifo_gaps == FifoGaps::Forbidden
             && let Some(swaps) = findings.remove("fifo-order")
         {
-            let is_settled = self.whole.limits.unsettled.is_none();
-            let found = judge.with_evidence(self.processes, self.names, |evidence| {
-                let found = swaps.worst(sessions.holes(evidence.end)).worst(sessions.missing_beginnings(evidence.end));
+            let is_settled = self.main_judge.limits.unsettled.is_none();
+            let finding = judge.with_evidence(self.processes, self.names, |evidence| {
+                let finding =
+                    swaps.worst(sessions.holes(evidence.end)).worst(sessions.missing_beginnings(evidence.end));
                 if !is_settled {
-                    return found;
+                    return finding;
                 }
-                // A run that watches its logs demands a fresh message instead.
+                // A run that monitors its logs has a demand instead.
                 if evidence.end.ledger.logs.watch.is_none() {
                     silences = sessions.silences(evidence.end);
                 }
-                found.worst(sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
+                finding.worst(sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
             });
-            findings.insert("fifo-order", found);
+            findings.insert("fifo-order", finding);
         }
 
         if self.messaging.redelivery == Redelivery::InOrder {
-            for (property, of_lives) in redeliveries::judge(self, &sessions) {
-                // That finding includes the violations among the first deliveries, which must not count twice.
-                let known = findings.remove(property).expect("both judges have the same checkers");
-                let is_violated = known.severity() == Severity::Proven;
-                findings.insert(property, if is_violated { known } else { known.worst(of_lives) });
+            for (property, of_incarnations) in redeliveries::judge(self, &sessions) {
+                // The finding of later incarnations includes the violations among first deliveries, which must not
+                // count twice.
+                let of_firsts = findings.remove(property).expect("both judges have the same checkers");
+                let is_violated = of_firsts.severity() == Severity::Proven;
+                findings.insert(property, if is_violated { of_firsts } else { of_firsts.worst(of_incarnations) });
             }
         }
 
@@ -102,37 +106,41 @@ impl Projection<'_> {
 
     /// The properties that are judged by group.
     fn checkers(&self) -> impl Iterator<Item = &'static Checker> {
-        let has_indexes = self.whole.ledger.comparison.is_some();
+        let has_indexes = self.main_judge.ledger.comparison.is_some();
         CHECKERS.iter().filter(move |checker| match checker.name {
             "state-machine-safety" | "no-creation" => has_indexes,
             _ => checker.feed.is_of_messages(),
         })
     }
 
-    /// A judge for this group, before its first op.
+    /// Creates a judge for this group, which has seen no op yet.
     pub fn start(&self, gaps: FifoGaps) -> Judge {
-        let whole = &self.whole.ledger;
+        let full_ledger = &self.main_judge.ledger;
         let options = Options { fifo_gaps: Some(gaps), ..Options::default() };
-        let mut judge =
-            Judge::with_checkers(self.checkers(), self.whole.header.clone(), self.whole.promises.clone(), &options);
-        judge.follows = false;
+        let mut judge = Judge::with_checkers(
+            self.checkers(),
+            self.main_judge.header.clone(),
+            self.main_judge.promises.clone(),
+            &options,
+        );
+        judge.tracks_service = false;
         judge.ledger.judges_reads = false;
 
-        let mut ids = self.ops.iter().filter_map(|op| whole.messages.lookup(message_of(op)?));
-        judge.has_met_fault = ids.any(|id| whole.disturbed.contains(id.at()));
+        let mut ids = self.ops.iter().filter_map(|op| full_ledger.messages.lookup(message_of(op)?));
+        judge.is_group_disturbed = ids.any(|id| full_ledger.disturbed.contains(id.at()));
 
-        if let Some(guarantees) = &whole.guarantees {
-            // The checkers of messages only ask whether there are any.
+        if let Some(guarantees) = &full_ledger.guarantees {
+            // The checkers of messages only need to know that this is a real system.
             judge.ledger.guarantees = Some(Guarantees::default());
             judge.ledger.logs.declare(&guarantees.logs, &self.recording.names);
         }
         judge.ledger.declare(self.messaging, &self.recording.names);
-        judge.ledger.consumers.forbids_gaps = whole.consumers.forbids_gaps;
+        judge.ledger.consumers.forbids_gaps = full_ledger.consumers.forbids_gaps;
 
         // A node that only gets rerouted messages, as from a dead-letter topic, owes none of the others.
         for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
             if self.name.is_some_and(|group| self.rerouted_to.contains(&(group, node))) {
-                judge.ledger.nodes.get_mut(node).owes_from = Some(usize::MAX);
+                judge.ledger.nodes.get_mut(node).owes_from = OWES_NOTHING;
                 judge.ledger.nodes.leave(node);
             }
         }
@@ -153,43 +161,43 @@ impl Projection<'_> {
         sessions
     }
 
-    /// Ends the history of a judge as the whole one has ended, and asks its checkers.
+    /// Copies the final state of the whole history to a group's judge, and collects its checkers' findings.
     pub fn finish(&self, judge: &mut Judge, names: &Names) -> Findings {
-        let whole = &self.whole.ledger;
-        judge.last = self.whole.last;
-        judge.close.clone_from(&self.whole.close);
-        judge.ledger.service.overloaded = whole.service.overloaded;
-        if !whole.consumers.groups.is_empty() {
-            judge.ledger.service.late.clone_from(&whole.service.late);
+        let full_ledger = &self.main_judge.ledger;
+        judge.last = self.main_judge.last;
+        judge.close.clone_from(&self.main_judge.close);
+        judge.ledger.service.overloaded = full_ledger.service.overloaded;
+        if !full_ledger.consumers.groups.is_empty() {
+            judge.ledger.service.late.clone_from(&full_ledger.service.late);
         }
-        judge.ledger.logs.summary.clone_from(&whole.logs.summary);
-        judge.ledger.logs.watch.clone_from(&whole.logs.watch);
+        judge.ledger.logs.summary.clone_from(&full_ledger.logs.summary);
+        judge.ledger.logs.watch.clone_from(&full_ledger.logs.watch);
 
-        // This judge has not seen the faults, so it can't tell which nodes are correct.
+        // This judge has not seen the faults, so it doesn't know which nodes are correct.
         for &node in self.processes {
-            let known = whole.nodes.get(node);
+            let full_state = full_ledger.nodes.get(node);
             let state = judge.ledger.nodes.get_mut(node);
-            state.down = known.down;
-            state.crashes = known.crashes;
-            state.unprovoked_exits = known.unprovoked_exits;
-            state.left_in_order = known.left_in_order;
-            state.unhealed = whole.is_broken(node);
-            state.only_sends = !whole.is_receiver(node) || !self.is_subscribed(node);
+            state.down = full_state.down;
+            state.crashes = full_state.crashes;
+            state.unprovoked_exits = full_state.unprovoked_exits;
+            state.left_gracefully = full_state.left_gracefully;
+            state.unhealed = full_ledger.is_out_of_action(node);
+            state.only_sends = !full_ledger.is_receiver(node) || !self.is_subscribed(node);
         }
         self.unsubscribe_logs(judge);
-        judge.release_all(Some(whole));
+        judge.release_all(Some(full_ledger));
 
-        let states = std::mem::take(&mut judge.checkers);
+        let states = judge.checkers.take_all();
         judge.with_evidence(self.processes, names, |evidence| {
             let each = self.checkers().zip(states);
             each.map(|(checker, state)| (checker.name, finding_of(checker, state, evidence.end))).collect()
         })
     }
 
-    /// Expects no lines from the nodes that neither subscribe to this group, nor deliver it all the same.
+    /// Stops expecting `deliver` lines from the nodes that neither subscribe to this group nor have delivered from it.
     fn unsubscribe_logs(&self, judge: &mut Judge) {
         for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
-            let is_waiting = judge.held.deliveries().any(|(other, ..)| other == node);
+            let is_waiting = judge.hold_back.deliveries().any(|(other, ..)| other == node);
             if !is_waiting && !judge.ledger.nodes.get(node).has_delivered() {
                 judge.ledger.logs.unsubscribe(node);
             }
@@ -200,7 +208,7 @@ impl Projection<'_> {
         self.name.is_none_or(|group| self.messaging.is_subscribed(self.names.name(node), group))
     }
 
-    /// Replaces the findings that would hold nodes to more than they owe in this group by remarks.
+    /// Replaces a finding by a note if it would require more of the nodes than they owe in this group.
     fn drop_what_is_not_owed(&self, findings: &mut Findings, judge: &Judge) {
         let ledger = &judge.ledger;
         let has_subscriptions = !self.messaging.subscribes.is_empty();

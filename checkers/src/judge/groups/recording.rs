@@ -1,4 +1,4 @@
-//! The ops that the judges of groups need, and the group of each.
+//! Keeps the ops that the judges of groups need, and assigns each to its group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 /// The reports of nodes that matter in every group.
 const SHARED_REPORTS: [&str; 8] =
     ["exit", "process-start", applied::START, logs::CUT, logs::GAP, logs::AMBIGUOUS, logs::NEW_SEQUENCE, SESSION];
-/// The ops of the nemesis that do, besides changes of the members.
+/// The ops of the nemesis that matter in every group, besides membership changes.
 const SHARED_FAULTS: [&str; 3] = ["heal", "kill-process", logs::STOP];
-/// The number of the group that has all ops for which none is named.
+/// The number of the group for all ops that name none.
 const UNNAMED: u32 = 0;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ pub(in crate::judge) struct Recording {
     /// The nodes, as the file names them.
     pub(super) names: Names,
     /// The ops that belong to one group.
-    own: Vec<Op>,
+    grouped_ops: Vec<Op>,
     pub(super) shared: SharedOps,
     /// The number of each name that a message was sent or delivered under, from 1.
     pub(super) numbers: BTreeMap<String, u32>,
@@ -61,7 +61,8 @@ pub(super) struct Rerouted<'a> {
 }
 
 impl Recording {
-    /// Records the group that the next op names. A message belongs to the group of its broadcast, or else of its first delivery.
+    /// Records the group that the next op names. A message belongs to the group of its broadcast, or else of its first
+    /// delivery.
     pub(super) fn assign(&mut self, op: &Op, group: &str) {
         if matches!(&op.event, Event::Other(other) if other.f == SESSION) {
             return;
@@ -79,13 +80,13 @@ impl Recording {
         };
 
         let new = Assignment { group: number, is_by_broadcast: is_send(op) };
-        let known = self.of_messages.entry(message).or_insert(new);
-        if new.is_by_broadcast && !known.is_by_broadcast {
-            *known = new;
-        } else if new.is_by_broadcast && known.group != number {
+        let assignment = self.of_messages.entry(message).or_insert(new);
+        if new.is_by_broadcast && !assignment.is_by_broadcast {
+            *assignment = new;
+        } else if new.is_by_broadcast && assignment.group != number {
             self.conflict.get_or_insert(op.index);
         } else if let Process::Node(node) = op.process
-            && (!known.is_by_broadcast || known.group != number)
+            && (!assignment.is_by_broadcast || assignment.group != number)
         {
             self.named_deliveries.insert(op.index, NamedDelivery { node, message, at: Moment::of(op), group: number });
         }
@@ -99,14 +100,16 @@ impl Recording {
         }
 
         match (op.process, &op.event) {
-            (_, Event::Request { .. } | Event::Broadcast(_) | Event::Deliver { .. }) => self.own.push(op.clone()),
-            _ if self.of_lines.contains_key(&op.index) => self.own.push(op.clone()),
+            (_, Event::Request { .. } | Event::Broadcast(_) | Event::Deliver { .. }) => {
+                self.grouped_ops.push(op.clone())
+            }
+            _ if self.of_lines.contains_key(&op.index) => self.grouped_ops.push(op.clone()),
             (Process::Node(_), Event::Start { .. }) => self.shared.add(op),
             (Process::Node(_), Event::Other(other)) if SHARED_REPORTS.contains(&&*other.f) => self.shared.add(op),
             (Process::Node(_), Event::Other(other))
                 if messaging::takes_group(&other.f) || logs::is_of_send(&other.f) =>
             {
-                self.own.push(op.clone());
+                self.grouped_ops.push(op.clone());
             }
             (Process::Nemesis, Event::Other(other))
                 if SHARED_FAULTS.contains(&&*other.f) || other.value["class"] == "membership" =>
@@ -131,14 +134,14 @@ impl Recording {
         names
     }
 
-    /// Tells the name of a message's group.
+    /// Returns a function that maps a message to the name of its group.
     pub fn groups_of_messages<'a>(&'a self) -> impl Fn(Message) -> Option<&'a str> + 'a {
         let names = self.names_by_number();
         move |message| names[self.of_messages.get(&message)?.group as usize]
     }
 
-    /// Tells whether a node subscribes to the group of a message. A message without a group is only for the nodes that
-    /// subscribe to all.
+    /// Returns a function that decides whether a node subscribes to the group of a message. A message without a group
+    /// is only for the nodes that subscribe to all.
     pub fn subscriptions<'a>(&'a self, messaging: &'a Messaging) -> impl Fn(Node, Message) -> bool + 'a {
         let group_of = self.groups_of_messages();
         move |node, message| {
@@ -153,17 +156,17 @@ impl Recording {
     /// The deliveries that name another group than their message has, in the order of their lines.
     pub(super) fn rerouted(&self) -> Vec<Rerouted<'_>> {
         let names = self.names_by_number();
-        let sent = self.of_messages.values().filter(|known| known.is_by_broadcast);
-        let sent = BTreeSet::from_iter(sent.map(|known| known.group));
+        let sent = self.of_messages.values().filter(|assignment| assignment.is_by_broadcast);
+        let sent = BTreeSet::from_iter(sent.map(|assignment| assignment.group));
 
         let each = self.named_deliveries.values().filter_map(|&NamedDelivery { node, message, at, group }| {
-            let known = self.of_messages.get(&message).filter(|known| known.group != group)?;
-            let are_both_sent = known.is_by_broadcast && sent.contains(&group);
+            let assignment = self.of_messages.get(&message).filter(|assignment| assignment.group != group)?;
+            let are_both_sent = assignment.is_by_broadcast && sent.contains(&group);
             Some(Rerouted {
                 node,
                 message,
                 at,
-                from: names[known.group as usize]?,
+                from: names[assignment.group as usize]?,
                 to: names[group as usize]?,
                 are_both_sent,
             })
@@ -174,12 +177,12 @@ impl Recording {
     /// How many messages were sent and delivered under each name, in the order of the names.
     pub(super) fn counts(&self) -> Vec<GroupCount> {
         let mut sent = vec![0; self.numbers.len() + 1];
-        for known in self.of_messages.values().filter(|known| known.is_by_broadcast) {
-            sent[known.group as usize] += 1;
+        for assignment in self.of_messages.values().filter(|assignment| assignment.is_by_broadcast) {
+            sent[assignment.group as usize] += 1;
         }
 
         let mut delivered = vec![0; self.numbers.len() + 1];
-        for op in self.own.iter().filter(|op| is_delivery(op)) {
+        for op in self.grouped_ops.iter().filter(|op| is_delivery(op)) {
             let number = self.named_deliveries.get(&op.index).map_or_else(|| self.number_of(op), |named| named.group);
             delivered[number as usize] += 1;
         }
@@ -192,11 +195,11 @@ impl Recording {
         each.collect()
     }
 
-    /// Each group that has ops: its name, if it has one, and its own ops.
+    /// Each group that has ops: its name, if it has one, and the ops that belong to it alone.
     pub(super) fn groups(&self, rerouted: &[Rerouted<'_>]) -> impl Iterator<Item = (Option<&str>, Vec<&Op>)> {
         let copies = self.copies(rerouted);
         let mut groups = Vec::from_iter(self.names_by_number().into_iter().map(|name| (name, Vec::new())));
-        for op in self.own.iter().filter(|op| !copies.contains(&op.index)) {
+        for op in self.grouped_ops.iter().filter(|op| !copies.contains(&op.index)) {
             groups[self.number_of(op) as usize].1.push(op);
         }
         groups.into_iter().filter(|(_, ops)| !ops.is_empty())
@@ -210,7 +213,7 @@ impl Recording {
         }
 
         let mut copies = BTreeSet::new();
-        for op in self.own.iter().filter(|op| !lines.is_empty() && is_delivery(op)) {
+        for op in self.grouped_ops.iter().filter(|op| !lines.is_empty() && is_delivery(op)) {
             if let (Process::Node(node), Some(message)) = (op.process, message_of(op))
                 && let Some(lines) = lines.get(&(node, message)).filter(|lines| lines.binary_search(&op.index).is_err())
             {
@@ -222,7 +225,7 @@ impl Recording {
 
     fn number_of(&self, op: &Op) -> u32 {
         let number = match message_of(op) {
-            Some(message) => self.of_messages.get(&message).map(|known| &known.group),
+            Some(message) => self.of_messages.get(&message).map(|assignment| &assignment.group),
             None => self.of_lines.get(&op.index),
         };
         number.copied().unwrap_or(UNNAMED)

@@ -1,14 +1,14 @@
-//! Redelivery in order: the first deliveries of each incarnation keep the weak form of every order.
+//! Checks `redelivery = "in-order"`: after a restart, a node may skip or repeat messages, but must not reorder them.
 //!
-//! The checkers only count a node's first delivery of a message. So each later incarnation is added to the history once more, as a
-//! node of its own that only listens.
+//! The checkers only count a node's first delivery of a message, so they would ignore the repeats. The group is
+//! therefore judged once more, with gaps allowed, and with each later incarnation as an extra node that only receives.
 
 use std::collections::BTreeMap;
 
 use super::projection::{Findings, Projection};
 use super::sessions::Sessions;
 use crate::ledger::faults::Moment;
-use crate::ledger::nodes::MAX_NODES;
+use crate::ledger::nodes::{MAX_NODES, OWES_NOTHING};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
 use crate::proof::{OpRef, Point, Proof};
@@ -16,17 +16,17 @@ use crate::property::Finding;
 use crate::table::find;
 
 /// An incarnation of a node after its first one.
-struct Life {
+struct Incarnation {
     node: Node,
-    /// The line at which it began.
+    /// The line at which the incarnation began.
     line: u64,
     deliveries: Vec<(Message, Moment)>,
 }
 
-/// The violations of each order that show once the later incarnations count too.
+/// Finds the violations of each order property that show once the later incarnations count too.
 pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Findings {
-    let lives = later_lives(sessions);
-    if lives.is_empty() {
+    let incarnations = later_incarnations(sessions);
+    if incarnations.is_empty() {
         return Findings::new();
     }
 
@@ -35,33 +35,35 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
     judge.ledger.size = None;
     projection.replay(&mut judge);
 
+    // An extra node may begin anywhere and skip messages, so only its order is checked.
     let mut names = projection.names.of_nodes();
-    let mut listeners = BTreeMap::new();
-    for life in lives.iter().take(MAX_NODES.saturating_sub(names.len())) {
-        let listener = names.push(&format!("the restarted {}", names.name(life.node))).expect("there is room");
-        listeners.insert(listener, life);
+    let mut extra_nodes = BTreeMap::new();
+    for incarnation in incarnations.iter().take(MAX_NODES.saturating_sub(names.len())) {
+        let extra_node = names.push(&format!("the restarted {}", names.name(incarnation.node))).expect("there is room");
+        extra_nodes.insert(extra_node, incarnation);
 
-        let state = judge.ledger.nodes.get_mut(listener);
-        state.unhealed = projection.whole.ledger.faulty(life.node);
-        state.owes_from = Some(usize::MAX);
-        for &(message, at) in &life.deliveries {
+        let state = judge.ledger.nodes.get_mut(extra_node);
+        state.unhealed = projection.main_judge.ledger.faulty(incarnation.node);
+        state.owes_from = OWES_NOTHING;
+        for &(message, at) in &incarnation.deliveries {
             judge.last = at;
-            judge.delivery(listener, message);
+            judge.delivery(extra_node, message);
         }
     }
 
-    let unchecked =
-        (listeners.len() < lives.len()).then_some("there are too many incarnations to check their redeliveries");
+    let unchecked = (extra_nodes.len() < incarnations.len())
+        .then_some("there are too many incarnations to check their redeliveries");
     let mut all = projection.finish(&mut judge, &names);
-    // The weak form of gap-free order is one order.
+    // The extra nodes may have gaps, so a violation of `gap-free-order` only counts if `one-order` is violated too.
     if all.get("one-order").is_none_or(|finding| finding.tally.count(|_| true) == 0) {
         all.remove("gap-free-order");
     }
 
+    // Keep only the violations of order, and any doubt about them.
     let mut findings = Findings::new();
     for (property, finding) in all {
         if find(property).is_some_and(|checker| checker.feed.is_of_order()) {
-            let tally = finding.tally.map(|proof| with_real_nodes(proof, &listeners));
+            let tally = finding.tally.map(|proof| with_real_nodes(proof, &extra_nodes));
             findings.insert(property, Finding::of_safety(tally, 0).or_doubt(finding.doubt).or_unknown(unchecked));
         }
     }
@@ -69,24 +71,28 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
 }
 
 /// The later incarnations that have delivered enough to be out of order.
-fn later_lives(sessions: &Sessions) -> Vec<Life> {
-    let mut lives = Vec::new();
+fn later_incarnations(sessions: &Sessions) -> Vec<Incarnation> {
+    let mut incarnations = Vec::new();
     for (&node, sessions) in &sessions.by_node {
-        for life in sessions.chunk_by(|_, next| next.continues_life).filter(|life| life[0].follows_restart) {
-            let deliveries = Vec::from_iter(life.iter().flat_map(|session| &session.deliveries).copied());
+        for incarnation in
+            sessions.chunk_by(|_, next| next.is_reconnection).filter(|incarnation| incarnation[0].follows_restart)
+        {
+            let deliveries = Vec::from_iter(incarnation.iter().flat_map(|session| &session.deliveries).copied());
             if deliveries.len() > 1 {
-                lives.push(Life { node, line: life[0].line, deliveries });
+                incarnations.push(Incarnation { node, line: incarnation[0].line, deliveries });
             }
         }
     }
-    lives
+    incarnations
 }
 
-/// Makes a proof refer to the real nodes and lines behind the listeners.
-fn with_real_nodes(mut proof: Proof, listeners: &BTreeMap<Node, &Life>) -> Proof {
+/// Makes a proof refer to the real nodes and lines, in place of the extra nodes.
+fn with_real_nodes(mut proof: Proof, extra_nodes: &BTreeMap<Node, &Incarnation>) -> Proof {
     for point in &mut proof.points {
         let line = match point.op {
-            OpRef::DeliveryAt(message, node) => listeners.get(&node).and_then(|life| life.line_of(message)),
+            OpRef::DeliveryAt(message, node) => {
+                extra_nodes.get(&node).and_then(|incarnation| incarnation.line_of(message))
+            }
             _ => point.line(),
         };
         if let Some(line) = line {
@@ -95,17 +101,20 @@ fn with_real_nodes(mut proof: Proof, listeners: &BTreeMap<Node, &Life>) -> Proof
     }
 
     for node in &mut proof.nodes {
-        let Some(life) = listeners.get(node) else { continue };
-        *node = life.node;
+        let Some(incarnation) = extra_nodes.get(node) else { continue };
+        *node = incarnation.node;
 
-        let own = |point: &Point| life.deliveries.iter().any(|(_, at)| point.op == OpRef::Line(at.index));
-        let first = proof.points.iter().position(own).unwrap_or(0);
-        proof.points.insert(first, Point::find(OpRef::Line(life.line), "this incarnation has to keep the order too"));
+        let is_its_delivery =
+            |point: &Point| incarnation.deliveries.iter().any(|(_, at)| point.op == OpRef::Line(at.index));
+        let first = proof.points.iter().position(is_its_delivery).unwrap_or(0);
+        proof
+            .points
+            .insert(first, Point::find(OpRef::Line(incarnation.line), "this incarnation has to keep the order too"));
     }
     proof
 }
 
-impl Life {
+impl Incarnation {
     fn line_of(&self, message: Message) -> Option<u64> {
         self.deliveries.iter().find(|(other, _)| *other == message).map(|(_, at)| at.index)
     }

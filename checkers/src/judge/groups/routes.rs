@@ -1,4 +1,5 @@
-//! No creation, for groups: a message must not arrive in another group that senders use, unless a route leads there.
+//! Checks "no creation" for groups: a message must not arrive in another group that senders use, unless the description
+//! has a route to it.
 
 use super::recording::Rerouted;
 use crate::messaging::Messaging;

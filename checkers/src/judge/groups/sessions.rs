@@ -1,16 +1,17 @@
-//! FIFO order for subscriptions that begin anywhere: a session has no holes.
+//! Checks FIFO order for subscriptions that may begin at any message: a session must have no holes.
 //!
-//! If a node delivers a and c in one session, and their sender broadcast b between them, the node has delivered b. A session that
-//! is still open at the end also owes that sender's later messages. Otherwise a node that goes deaf would pass.
+//! If a node delivers a and c in one session, and their sender broadcast b between them, the node must have delivered
+//! b. A session that is still open at the end also owes that sender's later messages. Otherwise a node that stops
+//! receiving would pass.
 
 use std::collections::BTreeMap;
 
 use super::filters::SessionFilters;
 use super::recording::message_of;
-use super::silences::{UNHEARD_MIN, backlog_of_session};
 use crate::applied;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::{Absence, Absences};
+use crate::ledger::logs::estimates::backlogs::Backlog;
 use crate::ledger::logs::{DELIVER, Logs};
 use crate::ledger::members::Members;
 use crate::ledger::messages::Id;
@@ -22,6 +23,9 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
+/// If this many messages are missing, a late subscription is an unlikely explanation.
+pub(super) const MISSING_MIN: usize = 10;
+
 /// How many deliveries before a hole are searched for one that proves it.
 const CANDIDATES: usize = 1_000;
 
@@ -29,10 +33,10 @@ const CANDIDATES: usize = 1_000;
 #[derive(Default)]
 pub(super) struct Sessions {
     pub by_node: BTreeMap<Node, Vec<Session>>,
-    /// When the run lifted its faults.
+    /// The line of the first heal.
     pub heal: Option<Moment>,
     /// By sender: the broadcasts after the heal, each with its line.
-    pub calm_broadcasts: BTreeMap<Node, Vec<(u64, Message)>>,
+    pub broadcasts_after_heal: BTreeMap<Node, Vec<(u64, Message)>>,
     /// By message: the line of its first request, and the time of its `broadcast` op, in ns.
     pub requests: BTreeMap<Message, u64>,
     pub broadcasts_ns: BTreeMap<Message, u64>,
@@ -40,22 +44,22 @@ pub(super) struct Sessions {
 
 #[derive(Default)]
 pub(super) struct Session {
-    /// The line at which it began.
+    /// The line at which the session began.
     pub line: u64,
     /// The time of that line, ns.
     pub began_ns: u64,
-    /// Whether it began when the server confirmed the subscription.
+    /// Whether the session began with the server's confirmation of the subscription.
     pub is_confirmed: bool,
-    /// Whether it began within an incarnation.
-    pub continues_life: bool,
+    /// Whether the session began with a reconnection, rather than a restart.
+    pub is_reconnection: bool,
     /// Whether an earlier incarnation may have delivered something.
     pub follows_restart: bool,
     pub deliveries: Vec<(Message, Moment)>,
 }
 
-/// A delivery of a message that has a place in its sender's order.
+/// A delivery of a message that has a position in its sender's order.
 #[derive(Clone, Copy)]
-pub(super) struct Placed {
+pub(super) struct OrderedDelivery {
     pub id: Id,
     pub place: StreamPosition,
     pub at: Moment,
@@ -66,20 +70,22 @@ pub(super) struct Hole {
     pub node: Node,
     id: Id,
     /// The deliveries of an earlier message and, unless the session ends with the hole, of a later one.
-    pub earlier: Placed,
-    later: Option<Placed>,
+    pub earlier: OrderedDelivery,
+    later: Option<OrderedDelivery>,
 }
 
-/// What the holes of a group prove.
+/// The holes in the sessions of one group, sorted by what they prove.
 struct Holes {
     tally: Tally<Hole>,
     gaps: Gaps,
     absences: Absences,
-    /// Those that may precede their sessions, because the earlier message can have been overtaken after its sender crashed.
+    /// The holes that may precede their sessions, because the earlier message can have been overtaken after its sender
+    /// crashed.
     uncertain: Vec<Hole>,
 }
 
 impl Sessions {
+    /// Records the next op of the group, which may begin a session or add a delivery to one.
     pub fn observe(&mut self, op: &Op, members: &Members, filters: &SessionFilters<'_>) {
         if op.process == Process::Nemesis && matches!(&op.event, Event::Other(other) if other.f == "heal") {
             self.heal.get_or_insert(Moment::of(op));
@@ -94,7 +100,7 @@ impl Sessions {
             Event::Broadcast(message) => {
                 self.broadcasts_ns.entry(*message).or_insert(op.time);
                 if self.heal.is_some() {
-                    self.calm_broadcasts.entry(members.current(node)).or_default().push((op.index, *message));
+                    self.broadcasts_after_heal.entry(members.current(node)).or_default().push((op.index, *message));
                 }
             }
             Event::Other(other) if logs::is_of_send(&other.f) => {}
@@ -103,9 +109,9 @@ impl Sessions {
                 let filter = messaging::group_of(&other.value).ok().flatten();
                 let is_confirmed =
                     other.value["confirmed"] == true && !filter.is_some_and(|it| filters.is_unmatched(&it));
-                sessions.push(Session { is_confirmed, continues_life: true, ..Session::beginning_with(op) });
+                sessions.push(Session { is_confirmed, is_reconnection: true, ..Session::beginning_with(op) });
             }
-            event if separates_lives(event) => {
+            event if separates_incarnations(event) => {
                 let is_cut = matches!(event, Event::Other(other) if other.f == logs::CUT);
                 let follows_restart = is_cut || sessions.len() > 1 || !sessions[0].deliveries.is_empty();
                 sessions.push(Session { follows_restart, ..Session::beginning_with(op) });
@@ -132,10 +138,10 @@ impl Sessions {
 
         // No session owes anything before its first delivery, so a group that is lost altogether has no hole.
         let count = end.ledger.messages.len();
-        let is_unheard = count > 0 && end.deliveries == 0 && !end.correct_receivers().is_empty();
-        let unheard = is_unheard.then(|| format!("no node delivered any of the messages ({count})"));
+        let is_all_missing = count > 0 && end.deliveries == 0 && !end.correct_receivers().is_empty();
+        let all_missing = is_all_missing.then(|| format!("no node delivered any of the messages ({count})"));
         let finding = holes.into_finding(end);
-        if count < UNHEARD_MIN { finding.noting([unheard]) } else { finding.or_unknown(unheard) }
+        if count < MISSING_MIN { finding.noting([all_missing]) } else { finding.or_unknown(all_missing) }
     }
 
     /// The messages that are missing after the last deliveries of the sessions that are still open.
@@ -168,7 +174,7 @@ impl Sessions {
 }
 
 /// Whether the program that delivers has ended or started with this event.
-fn separates_lives(event: &Event) -> bool {
+fn separates_incarnations(event: &Event) -> bool {
     match event {
         Event::Start { .. } => true,
         Event::Other(other) if other.f == logs::CUT => {
@@ -201,13 +207,13 @@ impl Session {
         Moment { index: self.line, time: self.began_ns }
     }
 
-    /// Its deliveries from each sender, in that sender's order.
-    pub fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<Placed>> {
-        let mut senders: BTreeMap<Node, Vec<Placed>> = BTreeMap::new();
+    /// The session's deliveries from each sender, in that sender's order.
+    pub fn by_sender(&self, ledger: &Ledger) -> Vec<Vec<OrderedDelivery>> {
+        let mut senders: BTreeMap<Node, Vec<OrderedDelivery>> = BTreeMap::new();
         for &(message, at) in &self.deliveries {
             let Some(id) = ledger.messages.lookup(message) else { continue };
             let Some(place) = ledger.place(id) else { continue };
-            senders.entry(place.sender).or_default().push(Placed { id, place, at });
+            senders.entry(place.sender).or_default().push(OrderedDelivery { id, place, at });
         }
 
         for delivered in senders.values_mut() {
@@ -218,7 +224,7 @@ impl Session {
 }
 
 /// The messages of one sender that a node lacks after these deliveries.
-fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole> {
+fn missing_after(delivered: &[OrderedDelivery], node: Node, ledger: &Ledger) -> Vec<Hole> {
     let last = delivered[delivered.len() - 1].place;
     let stream = ledger.stream(last.sender);
 
@@ -228,8 +234,31 @@ fn missing_after(delivered: &[Placed], node: Node, ledger: &Ledger) -> Vec<Hole>
         .collect()
 }
 
-/// The last of these deliveries whose message was sent before this one, preferably one that it can't have overtaken.
-fn last_sent_before(id: Id, delivered: &[Placed], ledger: &Ledger) -> Option<Placed> {
+/// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
+/// `first` is the session's first delivery from that sender.
+fn backlog_of_session(first: OrderedDelivery, missing: &[Hole], end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let Hole { node, earlier, .. } = missing.first()?;
+
+    let stream = ledger.stream(earlier.place.sender);
+    let backlog = Backlog {
+        missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
+        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
+    };
+    if !backlog.is_too_large() {
+        return None;
+    }
+    Some(format!(
+        "the last session of {} lacks {} of the {} messages of {} from after the heal",
+        end.name(*node),
+        backlog.missing,
+        backlog.late,
+        end.name(earlier.place.sender)
+    ))
+}
+
+/// The last of these deliveries whose message was sent before `id`, preferably one that `id` can't have overtaken.
+fn last_sent_before(id: Id, delivered: &[OrderedDelivery], ledger: &Ledger) -> Option<OrderedDelivery> {
     let place = ledger.place(id)?;
     let mut earlier =
         delivered.iter().copied().filter(|one| ledger.rank(one.id).is_some_and(|rank| rank < place.after));
@@ -237,12 +266,12 @@ fn last_sent_before(id: Id, delivered: &[Placed], ledger: &Ledger) -> Option<Pla
 }
 
 /// Whether a delivery shows that its session had begun when a later message of its sender reached the broker.
-fn arrived_first(delivery: Placed, later: Id, ledger: &Ledger) -> bool {
+fn arrived_first(delivery: OrderedDelivery, later: Id, ledger: &Ledger) -> bool {
     let (Some(rank), Some(place)) = (ledger.rank(delivery.id), ledger.place(later)) else { return false };
 
     // A sender's last messages before a crash may be overtaken, but not by one that it sent after their delivery.
-    let is_of_last_life = !ledger.stream(place.sender).has_crashed_after(place.after);
-    ledger.precedes(rank, place) || is_of_last_life && delivery.at.index < ledger.nodes.get(place.sender).started
+    let is_of_last_incarnation = !ledger.stream(place.sender).has_crashed_after(place.after);
+    ledger.precedes(rank, place) || is_of_last_incarnation && delivery.at.index < ledger.nodes.get(place.sender).started
 }
 
 impl Holes {
@@ -251,7 +280,7 @@ impl Holes {
     }
 
     /// Adds the messages of one sender that a node lacks between these deliveries.
-    fn add_among(&mut self, delivered: &[Placed], node: Node, end: &Ending<'_>) {
+    fn add_among(&mut self, delivered: &[OrderedDelivery], node: Node, end: &Ending<'_>) {
         let ledger = end.ledger;
         let stream = ledger.stream(delivered[0].place.sender);
         let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
@@ -304,6 +333,7 @@ impl Holes {
 }
 
 impl Hole {
+    /// Whether the hole is proven, or the node's log may just lack the line.
     pub fn absence(&self, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
         let until = self.later.map_or(u64::MAX, |later| later.at.index);
@@ -347,7 +377,7 @@ impl Hole {
             ),
             Point::find(OpRef::Broadcast(number(self.id)), format!("after {earlier}, so the session must get it too")),
         ];
-        let (sentence, shape) = if let Some(Placed { id, at, .. }) = self.later {
+        let (sentence, shape) = if let Some(OrderedDelivery { id, at, .. }) = self.later {
             messages.insert(0, number(id));
             points.push(Point::find(OpRef::Broadcast(number(id)), format!("after {missing}")));
             points.push(Point::delivery(at, name, number(id), format!("in the same session, without {missing}")));

@@ -1,7 +1,7 @@
 //! The ops that matter in several groups, such as restarts and sessions.
 //!
-//! Between two of its own ops, a group only needs the first and the last shared op of each kind. Leaving out the others keeps
-//! the time linear, however many groups and reconnections a history has.
+//! Between two of its own ops, a group only needs the first and the last shared op of each kind. Leaving out the others
+//! keeps the time linear, however many groups and reconnections a history has.
 
 use std::collections::BTreeMap;
 
@@ -41,29 +41,29 @@ impl SharedOps {
 
     /// The history restricted to a group: its own ops, and the shared ones that it needs. `filters` are those of the
     /// sessions that apply to it.
-    pub fn merge_into<'a>(&'a self, own: Vec<&'a Op>, filters: &[&str]) -> Vec<&'a Op> {
+    pub fn merge_into<'a>(&'a self, group_ops: Vec<&'a Op>, filters: &[&str]) -> Vec<&'a Op> {
         let sessions = filters.iter().flat_map(|filter| self.sessions[*filter].values());
         let mut ops = Vec::from_iter(&self.unique);
         for kind in self.by_kind.values().chain(sessions) {
-            add_needed(kind, &own, &mut ops);
+            add_needed(kind, &group_ops, &mut ops);
         }
 
-        ops.extend(own);
+        ops.extend(group_ops);
         ops.sort_by_key(|op| op.index);
         ops
     }
 }
 
-/// Whether a cut says nothing that the next one couldn't: it excuses no message in hand, and names no broadcast.
+/// Whether a `log-cut` adds nothing to the next one: no thread was busy with a message, and it names no broadcast.
 fn is_plain_cut(value: &Value) -> bool {
     value.as_object().is_none_or(|fields| fields.iter().all(|(key, field)| key == "busy" && *field == 0))
 }
 
 /// Adds the first and the last op of a kind from each interval between a group's own ops.
-fn add_needed<'a>(mut kind: &'a [Op], mut own: &[&Op], ops: &mut Vec<&'a Op>) {
+fn add_needed<'a>(mut kind: &'a [Op], mut group_ops: &[&Op], ops: &mut Vec<&'a Op>) {
     while let Some(first) = kind.first() {
-        own = &own[own.partition_point(|op| op.index < first.index)..];
-        let until = own.first().map_or(u64::MAX, |op| op.index);
+        group_ops = &group_ops[group_ops.partition_point(|op| op.index < first.index)..];
+        let until = group_ops.first().map_or(u64::MAX, |op| op.index);
         let (interval, rest) = kind.split_at(kind.partition_point(|op| op.index <= until));
         ops.push(first);
         ops.extend(interval[1..].last());

@@ -1,87 +1,84 @@
-//! Estimates which subscribers may have been deaf since the heal, in a history whose run made no demand: one from an
+//! Estimates which subscribers may have received nothing since the heal, in a history without a demand: one from an
 //! adapter, or from temblor 0.7 or earlier.
 //!
-//! A session owes nothing before its first delivery, so a deaf one has no hole. Its silence proves no violation, but the
-//! run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.
+//! A session owes nothing before its first delivery, so a silent one has no hole. Its silence proves no violation, but
+//! the run has not shown that messages arrive. The silences of all groups are added up too, because each may be short.
 
 use std::collections::BTreeMap;
 
-use super::sessions::{Hole, Placed, Session, Sessions, until_drain};
+use super::sessions::{MISSING_MIN, Session, Sessions, until_drain};
 use crate::ledger::Ledger;
-use crate::ledger::logs::absence::Absence;
 use crate::ledger::logs::estimates::backlogs::Backlog;
 use crate::ledger::messages::Id;
 use crate::op::{Names, Node};
 use crate::property::Ending;
 
-/// If so many messages don't arrive, then a late subscription is an unlikely explanation.
-pub(super) const UNHEARD_MIN: usize = 10;
-
 /// What each receiver got after the heal, in one group or in several.
 #[derive(Default)]
 pub(super) struct Silences {
-    pub by_receiver: BTreeMap<Node, Receiver>,
-    /// Whether messages may only seem to follow the heal.
+    pub by_receiver: BTreeMap<Node, ReceiverActivity>,
+    /// Whether logs may be buffered, so that older messages can seem to follow the heal.
     pub may_be_buffered: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Receiver {
-    /// Whether its open session has a delivery.
+pub(super) struct ReceiverActivity {
+    /// Whether the receiver's open session has a delivery.
     pub has_delivery: bool,
-    /// The line of its last delivery.
+    /// The line of the receiver's last delivery.
     pub last_delivery: Option<u64>,
-    /// What all senders broadcast during its last sessions, if the open one has no delivery.
-    pub offered: Vec<Offer>,
-    /// The same, including a silent reconnection that was open at the heal. A fault may have broken that one, so it
-    /// counts only for all groups together.
-    pub offered_since_heal: Vec<Offer>,
-    pub by_sender: BTreeMap<Node, Reception>,
+    /// What all senders broadcast during the receiver's [`last_sessions`], if the open one has no delivery.
+    pub sent: Vec<Broadcast>,
+    /// Like `sent`, but including a silent reconnection that was open at the heal. A fault may have broken that
+    /// session, so it counts only for all groups together.
+    pub sent_since_heal: Vec<Broadcast>,
+    pub by_sender: BTreeMap<Node, SenderActivity>,
 }
 
 /// The messages that a correct sender broadcast during a receiver's last sessions, as the lines of those broadcasts.
 #[derive(Default)]
-pub(super) struct Reception {
+pub(super) struct SenderActivity {
     pub delivered: Vec<u64>,
-    pub missing: Vec<Offer>,
+    pub missing: Vec<Broadcast>,
     /// The line of the last delivery from this sender. Without one, the receiver may not subscribe to its messages.
     pub last_delivery: Option<u64>,
 }
 
 /// A broadcast during one of a receiver's last sessions.
 #[derive(Clone, Copy)]
-pub(super) struct Offer {
+pub(super) struct Broadcast {
     pub line: u64,
     /// The line at which that session began, unless it is still open.
     pub closed_session: Option<u64>,
 }
 
-impl Offer {
-    /// Whether its session is open, or was silent. One that is silent in this group may have delivered in another.
+impl Broadcast {
+    /// Whether the broadcast's session is open, or was silent. One that is silent in this group may have delivered in
+    /// another.
     fn counts_after(&self, last_delivery: Option<u64>) -> bool {
         self.closed_session.is_none_or(|began| Some(began) > last_delivery)
     }
 }
 
 impl Silences {
-    /// Adds those of another group.
+    /// Adds the silences of another group.
     pub fn merge(&mut self, other: Silences) {
         self.may_be_buffered |= other.may_be_buffered;
         for (node, added) in other.by_receiver {
             let receiver = self.by_receiver.entry(node).or_default();
             receiver.has_delivery |= added.has_delivery;
             receiver.last_delivery = receiver.last_delivery.max(added.last_delivery);
-            receiver.offered.extend(added.offered_since_heal);
+            receiver.sent.extend(added.sent_since_heal);
             for (sender, added) in added.by_sender {
-                let reception = receiver.by_sender.entry(sender).or_default();
-                reception.delivered.extend(added.delivered);
-                reception.missing.extend(added.missing);
-                reception.last_delivery = reception.last_delivery.max(added.last_delivery);
+                let activity = receiver.by_sender.entry(sender).or_default();
+                activity.delivered.extend(added.delivered);
+                activity.missing.extend(added.missing);
+                activity.last_delivery = activity.last_delivery.max(added.last_delivery);
             }
         }
     }
 
-    /// Why a receiver may be deaf, to all senders or to one.
+    /// Describes a receiver that may have stopped receiving, from all senders or from one.
     pub fn deafness(&self, names: &Names) -> Option<String> {
         let (node, what) =
             self.by_receiver.iter().find_map(|(node, receiver)| Some((node, receiver.deafness(names)?)))?;
@@ -90,16 +87,16 @@ impl Silences {
     }
 }
 
-impl Receiver {
+impl ReceiverActivity {
     fn deafness(&self, names: &Names) -> Option<String> {
-        let offered = self.offered.iter().filter(|offer| offer.counts_after(self.last_delivery)).count();
-        if !self.has_delivery && offered >= UNHEARD_MIN {
-            return Some(format!("got none of the {offered} messages after the heal"));
+        let sent = self.sent.iter().filter(|broadcast| broadcast.counts_after(self.last_delivery)).count();
+        if !self.has_delivery && sent >= MISSING_MIN {
+            return Some(format!("got none of the {sent} messages after the heal"));
         }
 
-        self.by_sender.iter().find_map(|(sender, reception)| {
-            let backlog = reception.backlog();
-            if reception.last_delivery.is_none() || backlog.missing < UNHEARD_MIN || !backlog.is_too_large() {
+        self.by_sender.iter().find_map(|(sender, activity)| {
+            let backlog = activity.backlog();
+            if activity.last_delivery.is_none() || backlog.missing < MISSING_MIN || !backlog.is_too_large() {
                 return None;
             }
             let Backlog { missing, late } = backlog;
@@ -113,7 +110,7 @@ impl Receiver {
     }
 }
 
-impl Reception {
+impl SenderActivity {
     /// The messages that are missing after the last delivered one, among those from the first delivered one on.
     fn backlog(&self) -> Backlog {
         let (Some(&first), Some(&last)) = (self.delivered.iter().min(), self.delivered.iter().max()) else {
@@ -124,7 +121,10 @@ impl Reception {
     }
 
     fn missing_after(&self, line: u64) -> usize {
-        self.missing.iter().filter(|offer| offer.line > line && offer.counts_after(self.last_delivery)).count()
+        self.missing
+            .iter()
+            .filter(|broadcast| broadcast.line > line && broadcast.counts_after(self.last_delivery))
+            .count()
     }
 }
 
@@ -142,69 +142,72 @@ impl Sessions {
         silences
     }
 
-    fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> Receiver {
+    fn receiver(&self, node: Node, sessions: &[Session], ledger: &Ledger) -> ReceiverActivity {
         let is_silent = |at: usize| sessions[at].deliveries.is_empty();
         let follows_heal = |at: usize| self.heal.is_some_and(|heal| heal.index < sessions[at].line);
         let last_delivery = sessions.iter().rev().find_map(|session| session.deliveries.last());
-        let mut receiver = Receiver {
+        let mut receiver = ReceiverActivity {
             has_delivery: !is_silent(sessions.len() - 1),
             last_delivery: last_delivery.map(|(_, at)| at.index),
-            ..Receiver::default()
+            ..ReceiverActivity::default()
         };
 
         if !receiver.has_delivery {
-            receiver.offered = self.all_offers(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
-            receiver.offered_since_heal = self.all_offers(last_sessions(sessions, is_silent), ledger);
+            receiver.sent =
+                self.all_broadcasts(last_sessions(sessions, |at| is_silent(at) && follows_heal(at)), ledger);
+            receiver.sent_since_heal = self.all_broadcasts(last_sessions(sessions, is_silent), ledger);
         }
 
-        let heard = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
-        for (&sender, &line) in heard.iter().flatten() {
+        let last_deliveries = Vec::from_iter(sessions.iter().map(|session| session.last_deliveries(ledger)));
+        for (&sender, &line) in last_deliveries.iter().flatten() {
             receiver.by_sender.entry(sender).or_default().last_delivery = Some(line);
         }
 
-        for &sender in self.calm_broadcasts.keys().filter(|sender| !ledger.faulty(**sender)) {
-            let reception = receiver.by_sender.entry(sender).or_default();
-            let last = last_sessions(sessions, |at| !heard[at].contains_key(&sender) && follows_heal(at));
-            for (offer, id) in self.offers(last, sender, ledger) {
+        for &sender in self.broadcasts_after_heal.keys().filter(|sender| !ledger.faulty(**sender)) {
+            let activity = receiver.by_sender.entry(sender).or_default();
+            let last = last_sessions(sessions, |at| !last_deliveries[at].contains_key(&sender) && follows_heal(at));
+            for (broadcast, id) in self.broadcasts(last, sender, ledger) {
                 if ledger.nodes.get(node).ever(id) {
-                    reception.delivered.push(offer.line);
+                    activity.delivered.push(broadcast.line);
                 } else if !ledger.is_open(id) {
-                    reception.missing.push(offer);
+                    activity.missing.push(broadcast);
                 }
             }
         }
         receiver
     }
 
-    fn all_offers(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Offer> {
-        let offers = self.calm_broadcasts.keys().flat_map(|sender| self.offers(sessions, *sender, ledger));
-        offers.map(|(offer, _)| offer).collect()
+    fn all_broadcasts(&self, sessions: &[Session], ledger: &Ledger) -> Vec<Broadcast> {
+        let broadcasts =
+            self.broadcasts_after_heal.keys().flat_map(|sender| self.broadcasts(sessions, *sender, ledger));
+        broadcasts.map(|(broadcast, _)| broadcast).collect()
     }
 
     /// The broadcasts of a sender that follow the heal, during these last sessions.
-    fn offers(&self, sessions: &[Session], sender: Node, ledger: &Ledger) -> Vec<(Offer, Id)> {
+    fn broadcasts(&self, sessions: &[Session], sender: Node, ledger: &Ledger) -> Vec<(Broadcast, Id)> {
         let logs = &ledger.logs;
         let since_ns = sessions[0].began_ns.max(self.heal.map_or(0, |heal| heal.time));
-        // A buffered line may be much younger than its message, which another log may have shown before.
+        // A buffered line may be much later than its message, which another log may have shown before.
         let is_newer = |id: Id, time_ns: u64| {
             !logs.summary.may_be_buffered || logs.times.as_ref().is_some_and(|times| times.existed_by(id) > time_ns)
         };
 
-        let mut offers = Vec::new();
-        for &(line, message) in self.calm_broadcasts[&sender].iter().filter(|(line, _)| *line > sessions[0].line) {
+        let mut broadcasts = Vec::new();
+        for &(line, message) in self.broadcasts_after_heal[&sender].iter().filter(|(line, _)| *line > sessions[0].line)
+        {
             let Some(id) = ledger.messages.lookup(message).filter(|id| is_newer(*id, since_ns)) else { continue };
             let during = sessions[1..].partition_point(|next| next.line < line && is_newer(id, next.began_ns));
             let closed_session = (during + 1 < sessions.len()).then(|| sessions[during].line);
-            offers.push((Offer { line, closed_session }, id));
+            broadcasts.push((Broadcast { line, closed_session }, id));
         }
-        offers
+        broadcasts
     }
 }
 
-/// A node's *last sessions*: the open one and, if that is a silent reconnection, the silent reconnections just before
-/// it. `is_silent` gets the position of a session.
+/// A node's open session and, if that is a silent reconnection, the silent reconnections just before it. `is_silent`
+/// gets the position of a session.
 fn last_sessions(sessions: &[Session], is_silent: impl Fn(usize) -> bool) -> &[Session] {
-    let is_silent_reconnection = |at: usize| sessions[at].continues_life && is_silent(at);
+    let is_silent_reconnection = |at: usize| sessions[at].is_reconnection && is_silent(at);
 
     let mut first = sessions.len() - 1;
     while is_silent_reconnection(first) && is_silent_reconnection(first - 1) {
@@ -214,7 +217,7 @@ fn last_sessions(sessions: &[Session], is_silent: impl Fn(usize) -> bool) -> &[S
 }
 
 impl Session {
-    /// The line of its last delivery from each sender.
+    /// The line of the session's last delivery from each sender.
     fn last_deliveries(&self, ledger: &Ledger) -> BTreeMap<Node, u64> {
         let mut lines = BTreeMap::new();
         for (message, at) in &self.deliveries {
@@ -224,27 +227,4 @@ impl Session {
         }
         lines
     }
-}
-
-/// Why these last messages of one sender can't all be on their way to a session, if they are too many for that.
-/// `first` is the session's first delivery from that sender.
-pub(super) fn backlog_of_session(first: Placed, missing: &[Hole], end: &Ending<'_>) -> Option<String> {
-    let ledger = end.ledger;
-    let Hole { node, earlier, .. } = missing.first()?;
-
-    let stream = ledger.stream(earlier.place.sender);
-    let backlog = Backlog {
-        missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
-        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
-    };
-    if !backlog.is_too_large() {
-        return None;
-    }
-    Some(format!(
-        "the last session of {} lacks {} of the {} messages of {} from after the heal",
-        end.name(*node),
-        backlog.missing,
-        backlog.late,
-        end.name(earlier.place.sender)
-    ))
 }

@@ -1,11 +1,8 @@
-//! Decides whether a property that the system promises was *in force*, so that a violation counts against it.
+//! Decides whether a promise was in force, so that a violation counts against the system.
 //!
 //! A promise may have a condition, such as "while a majority lives". A promise of liveness also needs the run to stay
-//! within the system's fault *model*: no more faulty nodes than it tolerates, and no effective fault of the kinds that
-//! the history's header lists as `beyond` it. `Ending` is all that is known at the end of the history; its `censuses`
-//! count the faulty nodes of each *role* (kind of node).
-//!
-//! A node is *faulty* if a fault has left it out of action or it is not a member, and *correct* otherwise.
+//! within the fault model: no more faulty nodes of any role than the system tolerates, and no effective fault of the
+//! kinds that the history's header lists as `beyond` the model.
 
 use crate::header::{Condition, Header};
 use crate::op::Node;
@@ -95,8 +92,8 @@ pub(in crate::judge) fn outside_the_model(header: &Header, end: &Ending<'_>) -> 
         return Some(format!("outside the model: {who} {verb}, but at most {allowed} {} may", role.nodes()));
     }
 
-    // A node may stop after a disk error or a damaged file (an `impairment`). If that costs the majority, no progress
-    // can be expected, even if the model's limit on faulty nodes is kept.
+    // A node may stop after a disk error or a damaged file. If that costs the majority, no progress can be expected,
+    // even if the model's limit on faulty nodes is kept.
     let has_disk_fault = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
     if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_disk_fault) && !role.has_majority())
     {

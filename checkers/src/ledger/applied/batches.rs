@@ -1,7 +1,4 @@
-//! Splits the steps of each node into batches, and finds the mistakes that one node shows by itself.
-//!
-//! A *batch* is what a node applied at one index, in one go. A *pass* is a series of batches that has to move forward: a life, or the
-//! part of one after a snapshot has set the state back.
+//! Splits the reports of each node into batches, and finds the mistakes that one node shows by itself.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -10,15 +7,16 @@ use super::{Content, Step, StepKind, Text};
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 
+/// The entries that a node applied at one index, in one go.
 #[derive(Clone, Debug)]
 pub struct Batch {
     pub index: u64,
     pub node: Node,
-    /// Its entries in [`Batches::entries`].
+    /// The batch's entries in [`Batches::entries`].
     pub entries: Range<u32>,
-    /// Whether it is the first of a life, which may resume in its middle.
+    /// Whether the batch may lack its first entries, because an incarnation resumed in its middle.
     pub may_lack_head: bool,
-    /// Whether it is the last of a life, which may have ended in its middle.
+    /// Whether the batch may lack its last entries, because an incarnation ended in its middle.
     pub may_lack_tail: bool,
     /// The hash of the state after its last entry.
     pub state: Option<Text>,
@@ -30,14 +28,14 @@ pub struct Entry {
     pub at: Moment,
 }
 
-/// A step of a node, as a witness needs it.
+/// A report with its node, as a witness needs it.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeStep {
     pub node: Node,
     pub step: Step,
 }
 
-/// A node went from one step to an entry with a higher index than the next.
+/// A node skipped indexes between one report and its next entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Jump {
     pub node: Node,
@@ -50,24 +48,25 @@ pub struct Jump {
 pub struct Batches {
     pub all: Vec<Batch>,
     pub entries: Vec<Entry>,
-    /// These are gaps only if some node has applied an index in between.
+    /// A jump is a gap only if some node has applied an index in between.
     pub jumps: Vec<Jump>,
     /// Pairs of an entry and a later one with a lower index, which its node had left out.
     pub reordered: Vec<[NodeStep; 2]>,
-    /// Pairs of an entry and a later one at the same index, in one life.
+    /// Pairs of an entry and a later one at the same index, in one incarnation.
     pub repeated: Vec<[NodeStep; 2]>,
     /// How often a node went back, where the history can't show a restart.
     pub assumed_restarts: u64,
     /// Snapshots that were older than the state of their node, or newer than its next entry.
     pub misplaced_snapshots: u64,
     /// Whether any batch has several entries.
-    pub has_long_ones: bool,
+    pub has_multi_entry_batch: bool,
 }
 
-/// The state of one node's pass.
+/// A series of batches whose indexes have to rise: one incarnation, or its part after a snapshot has set the state
+/// back.
 #[derive(Default)]
 struct Pass {
-    /// Its batches that moved forward, as positions in [`Batches::all`].
+    /// The batches that raised the index, as positions in [`Batches::all`].
     rising: Vec<usize>,
     /// The entry or snapshot with the highest index.
     highest: Option<Step>,
@@ -78,12 +77,12 @@ struct Pass {
 }
 
 impl Batches {
-    /// Adds the steps of a node. `sees_restarts` says that the history shows each start of it.
-    pub fn add(&mut self, node: Node, steps: &[Step], sees_restarts: bool) {
-        for life in steps.split(|step| step.kind == StepKind::Start) {
+    /// Adds the reports of a node. `sees_restarts` says that the history shows each of its starts.
+    pub fn add(&mut self, node: Node, reports: &[Step], sees_restarts: bool) {
+        for incarnation in reports.split(|step| step.kind == StepKind::Start) {
             let first_jump = self.jumps.len();
             let mut pass = Pass::default();
-            for step in life {
+            for step in incarnation {
                 match step.kind {
                     StepKind::Entry(content) => {
                         self.add_entry(&mut pass, NodeStep { node, step: *step }, content, sees_restarts)
@@ -97,7 +96,7 @@ impl Batches {
                     StepKind::State | StepKind::Start => {}
                 }
             }
-            self.shorten_jumps(first_jump, life);
+            self.shorten_jumps(first_jump, incarnation);
         }
     }
 
@@ -162,7 +161,7 @@ impl Batches {
         }
         batch.entries.end += 1;
         self.entries.push(Entry { content, at: step.at });
-        self.has_long_ones = true;
+        self.has_multi_entry_batch = true;
     }
 
     /// Handles an entry whose index its node has already passed.
@@ -190,9 +189,10 @@ impl Batches {
         }
     }
 
-    /// Lets the jumps of a life begin at a snapshot that ends within them. Another thread may have logged it too early or too late.
-    fn shorten_jumps(&mut self, first: usize, life: &[Step]) {
-        let mut snapshots: Vec<&Step> = life.iter().filter(|step| step.kind == StepKind::Snapshot).collect();
+    /// Lets the jumps of an incarnation begin at a snapshot that ends within them. Another thread may have logged it
+    /// too early or too late.
+    fn shorten_jumps(&mut self, first: usize, incarnation: &[Step]) {
+        let mut snapshots: Vec<&Step> = incarnation.iter().filter(|step| step.kind == StepKind::Snapshot).collect();
         snapshots.sort_by_key(|snapshot| snapshot.index);
         for jump in &mut self.jumps[first..] {
             let below = snapshots.partition_point(|snapshot| snapshot.index < jump.to.index);
@@ -206,7 +206,7 @@ impl Batches {
 }
 
 impl Pass {
-    /// Returns whether the step has the highest index so far.
+    /// Records an entry or a snapshot. Returns whether it has the highest index so far.
     fn advance(&mut self, step: Step) -> bool {
         let is_higher = self.highest.is_none_or(|highest| highest.index < step.index);
         if is_higher {

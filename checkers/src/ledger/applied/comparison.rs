@@ -3,15 +3,8 @@
 //! State machine safety: no two nodes apply different entries at one index (Ongaro and Ousterhout 2014, figure 3).
 //! Replicas that have applied the same entries also have the same state (Schneider 1990).
 //!
-//! A *step* is one report of a node: an applied entry, a snapshot, a hash of its state, or a start. `step.index` is its
-//! index in the replicated log, and `step.at.index` its line in the history. A *batch* is all that a node applied at
-//! one index; `has_long_ones` says whether any batch has several entries. A node may crash or resume within a batch, or
-//! its printed output may have missing lines (`logs.gaps`), so a batch may lack its *head* or its *tail*. Batches
-//! conflict only if that can't explain their difference.
-//!
-//! `Batches::all` lists the batches; a batch's `entries` is a range in one shared list. While splitting steps into
-//! batches, `Batches::add` also notes each node's `jumps` over indexes, and its `reordered` and `repeated` steps.
-//! `gaps.stretch(node, line)` numbers the unbroken stretches of a node's output, and is 0 before the first gap.
+//! A node may crash or resume within a [`Batch`], and its log may have missing lines, so a batch may lack its first or
+//! its last entries. Two batches conflict only if that can't explain their difference.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +13,8 @@ use super::{Content, Step, StepKind};
 use crate::ledger::Ledger;
 use crate::op::Node;
 
-/// A batch is compared with at most so many different ones at its index.
-const VARIANTS_MAX: usize = 16;
+/// A batch is compared with at most this many different ones at its index.
+const VERSIONS_MAX: usize = 16;
 /// The position that selects the last entry of a batch.
 const LAST_ENTRY: usize = usize::MAX;
 
@@ -47,7 +40,7 @@ pub struct Comparison {
 #[derive(Clone, Copy, Debug)]
 pub struct Anomaly {
     pub kind: AnomalyKind,
-    /// The step that `wrong` contradicts.
+    /// The report that `wrong` contradicts.
     pub other: NodeStep,
     pub wrong: NodeStep,
 }
@@ -60,7 +53,7 @@ pub enum AnomalyKind {
     ShortBatch,
     /// Different hashes at one index.
     State,
-    /// The node of `wrong` came from this step, and skipped the index of `other`.
+    /// The node of `wrong` came from this report, and skipped the index of `other`.
     Gap(Step),
     /// A lower index after a higher one.
     Reordered,
@@ -71,7 +64,7 @@ pub enum AnomalyKind {
 }
 
 impl Comparison {
-    /// Compares all the steps that the checker has recorded, at the end of the history.
+    /// Compares all the reports that the ledger has recorded, at the end of the history.
     pub fn of(ledger: &Ledger) -> Self {
         let batches = collect_batches(ledger);
 
@@ -87,35 +80,35 @@ impl Comparison {
             comparison.anomalies.extend(pairs.iter().map(|&[other, wrong]| Anomaly { kind, other, wrong }));
         }
         comparison.anomalies.sort_by_key(|anomaly| anomaly.other.step.index.min(anomaly.wrong.step.index));
-        comparison.unreported = super::holdings::unreported(&batches, ledger);
+        comparison.unreported = super::snapshots::unreported(&batches, ledger);
         Self { batches, ..comparison }
     }
 
-    /// Compares each batch at one index with the longest earlier one of its own node, and with the distinct *variants*
+    /// Compares each batch at one index with the longest earlier one of its own node, and with the distinct versions
     /// that other nodes have shown.
     fn compare_entries(&mut self, at_index: &[Batch], batches: &Batches, ledger: &Ledger) {
-        let mut variants: Vec<&Batch> = Vec::new();
+        let mut versions: Vec<&Batch> = Vec::new();
         let mut repeating: BTreeSet<Node> = BTreeSet::new();
-        let mut own_longest: Option<&Batch> = None;
+        let mut longest_of_node: Option<&Batch> = None;
         for batch in at_index {
-            own_longest.take_if(|own| own.node != batch.node);
+            longest_of_node.take_if(|same_node| same_node.node != batch.node);
             // An entry is a `Message` with a unique id, a `Command` that may recur, or `Nothing` but its index.
             let has_content = batches.entries_of(batch)[0].content != Content::Nothing;
             if has_content && batch.node != at_index[0].node {
                 self.compared += 1;
             }
 
-            let others = variants.iter().copied().filter(|variant| variant.node != batch.node);
-            for other in own_longest.into_iter().chain(others) {
+            let others = versions.iter().copied().filter(|version| version.node != batch.node);
+            for other in longest_of_node.into_iter().chain(others) {
                 self.compare_pair(other, batch, batches, &mut repeating);
             }
 
-            let is_known = variants.iter().any(|variant| are_interchangeable(variant, batch, batches, ledger));
-            if !is_known && variants.len() < VARIANTS_MAX {
-                variants.push(batch);
+            let is_known = versions.iter().any(|version| are_interchangeable(version, batch, batches, ledger));
+            if !is_known && versions.len() < VERSIONS_MAX {
+                versions.push(batch);
             }
-            if own_longest.is_none_or(|own| own.entries.len() <= batch.entries.len()) {
-                own_longest = Some(batch);
+            if longest_of_node.is_none_or(|same_node| same_node.entries.len() <= batch.entries.len()) {
+                longest_of_node = Some(batch);
             }
         }
     }
@@ -170,16 +163,15 @@ impl Comparison {
     /// Compares the state hashes at each index: those after complete batches, and those reported on their own.
     fn compare_states(&mut self, batches: &Batches, ledger: &Ledger) {
         // If no batch has several entries, one entry is taken for a whole batch.
-        let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_long_ones);
+        let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_multi_entry_batch);
         let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
         let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, LAST_ENTRY)).collect();
-        for (&node, steps) in &ledger.applied.nodes {
-            let alone = steps.iter().filter(|step| step.state.is_some() && !matches!(step.kind, StepKind::Entry(_)));
+        for (&node, reports) in &ledger.applied.nodes {
+            let alone = reports.iter().filter(|step| step.state.is_some() && !matches!(step.kind, StepKind::Entry(_)));
             states.extend(alone.map(|&step| NodeStep { node, step }));
         }
 
-        // The first hash at an index is the reference, so correct nodes come first. A *faulty* node is one that a fault
-        // has put out of action, or that is not a member.
+        // The first hash at an index is the reference, so correct nodes come first.
         states.sort_by_key(|state| (state.step.index, ledger.faulty(state.node)));
 
         let mut checked_lines = Vec::new();
@@ -202,10 +194,10 @@ impl Comparison {
 
     /// Counts the snapshots that no compared hash confirms. `checked_lines` are the sorted lines of those hashes.
     fn count_unchecked_snapshots(&mut self, checked_lines: &[u64], ledger: &Ledger) {
-        for steps in ledger.applied.nodes.values() {
+        for reports in ledger.applied.nodes.values() {
             // A later hash checks a snapshot too, unless the state was replaced in between.
             let mut is_checked = false;
-            for step in steps.iter().rev() {
+            for step in reports.iter().rev() {
                 is_checked |= step.state.is_some() && checked_lines.binary_search(&step.at.index).is_ok();
                 if step.kind == StepKind::Snapshot && !is_checked {
                     self.unchecked_snapshots += 1;
@@ -242,7 +234,7 @@ impl Comparison {
     }
 }
 
-/// Splits the steps of all nodes into batches, sorted by index.
+/// Splits the reports of all nodes into batches, sorted by index.
 fn collect_batches(ledger: &Ledger) -> Batches {
     let mut batches = Batches::default();
     // The first batch of each node whose output has no missing lines before it.
@@ -250,20 +242,20 @@ fn collect_batches(ledger: &Ledger) -> Batches {
     // A log pattern that shows the starts of one node would show those of the others.
     let logs_starts = ledger.logs.declares("start") && ledger.nodes.iter().any(|(_, state)| state.program_starts > 0);
 
-    for (&node, steps) in &ledger.applied.nodes {
-        if matches!(steps[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(node, steps[0].at.index) == 0 {
+    for (&node, reports) in &ledger.applied.nodes {
+        if matches!(reports[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(node, reports[0].at.index) == 0 {
             first_batches.push(batches.all.len());
         }
 
         // If the history shows every restart of a node, going back to an earlier index without one is an anomaly.
-        // `program_starts` counts the starts that the node reported, and `lives` those that temblor made. The latter
-        // don't help if a user's script reports the steps, since it does so at its own pace.
+        // `program_starts` counts the starts that the node reported, and `incarnations` those that temblor made. The
+        // latter don't help if a user's script reports the entries, since it does so at its own pace.
         let state = ledger.nodes.get(node);
         let shows_restarts = logs_starts || state.program_starts > 0 || state.lives > 0 && !ledger.applied.is_scripted;
-        batches.add(node, steps, shows_restarts);
-        batches.has_long_ones |= has_split_batch(node, steps, ledger);
+        batches.add(node, reports, shows_restarts);
+        batches.has_multi_entry_batch |= has_split_batch(node, reports, ledger);
 
-        if ends_with_whole_batch(node, steps, ledger)
+        if ends_with_whole_batch(node, reports, ledger)
             && let Some(batch) = batches.all.last_mut()
         {
             batch.may_lack_tail = false;
@@ -282,13 +274,13 @@ fn collect_batches(ledger: &Ledger) -> Batches {
     batches
 }
 
-/// Whether a node's last step ends a batch: the system had come to rest, and no later line can be missing.
-fn ends_with_whole_batch(node: Node, steps: &[Step], ledger: &Ledger) -> bool {
+/// Whether a node's last report ends a batch: the system had come to rest, and no later line can be missing.
+fn ends_with_whole_batch(node: Node, reports: &[Step], ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     logs.summary.settled
         && logs.get(node).is_none_or(|log| !log.is_unflushed)
         && !logs.gaps.is_anywhere(node)
-        && steps.last().is_some_and(|step| matches!(step.kind, StepKind::Entry(_)))
+        && reports.last().is_some_and(|step| matches!(step.kind, StepKind::Entry(_)))
 }
 
 /// Whether comparing with one batch makes it needless to compare with the other. Some properties only count correct
@@ -307,9 +299,9 @@ fn is_subset(part: &Batch, whole: &Batch, batches: &Batches) -> bool {
 }
 
 /// Whether a gap in a node's output lies between two entries at one index.
-fn has_split_batch(node: Node, steps: &[Step], ledger: &Ledger) -> bool {
+fn has_split_batch(node: Node, reports: &[Step], ledger: &Ledger) -> bool {
     let gaps = &ledger.logs.gaps;
-    let entries = || steps.iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
+    let entries = || reports.iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
     let is_split = |(one, other): (&Step, &Step)| {
         one.index == other.index && gaps.stretch(node, one.at.index) != gaps.stretch(node, other.at.index)
     };
@@ -328,7 +320,7 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
 
     // Align the batches at an end that both have; if all batches are single entries, that is the head. Failing that, a
     // whole batch must contain the other.
-    if !batches.has_long_ones || !short.may_lack_head && !long.may_lack_head {
+    if !batches.has_multi_entry_batch || !short.may_lack_head && !long.may_lack_head {
         let is_prefix = contents(short, batches).zip(contents(long, batches)).all(|(one, other)| one == other);
         is_prefix && (has_same_length || short.may_lack_tail)
     } else if !short.may_lack_tail && !long.may_lack_tail {
@@ -347,7 +339,7 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
 
 /// Whether two batches that may be cut short have different hashes after the same entries.
 fn differ_within_batch(one: &Batch, other: &Batch, batches: &Batches) -> bool {
-    let may_be_cut = batches.has_long_ones && (one.may_lack_tail || other.may_lack_tail);
+    let may_be_cut = batches.has_multi_entry_batch && (one.may_lack_tail || other.may_lack_tail);
     let have_same_entries = !one.may_lack_head && !other.may_lack_head && one.entries.len() == other.entries.len();
     may_be_cut && have_same_entries && one.state.zip(other.state).is_some_and(|(one, other)| one != other)
 }

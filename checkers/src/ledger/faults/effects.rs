@@ -52,11 +52,12 @@ impl Effects {
         !self.names.is_empty()
     }
 
-    /// Why the faults with this class or name had no effect, or any faults without one: the first few different reasons.
+    /// Why the faults with this class or name had no effect, or any faults without one: the first few different
+    /// reasons.
     pub fn reasons(&self, name: Option<&str>) -> Vec<&str> {
         let mut reasons = Vec::new();
         for miss in &self.misses {
-            let is_meant = name.is_none_or(|name| miss.names.iter().any(|own| own == name));
+            let is_meant = name.is_none_or(|name| miss.names.iter().any(|other| other == name));
             if is_meant && reasons.len() < REASONS && !reasons.contains(&miss.reason.as_str()) {
                 reasons.push(miss.reason.as_str());
             }
@@ -64,7 +65,7 @@ impl Effects {
         reasons
     }
 
-    /// Counts an `ok`.
+    /// Counts a fault that has completed with `ok`.
     pub(super) fn add(&mut self, op: &FaultOp) {
         self.count_fault(op);
         if let Some(class) = &op.class {
@@ -73,7 +74,7 @@ impl Effects {
         self.add_names(op);
     }
 
-    /// Lets an `ok` satisfy the requests for its names.
+    /// Marks the names under which a user can request this fault as having had an effect.
     pub(super) fn add_names(&mut self, op: &FaultOp) {
         self.names.extend(names_of(op));
     }
@@ -87,11 +88,11 @@ impl Effects {
 
     /// Counts a fault once, however many nodes it kills. If it has no other effect, it counts as a kill.
     fn count_fault(&mut self, op: &FaultOp) {
-        if let Some(whole) = op.of {
-            if self.counted.contains_key(&whole) {
+        if let Some(parent_id) = op.of {
+            if self.counted.contains_key(&parent_id) {
                 return;
             }
-            self.counted.insert(whole, Counted::AsKill);
+            self.counted.insert(parent_id, Counted::AsKill);
         } else if op.id.and_then(|id| self.counted.insert(id, Counted::InOwnClass)) == Some(Counted::AsKill) {
             self.by_class.entry("kill".to_owned()).and_modify(|kills| *kills = kills.saturating_sub(1));
             self.by_class.retain(|_, count| *count > 0);

@@ -22,7 +22,7 @@ pub struct RecordedFault {
     pub ended: Option<Moment>,
     /// Whether the fault went on cutting off faulty nodes after the heal, at which it counts as ended.
     pub outlasts_heal: bool,
-    /// The node that it hit, if it hit a single one.
+    /// The node that the fault hit, if it hit a single one.
     pub node: Option<Node>,
     /// The nodes that it hit, if it names several.
     pub nodes: Vec<Node>,

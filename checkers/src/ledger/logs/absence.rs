@@ -1,4 +1,4 @@
-//! What it proves that a node's log has no delivery of a message.
+//! Decides what it proves that a node's log has no delivery of a message.
 
 use super::{BROADCAST, Logs, gaps};
 use crate::ledger::Ledger;
@@ -6,25 +6,26 @@ use crate::ledger::bits::ones;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::Node;
 
-/// The meaning of a missing delivery, from the most harmless one on.
+/// The explanation for a missing delivery, from the most harmless one to a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Absence {
     /// The message may still have been on its way in the end.
     InFlight,
-    /// Its sender crashed without acknowledging it.
+    /// The sender crashed without acknowledging the message.
     SenderCrashed,
-    /// A kill may have cut off the line.
+    /// A kill may have lost the line.
     LostLine,
     /// A log is buffered, so it may lack the line, or not show when the message was sent.
     Buffered,
-    /// The line may be among those that were left out, because their numbers fit several lives of the sender.
+    /// The line may be among those that were left out, because their numbers fit several incarnations of the sender.
     Ambiguous,
-    /// A kill can have cut off the line, but that is not plausible.
+    /// A kill can have lost the line, but that is not plausible.
     Implausible,
     /// The line may be in a gap of the log.
     InGap,
-    /// The line may be unflushed, or the message on its way. The user could have that decided.
+    /// The line may be unflushed, or the message on its way. The user can decide that with `flushed` or `settled`.
     Undecided,
+    /// Nothing explains the missing delivery.
     Proven,
 }
 
@@ -33,7 +34,7 @@ pub enum Absence {
 pub struct Absences([u64; Absence::Proven as usize + 1]);
 
 impl Ledger {
-    /// What it means if a receiver has not reported a message. In a consumer group, the best excuse of a member counts.
+    /// Classifies a message that a receiver has not reported. In a consumer group, the best excuse of a member counts.
     pub fn absence(&self, node: Node, id: Id) -> Absence {
         self.consumers.peers(node).map(|peer| self.absence_at(peer, id)).min().unwrap_or(Absence::Proven)
     }
@@ -71,7 +72,8 @@ impl Ledger {
         }
     }
 
-    /// Takes the messages from 64 * `word` on that a node lacks, one bit each. Returns those that it provably lacks.
+    /// Classifies the messages in `lacking`, a bit mask of the ids from 64 * `word` on. Returns those that the node
+    /// provably lacks, and counts the others in `absences`.
     #[inline]
     pub fn proven_absent(&self, node: Node, word: usize, lacking: u64, absences: &mut Absences) -> u64 {
         if !self.logs.has_deliveries {
@@ -88,16 +90,16 @@ impl Ledger {
         proven
     }
 
-    /// Whether a message is too young to be due, in logs that do show earlier ones in time.
+    /// Whether a message is too recent to be due, in logs that do show earlier ones in time.
     pub fn may_be_in_flight(&self, id: Id) -> bool {
         let logs = &self.logs;
         let Some(due) = &logs.due else { return false };
 
-        // Logs that are only written in the end don't show which messages had their time.
+        // Logs that are only written at the end don't show which messages had enough time to arrive.
         let shows_times = if logs.watch.as_ref().is_some_and(|watch| !watch.has_buffered()) {
             true
         } else if logs.declares(BROADCAST) {
-            logs.named_at_heal != Some(0)
+            logs.messages_at_heal != Some(0)
         } else {
             !due.is_empty() || logs.has_due_elsewhere
         };
@@ -117,12 +119,13 @@ impl Absences {
         self.0[absence as usize] += 1;
     }
 
-    /// Whether a missing delivery is neither excused nor proven, because its message was not due or its log not flushed.
+    /// Whether a missing delivery is neither excused nor proven, because its message was not due or its log not
+    /// flushed.
     pub fn has_undecided(&self) -> bool {
         self.count(Absence::Undecided) > 0
     }
 
-    /// Why they leave a property unknown, if they do.
+    /// Why the missing deliveries leave a property unknown, if they do.
     pub fn unknown(&self, logs: &Logs) -> Option<String> {
         let undecided = self.count(Absence::Undecided);
         if undecided > 0 {

@@ -1,12 +1,8 @@
 //! Explains to the user why programs' logs are not enough to decide a property.
 //!
-//! Events are parsed from log output with one user-supplied pattern for each *key* (`broadcast`, `deliver`, `leader`,
-//! ...). The parser lists its problems in `Logs::summary`. Each method here turns one of them into a sentence, or
-//! returns `None` if it did not occur. A `report` is the kind of event that a property needs; several keys may supply
-//! it.
-//!
-//! A *stream* is one file or pipe of a node's output. `declares(key)` says whether the user gave a pattern for a key,
-//! and `summary.of_files` that the logs are files from a run that temblor did not make.
+//! Events are parsed from log output with one pattern for each key (`broadcast`, `deliver`, `leader`, ...). The parser
+//! lists its problems in `Logs::summary`. Each method here turns one of them into a sentence, or returns `None` if it
+//! did not occur. A `report` is the `f` of the op that a property needs; several keys may supply it.
 
 use super::{BROADCAST, DELIVER, Logs};
 use crate::text::quoted;

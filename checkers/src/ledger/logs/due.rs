@@ -1,11 +1,11 @@
-//! Which messages are *due*: they were sent early enough to have arrived by the end.
+//! Decides which messages were sent early enough to have arrived by the end.
 //!
-//! A message is due once it has had `settle` without faults. Those from before the heal always have.
+//! A message is due once it has had `settle` without faults. Those from before the heal are always due.
 
 use std::collections::BTreeMap;
 
 use super::events::EventKind;
-use super::watch::{Demand, Watch};
+use super::monitor::{Demand, LogMonitor};
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
@@ -16,7 +16,7 @@ use crate::op::Node;
 /// For at most this long, in ns, a demand waits for every message that is sent, so that each group gets a fresh one.
 const WINDOW_MAX_NS: u64 = 1_000_000_000;
 
-impl Watch {
+impl LogMonitor {
     /// The end of the first part of a demand, in which it waits for every message that is sent, in ns.
     pub fn window_end_ns(&self, demand: Demand) -> u64 {
         demand.began.time.saturating_add(WINDOW_MAX_NS.min(self.settle_ns / 4))
@@ -32,7 +32,7 @@ impl Ledger {
             let demand = watch.demand;
             let ended = demand.and_then(|demand| demand.ended).unwrap_or(last);
             let by_age_ns = ended.time.saturating_sub(watch.settle_ns);
-            // A preview shows what would be missing if the demand had had its whole time.
+            // While the demand lasts, show what would be missing if it had had its whole time.
             let open = demand.filter(|demand| demand.ended.is_none());
             by_age_ns.max(open.map_or(0, |demand| self.awaited_until_ns(watch, demand, &owed_from)))
         });
@@ -44,7 +44,8 @@ impl Ledger {
             }
         }
 
-        // A sender's line may come late. Its message is older than the next one, though, which a receiver may have shown.
+        // A sender's line may come late. Its message is older than the next one, though, which a receiver may have
+        // shown.
         for (_, stream) in self.streams().filter(|(_, stream)| stream.reporting == Reporting::Reports) {
             let is_shown = |rank: &u32| {
                 let id = stream.at(*rank);
@@ -84,9 +85,9 @@ impl Ledger {
         sent.filter_map(|(id, message)| Some((id, message.sender, owed_from[id.at()]?.time))).collect()
     }
 
-    /// The time of the youngest message that a demand waits for, in ns. It waits for those of its window, and for the
+    /// The time of the latest message that a demand waits for, in ns. It waits for those of its window, and for the
     /// first fresh one of each sender.
-    pub fn awaited_until_ns(&self, watch: &Watch, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
+    pub fn awaited_until_ns(&self, watch: &LogMonitor, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
         let mut first_fresh: BTreeMap<Node, u64> = BTreeMap::new();
         for (_, sender, time_ns) in self.timed_sends(owed_from) {
             if time_ns >= demand.began.time {

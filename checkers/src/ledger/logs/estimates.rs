@@ -1,4 +1,4 @@
-//! What has to be estimated from the arrival of lines where the facts are missing.
+//! Estimates from the arrival times of log lines, for histories that lack the exact facts.
 //!
 //! - [`backlogs`] serves only histories without a demand, which temblor 0.7 or earlier recorded.
 //! - [`send_times`] serves those too, and senders that are not declared to be `flushed`.
@@ -6,3 +6,14 @@
 pub mod backlogs;
 pub mod send_times;
 mod shared_lag;
+
+use super::Logs;
+use crate::ledger::faults::Moment;
+
+/// Lines that arrive within this time may have come out of a block buffer together, ns.
+const BLOCK_NS: u64 = 5_000_000;
+
+/// Whether a line arrived before the final SIGTERM. The later ones all have the same time.
+fn has_arrival_time(at: Moment, logs: &Logs) -> bool {
+    logs.stopped.is_none_or(|line| at.index < line)
+}

@@ -12,7 +12,7 @@ pub struct LogEvents {
 
 #[derive(Clone, Copy, Debug)]
 pub struct LogEvent {
-    /// When its line arrived. Only a start and a request are known not to have happened earlier.
+    /// When the event's line arrived. Only a start and a request are known not to have happened earlier.
     pub at: Moment,
     pub kind: EventKind,
 }
@@ -21,7 +21,7 @@ pub struct LogEvent {
 pub enum EventKind {
     Deliver(Id),
     Broadcast(Id),
-    /// An attempt to send a message that has no place in the node's order.
+    /// An attempt to send a message that has no position in the node's order.
     Send(Id),
     /// A client asks the node to broadcast.
     Request(Id),
@@ -30,9 +30,9 @@ pub enum EventKind {
     /// The program logs that it has started.
     ProgramStart,
     /// `deliver` lines may be lost here.
-    Cut,
+    DeliveryLogCut,
     /// `broadcast` lines may be lost here. If both kinds may be, this comes first.
-    SenderCut,
+    BroadcastLogCut,
     /// The node's next broadcasts are not ordered after anything that it did before.
     NewSequence,
 }
@@ -80,15 +80,15 @@ impl LogEvents {
 
     /// Adds a cut at every place where a program may have restarted unseen.
     ///
-    /// If only its numbers show the restart, the history has one cut, after the last old broadcast. The restart may have come at
-    /// any time until the first new one.
+    /// If only its numbers show the restart, the history has one cut, after the last old broadcast. The restart may
+    /// have come at any time until the first new one.
     pub fn widen_unseen_restarts(&mut self) {
         for events in &mut self.nodes {
             let mut unexplained_cut = None;
             for event in std::mem::take(events) {
                 match event.kind {
-                    EventKind::Cut => unexplained_cut = Some(events.len()),
-                    EventKind::Start | EventKind::ProgramStart | EventKind::SenderCut => unexplained_cut = None,
+                    EventKind::DeliveryLogCut => unexplained_cut = Some(events.len()),
+                    EventKind::Start | EventKind::ProgramStart | EventKind::BroadcastLogCut => unexplained_cut = None,
                     EventKind::NewSequence => {
                         if let Some(position) = unexplained_cut.take() {
                             cut_after_each(events, position, event.at.time);
@@ -105,9 +105,9 @@ impl LogEvents {
 /// Puts a cut with this time after each event from the cut at `position` on.
 fn cut_after_each(events: &mut Vec<LogEvent>, position: usize, time: u64) {
     for event in events.split_off(position) {
-        if event.kind != EventKind::Cut {
+        if event.kind != EventKind::DeliveryLogCut {
             events.push(event);
         }
-        events.push(LogEvent { at: Moment { index: event.at.index, time }, kind: EventKind::Cut });
+        events.push(LogEvent { at: Moment { index: event.at.index, time }, kind: EventKind::DeliveryLogCut });
     }
 }

@@ -1,7 +1,7 @@
-//! The gaps in logs: a missing beginning, a hole or a missing end, while the program went on.
+//! Tracks the gaps in logs: a missing beginning, middle or end, while the program went on.
 //!
-//! A *stretch* is a series of lines without a gap. What a stretch shows is as certain as in a whole log. That a node never did
-//! something needs its last stretch to cover the time in which it could have.
+//! The gaps divide a log into segments. What a segment shows is as certain as in a complete log. To prove that a node
+//! never did something, its last segment has to cover the time in which it could have.
 
 use std::collections::BTreeMap;
 
@@ -21,11 +21,11 @@ pub struct Gaps {
 #[derive(Default)]
 struct NodeGaps {
     lines: Vec<u64>,
-    /// Whether each line is a stretch of its own.
+    /// Whether lines may be missing anywhere, so that each line is a segment of its own.
     is_anywhere: bool,
     /// The nodes whose next events happen after the last gap.
     later: Bits,
-    /// The messages that were broadcast after it.
+    /// The messages that were broadcast after the last gap.
     covered: Bits,
 }
 
@@ -41,7 +41,7 @@ impl Gaps {
         self.nodes.is_empty()
     }
 
-    /// A number for the stretch that a line is in; 0 if the log is whole up to there.
+    /// A number for the segment that a line is in; 0 if the log is complete up to there.
     #[inline]
     pub fn stretch(&self, node: Node, line: u64) -> u64 {
         match self.nodes.get(&node) {
@@ -69,8 +69,8 @@ impl Gaps {
         self.is_after(node, self.roles.get(&node).copied().unwrap_or(0))
     }
 
-    /// Follows happens-before from each node's last gap. It starts at a delivery of the node's own message, not at the broadcast,
-    /// because a program may log all its broadcasts in the end.
+    /// Follows happens-before from each node's last gap. It starts at a delivery of the node's own message, not at the
+    /// broadcast, because a program may log all its broadcasts in the end.
     pub fn delivered(&mut self, node: Node, id: Id, sender: Node, line: u64) {
         for (owner, gaps) in &mut self.nodes {
             if gaps.covered.contains(id.at()) || node == *owner && sender == node && !gaps.is_after(line) {

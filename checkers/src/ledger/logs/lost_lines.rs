@@ -1,21 +1,23 @@
-//! Which deliveries can be among the lines that a kill cut off a log.
+//! Decides which deliveries can be among a killed program's lost lines.
 //!
-//! The lines at a *cut* can hold a message only if both of these are true:
+//! The lines lost at a `log-cut` can hold a message only if both of these are true:
 //! - It may have been sent before the kill ([`happens_before`]).
 //! - Delivering it there keeps the promised orders ([`delivery_order`]).
 //!
 //! The checkers take such a message as delivered at the cut, and judge all else as on a node that never crashed.
 //!
-//! Some excuses are only possible, not plausible. If one life logs 2, 3 and 5, then the life before may have delivered 2, 3 and 4,
-//! and the broker may have sent only 2 and 3 again. A property that needs such an excuse is unknown.
+//! Some excuses are only possible, not plausible. If one incarnation logs 2, 3 and 5, then the incarnation before may
+//! have delivered 2, 3 and 4, and the broker may have sent only 2 and 3 again. A property that needs such an excuse is
+//! unknown.
 //!
-//! A run that watches its logs knows better. Only a buffered log has plausible lost lines. Any other can lack just the
-//! messages that the kill found [`in_hand`], or, if the user has not declared that, implausibly more.
+//! A run that monitors its logs knows more. There, only a buffered log has plausible lost lines. Any other can lack
+//! just the messages that were [`in_progress`] at the kill. It can lack more, but not plausibly, if the user has not
+//! declared that it flushes each line.
 
 mod constraints;
 mod delivery_order;
 mod happens_before;
-mod in_hand;
+mod in_progress;
 mod precedence;
 mod receiver;
 
@@ -25,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::constraints::{Constraints, Orders};
 use self::delivery_order::{SenderOrder, logged_order};
 use self::happens_before::HappensBefore;
-use self::receiver::{Cut, Receiver, Repeats};
+use self::receiver::{LogCut, Receiver, Repeats};
 use super::DELIVER;
 use super::estimates::send_times::{Certainty, MARGIN_NS, SendTimes};
 use crate::header::{Condition, Crashes};
@@ -50,24 +52,24 @@ pub struct LostLines {
 /// A delivery that lost lines can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excuse {
-    /// The line of the first cut at which it fits.
+    /// The line of the first cut at which the delivery fits.
     pub line: u64,
-    /// Whether an OK may rest on it.
+    /// Whether an OK may rest on this excuse.
     pub is_plausible: bool,
     /// Whether the node logs the message after all, but out of order.
     pub is_logged_later: bool,
-    /// Whether a busy thread may have been about to log it.
-    is_in_hand: bool,
+    /// Whether a busy thread may have been about to log the message.
+    is_in_progress: bool,
 }
 
 /// By node and position of a cut: the messages that its lost lines are assumed to hold.
 type Placements = BTreeMap<(Node, u32), Vec<Id>>;
 
-/// All that the search for excuses reads.
+/// The inputs of the search for excuses.
 struct Context<'a> {
     ledger: &'a Ledger,
     promises: Promises,
-    /// Log files have none.
+    /// The send times; `None` for log files.
     times: Option<SendTimes>,
     receivers: Vec<Receiver>,
     may_repeat: bool,
@@ -85,7 +87,7 @@ struct Promises {
     needs_last_lines: bool,
 }
 
-/// The nodes that deliver in one order.
+/// Which nodes have to deliver in one order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TotalOrder {
     None,
@@ -117,11 +119,14 @@ impl LostLines {
         self.excuses.get(&(node, id)).copied()
     }
 
-    /// Limits the excuses of a group to those that the whole history allows. `ids` has the id of each message there.
-    pub fn narrow_to(&mut self, whole: &LostLines, ids: &[Option<Id>]) {
+    /// Limits the excuses of a group to those that the whole history allows. `ids` has each message's id in that
+    /// history.
+    pub fn narrow_to(&mut self, full_history: &LostLines, ids: &[Option<Id>]) {
         self.excuses.retain(|(node, id), excuse| {
-            let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later && !excuse.is_in_hand) else { return true };
-            let Some(allowed) = whole.excuse(*node, id) else { return false };
+            let Some(id) = ids[id.at()].filter(|_| !excuse.is_logged_later && !excuse.is_in_progress) else {
+                return true;
+            };
+            let Some(allowed) = full_history.excuse(*node, id) else { return false };
 
             excuse.line = excuse.line.max(allowed.line);
             excuse.is_plausible &= allowed.is_plausible;
@@ -137,7 +142,8 @@ impl LostLines {
         self.excuses.range((node, Id(0))..=(node, Id(u32::MAX))).map(|((_, id), excuse)| (*id, *excuse))
     }
 
-    /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the plausible ones fit.
+    /// Adds the excuses of receivers that have to deliver in the order of these peers. Returns where the plausible ones
+    /// fit.
     fn excuse_group(&mut self, group: &[&Receiver], peers: &[&Receiver], cx: &Context<'_>) -> Placements {
         let likely = LazyCell::new(|| HappensBefore::new(cx, Certainty::Likely, &Placements::new()));
         let promised = cx.promises.sender_order;
@@ -167,11 +173,11 @@ impl LostLines {
     fn excuse_missing(&mut self, constraints: &Constraints<'_>, placements: &mut Placements) {
         let Constraints { cx, receiver, .. } = constraints;
         let flushing = cx.ledger.flushing(receiver.node);
-        let in_hand = in_hand::assign(constraints, self);
+        let in_progress = in_progress::assign(constraints, self);
         for (id, _) in cx.ledger.messages.iter().filter(|(id, _)| !receiver.logged.contains(id.at())) {
             let Some(first) = constraints.first_possible_cut(id) else { continue };
             let has_index = cx.has_free_index || cx.is_logged(id);
-            let plausible = match (in_hand.get(&id), flushing) {
+            let plausible = match (in_progress.get(&id), flushing) {
                 (Some(cut), _) => Some(*cut),
                 (None, Some(Flushing::Declared)) => continue,
                 (None, Some(Flushing::Undeclared)) => None,
@@ -187,7 +193,7 @@ impl LostLines {
                 line: first.at.index,
                 is_plausible: plausible.is_some() || flushing == Some(Flushing::Buffered),
                 is_logged_later: false,
-                is_in_hand: in_hand.contains_key(&id),
+                is_in_progress: in_progress.contains_key(&id),
             };
             self.excuses.insert((receiver.node, id), excuse);
         }
@@ -202,7 +208,7 @@ impl LostLines {
         for line in constraints.late_lines() {
             if let Some(cut) = constraints.cut_with_original(line, &proven) {
                 let excuse =
-                    Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true, is_in_hand: false };
+                    Excuse { line: cut.at.index, is_plausible: false, is_logged_later: true, is_in_progress: false };
                 self.excuses.insert((receiver.node, line.id), excuse);
                 self.possible_repeats += 1;
             }
@@ -288,7 +294,7 @@ impl<'a> Context<'a> {
             TotalOrder::Correct => !self.ledger.faulty(node),
             TotalOrder::All => self.ledger.crashes == Crashes::Recover || self.ledger.nodes.get(node).lives <= 1,
         };
-        is_bound && self.ledger.logs.show_orders() && !self.ledger.logs.gaps.is_after(node, 0)
+        is_bound && self.ledger.logs.are_ordered() && !self.ledger.logs.gaps.is_after(node, 0)
     }
 
     /// Whether a property may ask for a delivery of this message.
@@ -306,14 +312,14 @@ impl<'a> Context<'a> {
         self.receivers.iter().any(|receiver| receiver.logged.contains(id.at()))
     }
 
-    /// Whether one execution can have all these deliveries.
+    /// Whether these assumed deliveries can all have happened in one run.
     fn fit_together(&self, placements: &Placements, in_one_order: &[&Receiver]) -> bool {
         !HappensBefore::new(self, Certainty::Likely, placements).has_cycle()
             && !logged_order(self.promises.sender_order, in_one_order, placements, self.ledger).forwards().has_cycle()
     }
 
     /// Whether some log showed a message by about the time of a cut.
-    fn was_in_flight(&self, id: Id, cut: Cut) -> bool {
+    fn was_in_flight(&self, id: Id, cut: LogCut) -> bool {
         self.times.as_ref().is_some_and(|times| times.existed_by(id) < cut.at.time.saturating_add(MARGIN_NS))
     }
 }

@@ -1,4 +1,5 @@
-//! Gap-free order for logs with gaps. Positions mean nothing there, but each message still has the same neighbours at every node.
+//! Checks gap-free order in logs with missing lines. Positions mean nothing there, but each message must still have the
+//! same neighbours at every node.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +8,14 @@ use crate::op::Node;
 
 #[derive(Default)]
 pub struct Neighbours {
-    /// By message: the first step that was seen to lead to it, and the first that leads away from it.
+    /// By message: the first pair that was seen to end with it, and the first that begins with it.
     arriving: Vec<Option<Step>>,
     leaving: Vec<Option<Step>>,
-    /// By node: its latest delivery, with the stretch that has it.
+    /// By node: its latest delivery, with the number of its segment of the log.
     latest: BTreeMap<Node, (u64, Id)>,
-    /// The first delivery of each stretch after a gap.
+    /// The first delivery after each gap.
     resumed: Vec<(Node, Id)>,
-    /// The first two steps that fit no common sequence.
+    /// The first two pairs that fit no common sequence.
     pub fork: Option<[Step; 2]>,
 }
 
@@ -27,29 +28,32 @@ pub struct Step {
 }
 
 impl Neighbours {
-    /// Takes the first delivery of a message at a node.
+    /// Records the first delivery of a message at a node.
     pub fn delivered(&mut self, node: Node, to: Id, stretch: u64) {
         let from = match self.latest.insert(node, (stretch, to)) {
             None if stretch == 0 => None,
             Some((earlier, from)) if earlier == stretch => Some(from),
             _ => return self.resumed.push((node, to)),
         };
-        let step = Step { node, from, to };
-        let others = [Some(first(&mut self.arriving, to, step)), from.map(|from| first(&mut self.leaving, from, step))];
+        let succession = Step { node, from, to };
+        let others = [
+            Some(first(&mut self.arriving, to, succession)),
+            from.map(|from| first(&mut self.leaving, from, succession)),
+        ];
         let other = others.into_iter().flatten().find(|other| (other.from, other.to) != (from, to));
-        self.fork = self.fork.or(other.map(|other| [other, step]));
+        self.fork = self.fork.or(other.map(|other| [other, succession]));
     }
 
-    /// For each stretch after a gap, the message that has to come just before it, if any log shows one.
+    /// For each first delivery after a gap, the message that has to come just before it, if any log shows one.
     pub fn presumed(&self) -> impl Iterator<Item = (Node, Id)> {
         self.resumed.iter().filter_map(|(node, id)| Some((*node, self.arriving.get(id.at())?.as_ref()?.from?)))
     }
 }
 
-/// The first step at this message, which may be the given one.
-fn first(steps: &mut Vec<Option<Step>>, id: Id, step: Step) -> Step {
-    if steps.len() <= id.at() {
-        steps.resize(id.at() + 1, None);
+/// The first pair that was recorded for this message, which may be the given one.
+fn first(successions: &mut Vec<Option<Step>>, id: Id, succession: Step) -> Step {
+    if successions.len() <= id.at() {
+        successions.resize(id.at() + 1, None);
     }
-    *steps[id.at()].get_or_insert(step)
+    *successions[id.at()].get_or_insert(succession)
 }

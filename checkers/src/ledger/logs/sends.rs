@@ -1,6 +1,6 @@
-//! What became of the sends in logs that show outcomes. The rules are those for a client's `ok`, `fail` and `info`.
+//! Records the outcomes of sends, for logs that show them. The rules are those for a client's `ok`, `fail` and `info`.
 //!
-//! A send that was acknowledged is owed for ever. One that was refused or abandoned is not owed, and has no place in
+//! A send that was acknowledged is owed for ever. One that was refused or abandoned is not owed, and has no position in
 //! its sender's order. Nor has one that was retried after later ones, since either attempt may have taken effect.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +11,10 @@ use crate::ledger::messages::Id;
 
 #[derive(Default)]
 pub struct Sends {
-    /// By message without a place: the last attempt to send it.
+    /// By message without a position: the last attempt to send it.
     attempts: BTreeMap<Id, Moment>,
-    /// The same: the first attempt, with the part of the sender's stream that precedes it. A probe has none.
+    /// By message without a position: the first attempt, with the part of the sender's stream that precedes it. A probe
+    /// has no entry.
     first_attempts: BTreeMap<Id, (Moment, StreamPosition)>,
     acknowledgements: BTreeMap<Id, Moment>,
     /// By message: its refusal, or where it was abandoned.
@@ -25,8 +26,8 @@ pub struct Sends {
 }
 
 impl Sends {
-    /// Records an attempt to send a message without a place. `position` is the end of the sender's stream, or `None` for
-    /// a probe. Returns whether it is the first attempt.
+    /// Records an attempt to send a message that gets no position. `position` is the end of the sender's stream, or
+    /// `None` for a probe. Returns whether it is the first attempt.
     pub fn attempt(&mut self, id: Id, at: Moment, position: Option<StreamPosition>) -> bool {
         match position {
             Some(position) => _ = self.first_attempts.entry(id).or_insert((at, position)),
@@ -74,8 +75,8 @@ impl Sends {
         !self.probes.is_empty()
     }
 
-    /// Whether a message without a place counts as broadcast.
-    pub fn stands(&self, id: Id) -> bool {
+    /// Whether a message without a position counts as broadcast.
+    pub fn counts_as_broadcast(&self, id: Id) -> bool {
         self.attempts.contains_key(&id) && !self.has_failed(id)
     }
 

@@ -1,4 +1,4 @@
-//! Micro-operations: the reads and writes of a transaction, as one line of a history has them.
+//! Parses the micro-operations of a transaction from one line of a history.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use crate::text::shortened;
 /// The `f` of a transaction, and the key of its micro-operations in the op's value.
 pub const TXN: &str = "txn";
 
-/// A key, an element or a register's value. A whole number below [`Scalar::NUMBERS`] stands for itself; [`Scalars`] has the others.
+/// An interned key, element or register value. An integer below [`Scalar::NUMBERS`] stands for itself; [`Scalars`] has
+/// the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scalar(pub u32);
 
@@ -25,13 +26,13 @@ pub struct MicroOps {
 /// What a micro-operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It appends an element to a list.
+    /// Appends an element to a list.
     Append(Scalar),
-    /// It writes a register.
+    /// Writes a register.
     Write(Scalar),
-    /// It reads anything but a list.
+    /// Reads anything but a list.
     Read(Scalar),
-    /// It reads the [`MicroOps::elements`] from one position up to another.
+    /// Reads the [`MicroOps::elements`] from one position up to another.
     ReadList(u32, u32),
 }
 
@@ -56,14 +57,14 @@ impl Scalar {
 }
 
 impl Action {
-    /// Whether it changes nothing.
+    /// Whether the action changes nothing.
     pub fn is_read(&self) -> bool {
         matches!(self, Action::Read(_) | Action::ReadList(..))
     }
 }
 
 impl MicroOps {
-    /// Reads `[["r",5,[1]],["append",5,3]]`. The error says what is wrong with it.
+    /// Parses a list such as `[["r",5,[1]],["append",5,3]]`. The error says what is wrong with the list.
     pub fn parse(txn: &Value, scalars: &mut Scalars) -> Result<MicroOps, String> {
         let shown = |value: &Value| shortened(&value.to_string());
         let mut parsed = MicroOps::default();
@@ -94,12 +95,12 @@ impl MicroOps {
         Ok(parsed)
     }
 
-    /// Whether none of them writes.
+    /// Whether no micro-operation writes.
     pub fn only_read(&self) -> bool {
         self.ops.iter().all(|(_, action)| action.is_read())
     }
 
-    /// Whether they are the requested ones, with the reads filled in.
+    /// Whether these micro-operations are the requested ones, with the reads filled in.
     pub fn answer(&self, request: &[(Scalar, Action)]) -> bool {
         let fits = |((key, action), (asked_key, asked)): (&(Scalar, Action), &(Scalar, Action))| {
             key == asked_key && (action == asked || action.is_read() && asked.is_read())
@@ -108,7 +109,7 @@ impl MicroOps {
     }
 }
 
-/// Whether the JSON reader may have rounded a number in it, so that different values look the same.
+/// Whether the JSON reader may have rounded a number in this value, so that different values look the same.
 fn is_rounded(value: &Value) -> bool {
     match value {
         Value::Number(number) => number.is_f64() && number.as_f64().is_some_and(|n| n.abs() >= (1_u64 << 53) as f64),

@@ -1,4 +1,4 @@
-//! The transfers and reads of a bank's clients.
+//! Records the transfers and reads of a bank's clients.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,15 @@ use crate::text::{excerpt, shortened};
 /// An account, numbered in the order of appearance.
 pub(super) type Account = usize;
 
-/// What clients did.
+/// The requests of a bank's clients.
 #[derive(Default)]
-pub(super) struct Record {
+pub(super) struct BankHistory {
     /// In the order of their requests.
     pub transfers: Vec<Transfer>,
     /// The successful reads, in the order of their replies.
     pub reads: Vec<Read>,
-    /// The first value that is no amount of money, in words. Its op is left out, so nothing counts as held.
+    /// A description of the first value that is not an amount of money. Its op is left out, so no property can count as
+    /// held.
     pub unreadable: Option<String>,
     /// Whether a transfer is among the ops that were left out.
     pub lacks_transfer: bool,
@@ -43,53 +44,61 @@ pub(super) struct Read {
     pub node: Node,
     /// The line of the request.
     pub asked: u64,
-    /// Its time, ns.
+    /// The time of the request.
     pub asked_ns: u64,
     /// The line of the reply.
     pub at: u64,
     pub balances: Vec<(Account, i64)>,
     /// An account whose balance is null.
-    pub blank: Option<Account>,
+    pub null_account: Option<Account>,
 }
 
-/// What the history's first line says about the beginning.
+/// What the history's header says about the initial balances: all of them, only their total, or nothing.
 #[derive(Default)]
-pub(super) struct Opening {
+pub(super) struct InitialBalances {
     pub total: Option<i128>,
     pub balances: Option<BTreeMap<Account, i64>>,
 }
 
-impl Record {
+impl BankHistory {
     /// Whether no client has used a bank.
     pub fn is_empty(&self) -> bool {
         self.transfers.is_empty() && self.reads.is_empty() && self.unreadable.is_none()
     }
 
-    /// Takes a transfer, or its completion.
+    /// Records a transfer, or its completion.
     pub fn transfer(&mut self, request: &RecordedRequest, value: &Value) {
         let end = (request.kind != Kind::Invoke).then_some((request.kind, request.at.index));
         if let Ok(at) = self.transfers.binary_search_by_key(&request.asked.index, |transfer| transfer.asked) {
             self.transfers[at].end = end;
             return;
         }
-        let (from, to) = (&value["from"], &value["to"]);
+
+        let from = &value["from"];
+        let to = &value["to"];
         let Some(amount) = whole(&value["amount"]).filter(|n| *n != i64::MIN && !from.is_null() && !to.is_null())
         else {
             self.lacks_transfer = true;
-            return self.skip(format!("a transfer needs `from`, `to` and a whole `amount`, not {}", excerpt(value)));
+            return self.mark_unreadable(format!(
+                "a transfer needs `from`, `to` and a whole `amount`, not {}",
+                excerpt(value)
+            ));
         };
-        let (from, to) = (self.account_of(from), self.account_of(to));
+        let from = self.account_of(from);
+        let to = self.account_of(to);
         self.transfers.push(Transfer { from, to, amount, asked: request.at.index, end });
     }
 
-    /// Takes a read, or its completion.
+    /// Records a read once it has succeeded.
     pub fn read(&mut self, request: &RecordedRequest, balances: &Value) {
         if request.kind != Kind::Ok {
             return;
         }
         let Some(all) = self.balances(balances) else {
-            return self
-                .skip(format!("a read returned {}, which are not balances in whole numbers", excerpt(balances)));
+            return self.mark_unreadable(format!(
+                "a read returned {}, which are not balances in whole numbers",
+                excerpt(balances)
+            ));
         };
         self.reads.push(Read {
             node: request.node,
@@ -97,23 +106,26 @@ impl Record {
             asked_ns: request.asked.time,
             at: request.at.index,
             balances: all.iter().filter_map(|(account, balance)| Some((*account, (*balance)?))).collect(),
-            blank: all.iter().find(|(_, balance)| balance.is_none()).map(|(account, _)| *account),
+            null_account: all.iter().find(|(_, balance)| balance.is_none()).map(|(account, _)| *account),
         });
     }
 
-    /// The opening balances, or only their total, by the header's `initially`.
-    pub fn opening(&mut self, initially: Option<&Value>) -> Opening {
-        let Some(initially) = initially.filter(|value| !value.is_null()) else { return Opening::default() };
+    /// Parses the header's `initially` as the opening balances, or only their total.
+    pub fn opening(&mut self, initially: Option<&Value>) -> InitialBalances {
+        let Some(initially) = initially.filter(|value| !value.is_null()) else { return InitialBalances::default() };
         if let Some(total) = whole(initially) {
-            return Opening { total: Some(total.into()), balances: None };
+            return InitialBalances { total: Some(total.into()), balances: None };
         }
-        let known = |(account, balance): (Account, Option<i64>)| Some((account, balance?));
+        let require_balance = |(account, balance): (Account, Option<i64>)| Some((account, balance?));
         let balances: Option<BTreeMap<_, _>> =
-            self.balances(initially).and_then(|all| all.into_iter().map(known).collect());
+            self.balances(initially).and_then(|all| all.into_iter().map(require_balance).collect());
         if balances.is_none() {
-            self.skip(format!("the bank opens with {}, which is neither a total nor balances", excerpt(initially)));
+            self.mark_unreadable(format!(
+                "the bank opens with {}, which is neither a total nor balances",
+                excerpt(initially)
+            ));
         }
-        Opening { total: balances.as_ref().map(|all| all.values().copied().map(i128::from).sum()), balances }
+        InitialBalances { total: balances.as_ref().map(|all| all.values().copied().map(i128::from).sum()), balances }
     }
 
     /// An account's name, for a sentence.
@@ -125,14 +137,16 @@ impl Record {
     fn balances(&mut self, value: &Value) -> Option<Vec<(Account, Option<i64>)>> {
         let named: Vec<(Account, &Value)> = match value {
             Value::Object(map) => map.iter().map(|(name, balance)| (self.account(name), balance)).collect(),
-            Value::Array(list) => (0_u64..).zip(list).map(|(at, of)| (self.account(&at.to_string()), of)).collect(),
+            Value::Array(list) => {
+                (0_u64..).zip(list).map(|(at, balance)| (self.account(&at.to_string()), balance)).collect()
+            }
             _ => return None,
         };
         let balance = |value: &Value| if value.is_null() { Some(None) } else { whole(value).map(Some) };
         named.into_iter().map(|(account, value)| Some((account, balance(value)?))).collect()
     }
 
-    /// The keys of a JSON map are texts, so 3 and "3" are the same account.
+    /// The account that a JSON value names. The keys of a JSON map are strings, so 3 and "3" are the same account.
     fn account_of(&mut self, name: &Value) -> Account {
         match name {
             Value::String(name) => self.account(name),
@@ -149,23 +163,23 @@ impl Record {
         self.names.len() - 1
     }
 
-    fn skip(&mut self, why: String) {
+    fn mark_unreadable(&mut self, why: String) {
         self.unreadable.get_or_insert(why);
     }
 }
 
 impl Transfer {
-    /// The line of its acknowledgement.
+    /// The line of the transfer's acknowledgement.
     pub fn acknowledged(&self) -> Option<u64> {
         self.end.filter(|(kind, _)| *kind == Kind::Ok).map(|(_, line)| line)
     }
 
-    /// Whether it may have taken effect before this read.
+    /// Whether the transfer may have taken effect before `read`.
     pub fn may_precede(&self, read: &Read) -> bool {
         self.asked < read.at && !matches!(self.end, Some((Kind::Fail, _)))
     }
 
-    /// How it changes each of its accounts.
+    /// How the transfer changes each of its accounts.
     pub fn changes(&self) -> impl Iterator<Item = (Account, i64)> + use<> {
         let moves = self.from != self.to && self.amount != 0;
         [(self.from, -self.amount), (self.to, self.amount)].into_iter().filter(move |_| moves)
@@ -173,7 +187,7 @@ impl Transfer {
 }
 
 impl Read {
-    /// The sum of its balances.
+    /// The sum of the balances.
     pub fn total(&self) -> i128 {
         self.balances.iter().map(|(_, balance)| i128::from(*balance)).sum()
     }

@@ -1,17 +1,12 @@
 //! Checks causal order with an explicit graph of causes. This is the fallback for histories in which vector clocks
 //! don't work, because a sender's messages are only partially ordered, as overlapping requests are.
 //!
-//! The direct causes of a message are a prefix of its sender's *stream* (the sender's messages, indexed by *rank*) and
-//! a prefix of its sender's deliveries. With a vertex for each message and each prefix, no vertex has more than two
-//! causes, and one pass for each node judges all its deliveries.
+//! The direct causes of a message are a prefix of its sender's stream and a prefix of its sender's deliveries. With a
+//! vertex for each message and each prefix, no vertex has more than two causes, and one pass for each node checks all
+//! its deliveries. A position numbers one node's deliveries from 1.
 //!
-//! In the *strict* form, a node must deliver every cause of a message first. In the *weak* form it may skip causes, but
-//! not deliver them late. A *position* numbers one node's deliveries from 1, a *line* is an index in the history, a
-//! *life* is one incarnation of a node, and the [`Ledger`] holds the facts of the history.
-//!
-//! The parent module fills a `Trace` while the history is read. At the end it calls `Graph::new`, then `judge`.
-//! Deliveries may come from log files, whose unflushed lines a kill can lose. `logs.lost` has an *excuse* for each
-//! delivery that may be among them, with the line of the kill.
+//! The parent module fills a [`Trace`] while the history is read, and builds the [`Graph`] at the end. `logs.lost` has
+//! an excuse for each delivery that may be among a node's lost lines, with the line of the kill.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -136,7 +131,7 @@ impl<'a> Graph<'a> {
         let ledger = self.ledger;
 
         // The prefix that ends at a rank is vertex `bases[sender] + rank`. It extends the prefix of the nearest
-        // predecessor in the same life, skipping broadcasts that a crash may have kept from leaving.
+        // predecessor in the same incarnation, skipping broadcasts that a crash may have kept from leaving.
         let mut bases = Vec::new();
         for (_, stream) in ledger.streams() {
             let base = self.causes.len() as u32;
@@ -150,13 +145,13 @@ impl<'a> Graph<'a> {
             }
         }
 
-        // Link each message to the prefix of its predecessors, the ranks `place.first..place.after`. Later lives of a
-        // sender count only if nodes recover their state. Messages without a known sender have the highest ids.
-        let named = ledger.messages.len() - ledger.logs.anonymous;
+        // Link each message to the prefix of its predecessors, the ranks `place.first..place.after`. Later incarnations
+        // of a sender count only if nodes recover their state. Messages without a known sender have the highest ids.
+        let with_known_sender = ledger.messages.len() - ledger.logs.anonymous;
         for (id, _) in ledger.messages.iter() {
             let place = ledger.place(id).filter(|place| place.life == 0 || ledger.crashes == Crashes::Recover);
             // A message without a known sender has no known causes, but can be one.
-            if place.is_some() || id.at() >= named {
+            if place.is_some() || id.at() >= with_known_sender {
                 self.judged.insert(id.at());
             }
             if let Some(place) = place
@@ -172,7 +167,7 @@ impl<'a> Graph<'a> {
         let ledger = self.ledger;
 
         // Pair each message with the range of deliveries that are its causes. For a sender that reports no broadcasts,
-        // that range reaches from the start of its life to the client's request.
+        // that range reaches from the start of its incarnation to the client's request.
         let count_before = |line: u64| deliveries.partition_point(|delivery| delivery.line < line);
         let reported = broadcasts
             .iter()
@@ -291,8 +286,8 @@ impl<'a> Graph<'a> {
             });
         }
 
-        // Count the *implausible* excuses (possible, but too unlikely to support a pass) that the strict form relied
-        // on: the node delivered an effect of the message. A message that the node logs later, out of order, is not
+        // Count the implausible excuses (possible, but too unlikely to support a pass) that the strict form relied on:
+        // the node delivered an effect of the message. A message that the node logs later, out of order, is not
         // counted, because it already makes every order property unknown.
         for (id, excuse) in self.ledger.logs.lost.at_node(node) {
             let is_implausible = !excuse.is_plausible && !excuse.is_logged_later;
@@ -350,7 +345,7 @@ impl<'a> Graph<'a> {
     }
 }
 
-/// The line at which `sender` began the life in which it broadcast `id`, if its log shows such a restart.
+/// The line at which `sender` began the incarnation in which it broadcast `id`, if its log shows such a restart.
 fn restart_line(ledger: &Ledger, sender: Node, id: Id) -> Option<u64> {
     let restart = usize::from(ledger.messages.get(id).life).checked_sub(1)?;
     ledger.logs.get(sender)?.sequences.get(restart).copied()

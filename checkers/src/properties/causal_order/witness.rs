@@ -1,10 +1,6 @@
-//! Explains a violation of causal order, in which a node delivered a message (the *effect*) ahead of a *cause* of it.
+//! Explains a violation of causal order, in which a node delivered a message ahead of one of its causes.
 //!
-//! The checker records only an [`Inversion`]: the node, and both messages with the moments of their delivery, if known.
-//! At the end, that becomes a [`Proof`] for the user: a sentence, and the lines of the history (*points*) that show it.
-//!
-//! `Ending` has the names of nodes and messages, and the *ledger* (the facts of the history), in which `ever(id)` says
-//! whether a node delivered a message at any time.
+//! The checker records only an [`Inversion`]. At the end, that becomes a [`Proof`] for the user.
 
 use super::Inversion;
 use crate::proof::{OpRef, Point, Proof};
@@ -22,7 +18,7 @@ enum Dependency {
 }
 
 impl Inversion {
-    /// Builds the proof of a *swap* if the node delivered the cause in the end, otherwise of a *gap*.
+    /// Builds the witness. Its shape is `swap` if the node delivered the cause in the end, and `gap` otherwise.
     pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
         let cause = end.ledger.messages.get(self.cause.0);
         let effect = end.ledger.messages.get(self.effect.0);
@@ -94,7 +90,7 @@ impl Inversion {
         }
         points.push(Point::find(OpRef::Broadcast(effect.number), format!("so {cause_name} precedes {effect_name}")));
 
-        // Then show the deliveries. A second reading of the history finds those whose moment was not recorded.
+        // Then show the deliveries. A second pass over the history finds those whose moment was not recorded.
         let node = end.name(self.node);
         let fact = format!("{node} has not delivered {cause_name} yet");
         points.push(match effect_at {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Handling, Item, Receiver};
+use super::{Item, MemberDelivery, Receiver};
 use crate::ledger::Ledger;
 use crate::proof::Proof;
 use crate::property::{Ending, Finding};
@@ -10,24 +10,26 @@ use crate::tally::{Rank, Tally};
 
 pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
-    let mut logged_again = 0;
-    let mut latest: BTreeMap<Item, Handling> = BTreeMap::new();
+    let mut reported_after_restart = 0;
+    let mut latest: BTreeMap<Item, MemberDelivery> = BTreeMap::new();
     for &second in &receiver.deliveries {
         let Some(first) = latest.insert(second.item, second) else { continue };
         if first.node == second.node && has_restarted(first, second, end.ledger) {
-            logged_again += 1;
+            reported_after_restart += 1;
         } else {
             tally.add(None, Rank::First, second.at.index, || proof(first, second, end));
         }
     }
 
-    let unknown = (logged_again > 0 && end.ledger.memories.is_none())
-        .then(|| format!("nodes reported deliveries again after a restart ({logged_again}), which may be duplicates"));
+    let unknown = (reported_after_restart > 0 && end.ledger.memories.is_none()).then(|| {
+        format!("nodes reported deliveries again after a restart ({reported_after_restart}), which may be duplicates")
+    });
     Finding::of_safety(tally, receiver.deliveries.len() as u64).or_unknown(unknown)
 }
 
-/// Whether the node of two deliveries may have restarted between them, and so may only have reported the first one again.
-fn has_restarted(first: Handling, second: Handling, ledger: &Ledger) -> bool {
+/// Whether the node of two deliveries may have restarted between them, and so may only have reported the first one
+/// again.
+fn has_restarted(first: MemberDelivery, second: MemberDelivery, ledger: &Ledger) -> bool {
     let node = first.node;
     let logs = &ledger.logs;
     if logs.has_deliveries {
@@ -36,7 +38,7 @@ fn has_restarted(first: Handling, second: Handling, ledger: &Ledger) -> bool {
     first.at.index < ledger.nodes.get(node).started
 }
 
-fn proof(first: Handling, second: Handling, end: &Ending<'_>) -> Proof {
+fn proof(first: MemberDelivery, second: MemberDelivery, end: &Ending<'_>) -> Proof {
     let item = second.item.name(end);
     let sentence = if first.node == second.node {
         format!("{} delivered {item} more than once", end.name(first.node))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Handling, Item, Receiver, steps_of};
+use super::{Item, MemberDelivery, Receiver, steps_of};
 use crate::ledger::applied::StepKind;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::Id;
@@ -14,19 +14,19 @@ use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
 /// Ends the sentence about a skip in numbers whose sender has no log.
-pub const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \"allowed\"` \
-                             or pass --fifo-gaps allowed)";
+pub const GAPS_HINT: &str = " (if numbers may be left out, as in a compacted or transactional topic, set `gaps = \
+                             \"allowed\"` or pass --fifo-gaps allowed)";
 
-/// Two offsets of a receiver that has none between them.
+/// Two offsets that a receiver delivered, and between which it delivered none.
 struct Hole {
-    earlier: Handling,
-    later: Handling,
+    earlier: MemberDelivery,
+    later: MemberDelivery,
     /// The first and the last offset that is missing.
     missing: [u64; 2],
     count: u64,
 }
 
-/// The messages that a consumer group has skipped. Within sessions, their own rule finds those.
+/// The messages that a consumer group has skipped. If there are sessions, the check of sessions finds those instead.
 pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let mut finding = Finding::of_safety(Tally::new(), 0);
@@ -34,7 +34,7 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
         return finding;
     }
 
-    let mut by_sender: BTreeMap<Node, Vec<(StreamPosition, Handling)>> = BTreeMap::new();
+    let mut by_sender: BTreeMap<Node, Vec<(StreamPosition, MemberDelivery)>> = BTreeMap::new();
     for &delivery in &receiver.deliveries {
         if let Item::Message(id) = delivery.item
             && let Some(place) = ledger.place(id)
@@ -72,7 +72,7 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
 }
 
 /// The smallest distance between two offsets of these receivers. Offsets that are all so far apart skip nothing.
-pub(super) fn step(receivers: &[Receiver]) -> u64 {
+pub(super) fn offset_stride(receivers: &[Receiver]) -> u64 {
     let mut offsets = Vec::from_iter(receivers.iter().flat_map(|receiver| first_deliveries(receiver).into_keys()));
     offsets.sort_unstable();
     offsets.dedup();
@@ -80,7 +80,7 @@ pub(super) fn step(receivers: &[Receiver]) -> u64 {
 }
 
 /// The offsets that a receiver has skipped.
-pub(super) fn of_offsets(receiver: &Receiver, step: u64, end: &Ending<'_>) -> Finding {
+pub(super) fn of_offsets(receiver: &Receiver, stride: u64, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let mut finding = Finding::of_safety(Tally::new(), 0);
     if !ledger.consumers.forbids_gaps {
@@ -89,7 +89,7 @@ pub(super) fn of_offsets(receiver: &Receiver, step: u64, end: &Ending<'_>) -> Fi
 
     let mut absences = Absences::default();
     let mut between_sessions: u64 = 0;
-    for hole in holes(receiver, step, ledger) {
+    for hole in holes(receiver, stride, ledger) {
         if ledger.consumers.has_sessions() && !hole.is_within_session(ledger) {
             between_sessions = between_sessions.saturating_add(hole.count);
             continue;
@@ -105,14 +105,14 @@ pub(super) fn of_offsets(receiver: &Receiver, step: u64, end: &Ending<'_>) -> Fi
 
     let note =
         (between_sessions > 0).then(|| format!("offsets that a node missed between its sessions: {between_sessions}"));
-    let spacing = (step > 1).then(|| format!("its offsets count in steps of {step}"));
-    let has_one_step = step > 1 && first_deliveries(receiver).len() == 2;
-    let unproven =
-        has_one_step.then(|| format!("two offsets that are {step} apart don't show whether any were skipped"));
+    let spacing = (stride > 1).then(|| format!("its offsets count in steps of {stride}"));
+    let has_only_two_offsets = stride > 1 && first_deliveries(receiver).len() == 2;
+    let unproven = has_only_two_offsets
+        .then(|| format!("two offsets that are {stride} apart don't show whether any were skipped"));
     finding.with_absences(&absences, &ledger.logs).or_unproven(unproven).noting([note, spacing])
 }
 
-fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, Handling> {
+fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, MemberDelivery> {
     let mut firsts = BTreeMap::new();
     for &delivery in &receiver.deliveries {
         if let Item::Offset(offset) = delivery.item {
@@ -122,19 +122,19 @@ fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, Handling> {
     firsts
 }
 
-/// The holes that no snapshot covers.
-fn holes(receiver: &Receiver, step: u64, ledger: &Ledger) -> Vec<Hole> {
+/// The holes in a receiver's offsets that no snapshot covers.
+fn holes(receiver: &Receiver, stride: u64, ledger: &Ledger) -> Vec<Hole> {
     let steps = receiver.members.iter().flat_map(|node| steps_of(*node, ledger));
     let covered = steps.filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index).max();
 
     let mut firsts = first_deliveries(receiver);
-    if let Some(Item::Offset(first)) = receiver.beginning_of_excerpt(ledger) {
+    if let Some(Item::Offset(first)) = receiver.first_offset_of_partial_log(ledger) {
         firsts = firsts.split_off(&first);
     }
     let mut holes = Vec::new();
     for ((&from, &earlier), (&to, &later)) in firsts.iter().zip(firsts.iter().skip(1)) {
-        let count = (to - from - 1) / step;
-        let missing = [from + step, from + count * step];
+        let count = (to - from - 1) / stride;
+        let missing = [from + stride, from + count * stride];
         if count > 0 && covered < Some(missing[1]) {
             holes.push(Hole { earlier, later, missing, count });
         }
@@ -145,7 +145,7 @@ fn holes(receiver: &Receiver, step: u64, ledger: &Ledger) -> Vec<Hole> {
 impl Hole {
     /// Whether the node of the later offset got there from a lower one, in one session.
     fn is_within_session(&self, ledger: &Ledger) -> bool {
-        let Handling { node, at, .. } = self.later;
+        let MemberDelivery { node, at, .. } = self.later;
         let steps = steps_of(node, ledger);
         let before = &steps[..steps.partition_point(|step| step.at.index < at.index)];
         let Some(previous) = before.iter().rfind(|step| step.kind != StepKind::State) else { return false };
@@ -165,7 +165,7 @@ impl Hole {
                 "{} delivered {}, but {} {missing}{GAPS_HINT}",
                 end.name(later.node),
                 later.item.name(end),
-                receiver.nobody(end)
+                receiver.never_delivered_phrase(end)
             ),
             points: vec![
                 earlier.point(format!("offset {first} is next"), end),
@@ -179,7 +179,7 @@ impl Hole {
     }
 }
 
-fn message_proof(receiver: &Receiver, id: Id, later: Handling, end: &Ending<'_>) -> Proof {
+fn message_proof(receiver: &Receiver, id: Id, later: MemberDelivery, end: &Ending<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
     let missing = end.message(id);
     let early = later.item.name(end);
@@ -188,7 +188,7 @@ fn message_proof(receiver: &Receiver, id: Id, later: Handling, end: &Ending<'_>)
         sentence: format!(
             "{} delivered {early}, but {} {missing}, though {} sent {missing} first",
             end.name(later.node),
-            receiver.nobody(end),
+            receiver.never_delivered_phrase(end),
             end.name(entry.sender)
         ),
         points: vec![

@@ -1,11 +1,11 @@
 //! Finds the messages that a receiver first delivered after a later one of their sender.
 //!
-//! Each node's log has an order. That between the members of a consumer group comes from the arrival of their lines, so it
-//! needs a run's clock and logs that are not buffered.
+//! Each node's log has an order. The order between the members of a consumer group comes from the arrival of their
+//! lines, so it needs a run's clock and logs that are not buffered.
 
 use std::collections::BTreeMap;
 
-use super::{Handling, Item, Receiver};
+use super::{Item, MemberDelivery, Receiver};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::POLLING_NS;
@@ -21,7 +21,7 @@ enum Lateness {
     InOrder,
     /// The two lines arrived at almost the same time.
     TooClose,
-    /// The host was busy, so they may have been read late.
+    /// The host was busy, so the two lines may have been read late.
     BusyHost,
     Proven,
 }
@@ -30,23 +30,24 @@ enum Lateness {
 #[derive(Clone, Copy)]
 struct Comparison {
     lateness: Lateness,
-    late: Handling,
-    early: Handling,
+    late: MemberDelivery,
+    early: MemberDelivery,
 }
 
-/// By sender: the delivery that is furthest in its order, with the number of messages before that one. Offsets have no sender.
+/// By sender: the delivery that is furthest in its order, with the number of messages before that one. Offsets have no
+/// sender.
 #[derive(Default)]
-struct Watermarks(BTreeMap<Option<Node>, (u64, Handling)>);
+struct Watermarks(BTreeMap<Option<Node>, (u64, MemberDelivery)>);
 
 pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     let ledger = end.ledger;
     let comparisons = compare(receiver, ledger);
-    let excerpt_begins = receiver.beginning_of_excerpt(ledger);
+    let excerpt_begins = receiver.first_offset_of_partial_log(ledger);
 
     let mut finding = Finding::of_safety(Tally::new(), comparisons.len().saturating_sub(1) as u64);
     let mut absences = Absences::default();
     let mut too_close = 0;
-    for comparison in comparisons.values().filter(|it| excerpt_begins.is_none_or(|first| it.late.item > first)) {
+    for comparison in comparisons.values().filter(|other| excerpt_begins.is_none_or(|first| other.late.item > first)) {
         match comparison.lateness {
             Lateness::InOrder => {}
             Lateness::TooClose => too_close += 1,
@@ -94,36 +95,36 @@ fn compare(receiver: &Receiver, ledger: &Ledger) -> BTreeMap<Item, Comparison> {
             clearly_arrived.raise(*earlier, ledger);
         }
 
-        let own = by_node.entry(late.node).or_default();
+        let of_node = by_node.entry(late.node).or_default();
         let has_clock = !ledger.logs.summary.of_files && !ledger.is_buffered(late.node);
-        let (lateness, early) = if let Some(early) = own.ahead_of(late, ledger) {
+        let (lateness, early) = if let Some(early) = of_node.ahead_of(late, ledger) {
             (Lateness::Proven, early)
-        } else if let Some(early) = clearly_arrived.ahead_of(late, ledger).filter(|_| has_clock) {
+        } else if has_clock && let Some(early) = clearly_arrived.ahead_of(late, ledger) {
             let was_busy = ledger
                 .service
                 .late
                 .iter()
                 .any(|&(from, to)| from < early.at.time + POLLING_NS && late.at.time < to + POLLING_NS);
             (if was_busy { Lateness::BusyHost } else { Lateness::Proven }, early)
-        } else if let Some(early) = arrived.ahead_of(late, ledger).filter(|_| has_clock) {
+        } else if has_clock && let Some(early) = arrived.ahead_of(late, ledger) {
             (Lateness::TooClose, early)
         } else {
             (Lateness::InOrder, late)
         };
 
         let comparison = Comparison { lateness, late, early };
-        let known = comparisons.entry(late.item).or_insert(comparison);
-        if lateness < known.lateness {
-            *known = comparison;
+        let least_late = comparisons.entry(late.item).or_insert(comparison);
+        if lateness < least_late.lateness {
+            *least_late = comparison;
         }
-        own.raise(late, ledger);
+        of_node.raise(late, ledger);
         arrived.raise(late, ledger);
     }
     comparisons
 }
 
 impl Watermarks {
-    fn raise(&mut self, delivery: Handling, ledger: &Ledger) {
+    fn raise(&mut self, delivery: MemberDelivery, ledger: &Ledger) {
         let Some((sender, after)) = position(delivery.item, ledger) else { return };
         let furthest = self.0.entry(sender).or_insert((after, delivery));
         if after > furthest.0 {
@@ -132,7 +133,7 @@ impl Watermarks {
     }
 
     /// The furthest delivery, if it should have come after this one.
-    fn ahead_of(&self, late: Handling, ledger: &Ledger) -> Option<Handling> {
+    fn ahead_of(&self, late: MemberDelivery, ledger: &Ledger) -> Option<MemberDelivery> {
         let (sender, _) = position(late.item, ledger)?;
         let (_, early) = *self.0.get(&sender)?;
         let is_ahead = match (late.item, early.item) {
@@ -155,16 +156,17 @@ impl Comparison {
     /// Whether the late delivery may repeat one that is in lost lines; [`Absence::Proven`] if it can't.
     fn lost_delivery(&self, receiver: &Receiver, all: &BTreeMap<Item, Comparison>, ledger: &Ledger) -> Absence {
         let Item::Message(id) = self.late.item else {
-            let Some((_, previous)) = all.range(..self.late.item).rfind(|(_, it)| it.lateness == Lateness::InOrder)
+            let Some((_, previous)) =
+                all.range(..self.late.item).rfind(|(_, other)| other.lateness == Lateness::InOrder)
             else {
-                let beginning = Handling { at: Moment { index: 0, time: 0 }, ..self.early };
+                let beginning = MemberDelivery { at: Moment { index: 0, time: 0 }, ..self.early };
                 return receiver.lost_between(beginning, self.early, 1, ledger);
             };
             return receiver.lost_between(previous.late, self.early, 1, ledger);
         };
 
         let logs = &ledger.logs;
-        let each = receiver.members.iter().map(|&node| match logs.lost.excuse(node, id) {
+        let absences = receiver.members.iter().map(|&node| match logs.lost.excuse(node, id) {
             Some(excuse) if excuse.line < self.early.at.index || logs.summary.of_files && node != self.early.node => {
                 if excuse.is_plausible {
                     Absence::LostLine
@@ -175,7 +177,7 @@ impl Comparison {
             _ if !logs.gaps.covers(node, id) => Absence::InGap,
             _ => Absence::Proven,
         });
-        each.min().unwrap_or(Absence::Proven)
+        absences.min().unwrap_or(Absence::Proven)
     }
 
     fn proof(&self, end: &Ending<'_>) -> Proof {

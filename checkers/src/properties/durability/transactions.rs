@@ -1,17 +1,12 @@
-//! Checks that committed transactions are durable: after the *heal*, when all faults have ended, some read of each key
-//! shows every write that was acknowledged before.
+//! Checks that committed transactions are durable: after the heal, some read of each key shows every write that was
+//! acknowledged before.
 //!
 //! Most isolation levels allow a read to be stale, so they alone accept a database that forgets its last commits. A
 //! list shows an append by containing it. A register shows a write unless it has the initial value, or one that this
 //! write must have replaced: the write's transaction had read that value, or began after the value was acknowledged or
 //! read.
 //!
-//! A *micro-operation* is one read or write of a transaction, identified by its number in the [`History`]. Times are
-//! line numbers of the history: a transaction begins in `called.index` and completes in `ended.index`.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
+//! A micro-operation is identified by its number in the [`History`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +35,7 @@ struct KeyHistory {
 struct AcknowledgedWrite {
     op: u32,
     /// The value of the key that the transaction had read before writing it.
-    base: Option<Scalar>,
+    read_before: Option<Scalar>,
 }
 
 /// The lost writes of transactions.
@@ -92,7 +87,7 @@ fn by_key(history: &History, healed: u64) -> Vec<KeyHistory> {
         history.transactions.iter().zip(0..).filter(|(transaction, _)| transaction.outcome != Kind::Fail)
     {
         // By key: what the transaction has read from others, and whether it has written the key since.
-        let mut bases = BTreeMap::new();
+        let mut reads_before = BTreeMap::new();
         let mut written = BTreeSet::new();
         for op in history.ops_of(number) {
             let key = history.op(op).key;
@@ -103,10 +98,10 @@ fn by_key(history: &History, healed: u64) -> Vec<KeyHistory> {
                 written.insert(key);
                 ops.writes.entry(value).or_default().push(op);
                 if transaction.outcome == Kind::Ok {
-                    ops.acknowledged.push(AcknowledgedWrite { op, base: bases.get(&key).copied() });
+                    ops.acknowledged.push(AcknowledgedWrite { op, read_before: reads_before.get(&key).copied() });
                 }
             } else if !written.contains(&key) {
-                bases.insert(key, value_of(history, op));
+                reads_before.insert(key, value_of(history, op));
                 ops.first_read.entry(value_of(history, op)).or_insert(transaction.ended.index);
                 if transaction.called.index > healed {
                     ops.final_reads.push(op);
@@ -136,13 +131,15 @@ impl KeyHistory {
     /// The `owed` writes to a register for which every final read returns an older value.
     fn lost_register_writes(&self, history: &History, owed: &[AcknowledgedWrite]) -> Vec<u32> {
         owed.iter()
-            .filter(|write| self.final_reads.iter().all(|read| self.is_older(history, *read, write.op, write.base)))
+            .filter(|write| {
+                self.final_reads.iter().all(|read| self.is_older(history, *read, write.op, write.read_before))
+            })
             .map(|write| write.op)
             .collect()
     }
 
-    /// Whether a read of a register returns a value from before this write, whose transaction had read `base`.
-    fn is_older(&self, history: &History, read: u32, write: u32, base: Option<Scalar>) -> bool {
+    /// Whether a read of a register returns a value from before this write, whose transaction had read `read_before`.
+    fn is_older(&self, history: &History, read: u32, write: u32, read_before: Option<Scalar>) -> bool {
         let value = value_of(history, read);
         let writer = transaction_of(history, write);
         let Some(sources) = self.writes.get(&value) else {
@@ -157,7 +154,8 @@ impl KeyHistory {
 
         // An earlier read of the value proves its age only if one write has it. Of several, nobody knows which was
         // read.
-        let was_read = base == Some(value) || self.first_read.get(&value).is_some_and(|at| *at < writer.called.index);
+        let was_read =
+            read_before == Some(value) || self.first_read.get(&value).is_some_and(|at| *at < writer.called.index);
         was_acknowledged_earlier || (was_read && sources.len() == 1 && sources[0] != write)
     }
 }

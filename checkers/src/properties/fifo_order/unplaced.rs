@@ -1,7 +1,7 @@
-//! FIFO order for the sends that failed or were retried, which have no place in their sender's stream.
+//! FIFO order for the sends that failed or were retried, which have no position in their sender's stream.
 //!
-//! Such a message may arrive arbitrarily late, or never. But like a client's request without a reply, it must not overtake
-//! a message that had been acknowledged before it was first sent.
+//! Such a message may arrive arbitrarily late, or never. But like a client's request without a reply, it must not
+//! overtake a message that had been acknowledged before it was first sent.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::ledger::messages::Id;
 use crate::op::Node;
 use crate::property::Delivery;
 
-/// How many of the messages before such a send are compared with it.
+/// How many of the messages before a failed or retried send are compared with it.
 const PREDECESSORS_MAX: usize = 1_000;
 
 /// By node and a message that it lacks: the delivery that has overtaken that message, if it still comes.
@@ -20,7 +20,7 @@ const PREDECESSORS_MAX: usize = 1_000;
 pub(super) struct Overtakers(BTreeMap<(Node, Id), (Id, Moment)>);
 
 impl Overtakers {
-    /// Records the first delivery of a message without a place.
+    /// Records the first delivery of a message that has no position in a stream.
     #[cold]
     pub fn record(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sends = &ledger.logs.sends;

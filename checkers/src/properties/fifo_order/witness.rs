@@ -1,7 +1,7 @@
 //! Explains a violation of FIFO order, in which a node delivered a message ahead of an earlier one of the same sender.
 //!
 //! The checker records only an [`Inversion`] while it reads the history. At the end, that becomes a [`Proof`] for the
-//! user: a sentence, and the lines of the history (*points*) that show it.
+//! user.
 
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
@@ -25,8 +25,7 @@ pub(super) struct Inversion {
 }
 
 impl Inversion {
-    /// Builds the proof: first the order at the sender, then the deliveries that contradict it. `end.ledger` has the
-    /// facts of the whole history, and `end.message` and `end.name` give the names to print.
+    /// Builds the witness: first the order at the sender, then the deliveries that contradict it.
     pub(super) fn into_proof(self, end: &Ending<'_>) -> Proof {
         let early_number = end.ledger.messages.get(self.early).number;
         let late_number = end.ledger.messages.get(self.late).number;
@@ -51,7 +50,6 @@ impl Inversion {
             points,
             nodes: vec![self.node, sender],
             messages: vec![early_number, late_number],
-            // The verdict's name for this kind of violation.
             shape: if self.late_at.is_some() { "swap" } else { "gap" },
             consequence_of,
         }
@@ -87,8 +85,7 @@ impl Inversion {
 }
 
 /// The ops that prove that `late` comes before `early`: the two broadcasts if the sender reports them, or else the
-/// acknowledgement of one and the client's later request for the other. `Point::find` names an op whose line is looked
-/// up later.
+/// acknowledgement of one and the client's later request for the other.
 fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<Point> {
     let first = format!("m{late} comes before m{early}");
     let second = format!("after m{late}, so m{late} must come first everywhere");

@@ -12,7 +12,7 @@ use crate::op::NULL;
 
 /// The operations on one register, ready to be judged.
 pub struct Problem<'a> {
-    /// The register.
+    /// The register's requests.
     pub register: &'a RegisterHistory,
     /// All registers, which map numbers to values.
     pub registers: &'a RegisterLedger,
@@ -36,6 +36,7 @@ impl<'a> Problem<'a> {
                 values.len() as u32 - 1
             })
         };
+
         let mut operations = Vec::with_capacity(register.requests.len());
         for request in &register.requests {
             let action = match request.access {
@@ -48,6 +49,7 @@ impl<'a> Problem<'a> {
             };
             operations.push(TimedOperation { action, call: request.call, end: request.end });
         }
+
         let is_text = operations.iter().any(|operation| matches!(operation.action, Action::Append(_)));
         let object = if is_text { Object::Text(texts(&values, registers)) } else { Object::Register };
         Problem { register, registers, object, operations, values }

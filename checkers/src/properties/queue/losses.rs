@@ -3,16 +3,9 @@
 //!
 //! The queue is empty for good once the last dequeue of every correct node, after the heal, has found it so. In a
 //! history without a heal, the last dequeue of all counts. Each dequeue without a reply explains one missing element.
-//!
-//! The *heal* is the moment at which all faults have ended. The [`Record`] has the clients' requests; `asked` and `at`
-//! are the line numbers of a request and of its reply. A *drain* is a request that dequeues everything.
-//!
-//! A `Tally` collects the violations. Its `add` takes the sender to file one under (if any), whether it is new or a
-//! consequence of another, a sort key, and a closure that builds it. The `Finding` also counts how often the property
-//! was *exercised*, that is, could have been violated.
 
 use super::proof;
-use super::record::{Record, Reply};
+use super::record::{QueueHistory, Reply};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Close, Ending, Finding, Remark, listed};
@@ -20,7 +13,7 @@ use crate::tally::{Rank, Tally};
 use crate::unknown::{Unknown, UnknownKind};
 
 /// The most final dequeues in a witness.
-const SHOWN: usize = 3;
+const WITNESS_DEQUEUES_MAX: usize = 3;
 /// An OK requires that clients got at least one in this many acknowledged elements.
 const RETURNED_ONE_IN: usize = 10;
 /// From this many missing elements on, the stricter limit [`MISSING_ONE_IN`] applies too.
@@ -31,31 +24,31 @@ const MISSING_ONE_IN: usize = 4;
 /// An acknowledged element that no dequeue returned.
 struct Missing {
     name: String,
-    /// The line of its acknowledgement.
+    /// The line of the element's acknowledgement.
     acknowledged: u64,
     /// The node that acknowledged the element.
-    by: Node,
-    /// How many copies of it were dequeued.
+    acknowledged_by: Node,
+    /// How many copies of the element were dequeued.
     dequeued: usize,
 }
 
 /// Checks `acknowledged-survives` for a queue.
-pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
+pub fn losses(record: &QueueHistory, end: &Ending<'_>) -> Finding {
     let (returned, missing) = missing(record);
-    // `or_unknown` keeps the first reason why the result can't be OK. Here that is an op whose element is unreadable.
+    // An op whose element is unreadable takes precedence over all other reasons for an unknown result.
     let mut finding = Finding::of_safety(Tally::new(), returned as u64).or_unknown(record.unreadable.clone());
     let Some(first) = missing.first() else { return finding };
     let empties = match final_empty_replies(record, end) {
         Ok(empties) => empties,
-        Err(why) => return finding.or_unknown(Some(first.undecided(&why))),
+        Err(why) => return finding.or_unknown(Some(first.unknown_because(&why))),
     };
 
     // An element that was acknowledged after one of these dequeues began may still be waiting in the queue.
     let emptied = empties.iter().map(|reply| reply.asked).min().unwrap_or(0);
     let (gone, waiting) = missing.split_at(missing.partition_point(|missing| missing.acknowledged < emptied));
 
-    // Each dequeue without a reply excuses one element, and such a drain excuses all. Nobody knows which elements the
-    // dequeues took, so the first ones stand for them.
+    // Each dequeue without a reply excuses one element, and a `drain` request without one excuses all. Nobody knows
+    // which elements the dequeues took, so the first ones stand for them.
     let unanswered = record.unanswered.len();
     if record.unanswered_drains.is_empty() {
         for lost in gone.iter().skip(unanswered) {
@@ -67,9 +60,9 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
 
     let total = returned + gone.len();
     let unknown = if let Some(waiting) = waiting.first() {
-        Some(waiting.undecided("it came after the queue was drained"))
+        Some(waiting.unknown_because("it came after the queue was drained"))
     } else if !record.unanswered_drains.is_empty() {
-        Some(first.undecided("a drain without a reply may have taken it"))
+        Some(first.unknown_because("a drain without a reply may have taken it"))
     } else if is_too_much_missing(returned, gone.len()) {
         Some(UnknownKind::LostReplies.because(format!(
             "clients got only {returned} of {total} acknowledged elements: dequeues without a reply may have taken \
@@ -79,7 +72,7 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
         None
     };
 
-    // This remark only applies if the property held.
+    // This note only applies if the property held.
     let excused = format!(
         "{} of {total} acknowledged elements never came out, and only dequeues without a reply excuse them",
         gone.len()
@@ -94,7 +87,7 @@ fn is_too_much_missing(returned: usize, gone: usize) -> bool {
 }
 
 /// How many acknowledged elements were dequeued, and the others in the order of their acknowledgements.
-fn missing(record: &Record) -> (usize, Vec<Missing>) {
+fn missing(record: &QueueHistory) -> (usize, Vec<Missing>) {
     let mut returned = 0;
     let mut missing = Vec::new();
     // `name` is a closure that formats the element's value.
@@ -105,7 +98,12 @@ fn missing(record: &Record) -> (usize, Vec<Missing>) {
         returned += copies.len().min(element.dequeues.len());
         let left = copies.into_iter().skip(element.dequeues.len());
         let dequeued = element.dequeues.len();
-        missing.extend(left.map(|(acknowledged, by)| Missing { name: name(), acknowledged, by, dequeued }));
+        missing.extend(left.map(|(acknowledged, acknowledged_by)| Missing {
+            name: name(),
+            acknowledged,
+            acknowledged_by,
+            dequeued,
+        }));
     }
 
     missing.sort_by_key(|missing| missing.acknowledged);
@@ -113,11 +111,9 @@ fn missing(record: &Record) -> (usize, Vec<Missing>) {
 }
 
 /// The dequeues that found the queue empty for good, or why there is no such evidence.
-fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, String> {
-    // The correct nodes are the members that don't count as faulty at the end.
+fn final_empty_replies(record: &QueueHistory, end: &Ending<'_>) -> Result<Vec<Reply>, String> {
     let correct = end.correct();
-    // `close` says how the wait for the healed system to settle ended. `Drained` is the normal end, and is unrelated to
-    // draining the queue. With `Late`, the run was too slow for missing events to prove anything.
+    // `Close::Drained` is the normal end of a run, and is unrelated to draining the queue.
     match end.close {
         _ if correct.is_empty() || end.has_too_many_faulty() => {
             return Err("more nodes are down than the model allows".to_owned());
@@ -127,7 +123,6 @@ fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, 
         Close::Drained => {}
     }
 
-    // `record.last` has each node's last dequeue, and whether it found the queue empty.
     let Some(healed) = end.ledger.service.healed else {
         let last = record.last.values().max_by_key(|(reply, _)| reply.asked).filter(|(_, is_empty)| *is_empty);
         return last.map(|(reply, _)| vec![*reply]).ok_or_else(|| "no client drained the queue".to_owned());
@@ -145,17 +140,17 @@ fn final_empty_replies(record: &Record, end: &Ending<'_>) -> Result<Vec<Reply>, 
 
 impl Missing {
     /// An unknown result: the element is missing, but `why` keeps that from proving a loss.
-    fn undecided(&self, why: &str) -> Unknown {
+    fn unknown_because(&self, why: &str) -> Unknown {
         Unknown::from(format!("no dequeue returns {}, but {why}", self.name))
     }
 
     /// Explains the loss. `gone` counts all missing elements, and `unanswered` the dequeues without a reply.
     fn proof(&self, gone: usize, unanswered: usize, empties: &[Reply], end: &Ending<'_>) -> Proof {
         let name = &self.name;
-        let by = end.name(self.by);
+        let acknowledged_by = end.name(self.acknowledged_by);
         let again = if self.dequeued > 0 { " again" } else { "" };
 
-        let mut shown: Vec<&Reply> = empties.iter().take(SHOWN).collect();
+        let mut shown: Vec<&Reply> = empties.iter().take(WITNESS_DEQUEUES_MAX).collect();
         shown.sort_by_key(|reply| reply.at);
         let mut points = vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive"))];
         points.extend(
@@ -163,14 +158,16 @@ impl Missing {
         );
 
         let nodes = listed(empties.iter().map(|reply| end.name(reply.node).to_owned()).collect());
-        let mut sentence =
-            format!("{by} acknowledged {name}{again}, but no client got it{again}, and the queue is empty on {nodes}");
+        let mut sentence = format!(
+            "{acknowledged_by} acknowledged {name}{again}, but no client got it{again}, and the queue is empty on \
+             {nodes}"
+        );
         if unanswered > 0 {
             sentence +=
                 &format!("; {gone} elements are missing, and dequeues without a reply explain only {unanswered}");
         }
 
-        let nodes = std::iter::once(self.by).chain(shown.iter().map(|reply| reply.node)).collect();
+        let nodes = std::iter::once(self.acknowledged_by).chain(shown.iter().map(|reply| reply.node)).collect();
         proof("lost-element", sentence, points, nodes)
     }
 }

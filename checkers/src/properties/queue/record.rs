@@ -1,4 +1,4 @@
-//! The enqueues and dequeues of a queue's clients.
+//! Records the enqueues and dequeues of a queue's clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +14,16 @@ use crate::text::excerpt;
 /// The requests for a queue. A `drain` dequeues until the queue is empty; only Jepsen's clients send it.
 pub const REQUESTS: &[&str] = &["enqueue", "dequeue", "drain"];
 
-/// What clients did.
+/// The requests of a queue's clients.
 #[derive(Default)]
-pub struct Record {
+pub struct QueueHistory {
     /// The lines of the dequeues that have no definite reply.
     pub(super) unanswered: BTreeSet<u64>,
-    /// The same for drains, which may have taken any number of elements.
+    /// The lines of the `drain` requests that have no definite reply. Each may have taken any number of elements.
     pub(super) unanswered_drains: BTreeSet<u64>,
     /// By node: of the dequeues that it answered, the one that began last, and whether it found the queue empty.
     pub(super) last: BTreeMap<Node, (Reply, bool)>,
-    /// The first op that says nothing about an element, in words.
+    /// A description of the first op whose element can't be read.
     pub(super) unreadable: Option<String>,
     values: Values,
     elements: BTreeMap<Id, Element>,
@@ -34,9 +34,9 @@ pub struct Record {
 /// What became of one value.
 #[derive(Default)]
 pub(super) struct Element {
-    /// In the order of their requests.
+    /// The enqueues of the value, in the order of their requests.
     pub enqueues: Vec<Enqueue>,
-    /// Those that returned it, in the order of their replies.
+    /// The dequeues that returned the value, in the order of their replies.
     pub dequeues: Vec<Reply>,
 }
 
@@ -59,9 +59,9 @@ pub(super) struct Reply {
     pub at: u64,
 }
 
-impl Record {
-    /// Takes one of the [`REQUESTS`], or its completion.
-    pub fn take(&mut self, request: &RecordedRequest, f: &str, value: &Value) {
+impl QueueHistory {
+    /// Records one of the [`REQUESTS`], or its completion.
+    pub fn add(&mut self, request: &RecordedRequest, f: &str, value: &Value) {
         if f == "enqueue" {
             return self.enqueue(request, &value["value"]);
         }
@@ -72,11 +72,11 @@ impl Record {
         };
         let reply = Reply { node: request.node, asked: request.asked.index, at: request.at.index };
         match (f, request.kind, &value["value"]) {
-            ("dequeue", Kind::Ok, Value::Null) => self.answered(reply, &[], true),
-            ("dequeue", Kind::Ok, element) => self.answered(reply, std::slice::from_ref(element), false),
-            ("drain", Kind::Ok, Value::Array(elements)) => self.answered(reply, elements, true),
+            ("dequeue", Kind::Ok, Value::Null) => self.record_dequeue(reply, &[], true),
+            ("dequeue", Kind::Ok, element) => self.record_dequeue(reply, std::slice::from_ref(element), false),
+            ("drain", Kind::Ok, Value::Array(elements)) => self.record_dequeue(reply, elements, true),
             // A drain that broke off may still say what it got so far.
-            ("drain", Kind::Info, Value::Array(elements)) => self.answered(reply, elements, false),
+            ("drain", Kind::Info, Value::Array(elements)) => self.record_dequeue(reply, elements, false),
             ("drain", Kind::Ok, other) => {
                 self.unanswered_drains.insert(reply.asked);
                 self.unreadable.get_or_insert_with(|| format!("a drain returned {}, not a list", excerpt(other)));
@@ -113,7 +113,7 @@ impl Record {
         enqueues.push(Enqueue { node: request.node, asked: request.at.index, end });
     }
 
-    fn answered(&mut self, reply: Reply, elements: &[Value], is_empty: bool) {
+    fn record_dequeue(&mut self, reply: Reply, elements: &[Value], is_empty: bool) {
         for element in elements {
             let id = self.id(element);
             self.elements.entry(id).or_default().dequeues.push(reply);
@@ -123,7 +123,7 @@ impl Record {
         }
     }
 
-    /// Some languages write 17 as 17.0, and most keep no order in a map.
+    /// Interns a value in a canonical form: some languages write 17 as 17.0, and most keep no order in a map.
     fn id(&mut self, value: &Value) -> Id {
         let mut value = whole(value).map_or_else(|| value.clone(), Value::from);
         value.sort_all_objects();
@@ -144,7 +144,7 @@ impl Element {
 }
 
 impl Enqueue {
-    /// The line of its refusal.
+    /// The line of the enqueue's refusal.
     pub fn refused(&self) -> Option<u64> {
         self.ended(Kind::Fail)
     }

@@ -1,8 +1,9 @@
-//! A daemon with a restart policy may exit until the time to settle has passed after the heal, and no longer.
+//! Checks that daemons with a restart policy stop exiting: they may exit until the time to settle has passed after the
+//! heal, and no longer.
 
 use std::collections::BTreeMap;
 
-use super::{heal, missing};
+use super::{heal_point, unavailable_node};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
@@ -11,11 +12,11 @@ use crate::property::{Ending, NodeReport, ReportContent};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 
-/// The exits of such daemons.
+/// The exits of daemons with a restart policy.
 #[derive(Default)]
 pub(super) struct Exits {
     pub has_any: bool,
-    /// The last one of each node after the heal.
+    /// The last exit on each node after the heal.
     last: BTreeMap<Node, Exit>,
 }
 
@@ -27,7 +28,7 @@ struct Exit {
 }
 
 impl Exits {
-    pub fn take(&mut self, ledger: &Ledger, report: &NodeReport) {
+    pub fn record(&mut self, ledger: &Ledger, report: &NodeReport) {
         let ReportContent::ProcessExited { daemon, status, error, .. } = &report.what else { return };
         self.has_any = true;
         if ledger.service.healed.is_some() {
@@ -36,17 +37,20 @@ impl Exits {
         }
     }
 
-    /// Adds those that came too late. Returns the doubt about the first one that has an excuse.
+    /// Adds a violation for each exit that came too late. Returns a doubt about the first late exit that has an excuse.
     pub fn judge(&self, healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
-        let (ledger, mut doubt) = (end.ledger, None);
+        let ledger = end.ledger;
+        let mut doubt = None;
         for (node, exit) in &self.last {
-            let owes_nothing = ledger.faulty(*node) || ledger.nodes.get(*node).is_excused();
-            if owes_nothing || exit.at.time.saturating_sub(healed.time) <= settle_ns {
+            let may_stay_down = ledger.faulty(*node) || ledger.nodes.get(*node).is_excused();
+            if may_stay_down || exit.at.time.saturating_sub(healed.time) <= settle_ns {
                 continue;
             }
             let proof = exit.proof(*node, healed, end);
-            let is_late = ledger.service.late_ns(healed.time, exit.at.time) > 0;
-            match missing(end).or(is_late.then(|| "the harness or a node waited for a processor".to_owned())) {
+            let was_host_busy = ledger.service.late_ns(healed.time, exit.at.time) > 0;
+            match unavailable_node(end)
+                .or(was_host_busy.then(|| "the harness or a node waited for a processor".to_owned()))
+            {
                 Some(excuse) => doubt = doubt.or(Some(format!("{}, but {excuse}", proof.sentence))),
                 None => tally.add(None, Rank::First, exit.at.index, || proof),
             }
@@ -57,15 +61,17 @@ impl Exits {
 
 impl Exit {
     fn proof(&self, node: Node, healed: Moment, end: &Ending<'_>) -> Proof {
-        let (Exit { at, daemon, status, error }, name) = (self, end.name(node));
-        let (after, error) = (seconds(at.time - healed.time), error.as_ref().map(|error| format!(": {error}")));
+        let Exit { at, daemon, status, error } = self;
+        let name = end.name(node);
+        let after = seconds(at.time - healed.time);
+        let error = error.as_ref().map(|error| format!(": {error}"));
         let exit = Point::known(*at, name, format!("loses {daemon} ({status})"), "the time to settle is over");
         Proof {
             sentence: format!(
                 "{daemon} on {name} still exited ({status}) {after} after the heal{}",
                 error.unwrap_or_default()
             ),
-            points: vec![heal(healed, end), exit],
+            points: vec![heal_point(healed, end), exit],
             nodes: vec![node],
             messages: Vec::new(),
             shape: "keeps-exiting",

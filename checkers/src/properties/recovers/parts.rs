@@ -1,4 +1,4 @@
-//! The keys, locks and logs that stay without service after the heal, while the rest of the system is back.
+//! Finds the keys, locks and logs that stay without service after the heal, while the rest of the system is back.
 
 use crate::ledger::attempts::{Access, Part};
 use crate::ledger::faults::Moment;
@@ -8,50 +8,63 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::Ending;
 use crate::text::seconds;
 
-/// A part that clients asked for after the heal, always in vain.
+/// A key, lock or log for which every request of one kind (read or write) failed after the heal.
 pub(super) struct Unserved<'a> {
     part: &'a Part,
     state: &'a PartState,
     access: Access,
 }
 
-/// All of them, unless the whole system is away.
+/// Everything that stayed unserved; nothing if the whole system never came back.
 pub(super) fn unserved<'a>(end: &Ending<'a>) -> impl Iterator<Item = Unserved<'a>> {
     let parts = &end.ledger.parts;
-    let each = parts.all.iter().filter(|_| parts.back_ns.is_some());
-    let each =
-        each.flat_map(|(part, state)| [Access::Read, Access::Write].map(|access| Unserved { part, state, access }));
-    each.filter(|it| it.state.of(it.access).was_tried && !it.state.of(it.access).is_back)
+    let is_system_back = parts.back_ns.is_some();
+    parts
+        .all
+        .iter()
+        .flat_map(|(part, state)| [Access::Read, Access::Write].map(|access| Unserved { part, state, access }))
+        .filter(move |candidate| {
+            let attempts = candidate.state.of(candidate.access);
+            is_system_back && attempts.was_tried && !attempts.is_back
+        })
 }
 
 impl Unserved<'_> {
-    /// The proof that it is gone: it was served before, and every correct node has refused it for longer than the time to settle.
+    /// The witness that the part is gone: it was served before, and every correct node has refused it for longer than
+    /// the time to settle.
     pub(super) fn proof(&self, healed: Moment, settle_ns: u64, end: &Ending<'_>) -> Option<Proof> {
-        let (served, failures) = (self.state.last_success(self.access)?, self.failures()?);
-        let (first, last) = (failures.first.0, failures.last.0);
+        let served = self.state.last_success(self.access)?;
+        let failures = self.failures()?;
+        let first = failures.first.0;
+        let last = failures.last.0;
         let since_ns = failures.since_ns.max(end.ledger.parts.back_ns?);
         let is_long = last.time >= failures.owed_ns.saturating_add(settle_ns) && last.time >= since_ns + settle_ns / 2;
         let before = end.ledger.service.of(Period::Calm).and(&end.ledger.service.of(Period::Faulty));
         // A system that never took a write, or never served a read, was probably set up wrongly.
         let was_read =
             |state: &PartState| state.of(Access::Read).last_success.is_some() || state.of(Access::Read).is_back;
-        let is_owed = match self.access {
+        let must_be_served = match self.access {
             Access::Read => end.ledger.parts.all.values().any(was_read),
             Access::Write => matches!(self.part, Part::Requests(_)) || before.writes().succeeded > 0,
         };
-        if !is_long || !is_owed || !end.correct().iter().all(|node| failures.nodes.contains(node)) {
+        if !is_long || !must_be_served || !end.correct().iter().all(|node| failures.nodes.contains(node)) {
             return None;
         }
-        let attempt = |(at, error): &(Moment, Option<String>), which: &str| {
+
+        let attempt_point = |(at, error): &(Moment, Option<String>), which: &str| {
             let error = error.as_ref().map_or(String::new(), |error| format!(": {error}"));
             Point::find(OpRef::Line(at.index), format!("the {which} attempt{error}"))
         };
-        let mut points = vec![Point::find(OpRef::Line(served.index), "the last success"), super::heal(healed, end)];
-        points.push(attempt(&failures.first, "first"));
-        points.extend((first != last).then(|| attempt(&failures.last, "last")));
+        let mut points =
+            vec![Point::find(OpRef::Line(served.index), "the last success"), super::heal_point(healed, end)];
+        points.push(attempt_point(&failures.first, "first"));
+        if first != last {
+            points.push(attempt_point(&failures.last, "last"));
+        }
+
         let sentence = format!(
             "{} in the {} after the heal, while the rest was served; {} failed{}",
-            self.in_words(),
+            self.describe(),
             seconds(last.time - healed.time),
             if failures.count == 1 { "1 attempt".to_owned() } else { format!("{} attempts", failures.count) },
             self.errors(),
@@ -71,19 +84,21 @@ impl Unserved<'_> {
         })
     }
 
-    /// Why the run can't be clean, even without a proof. A probe may use a key once, and a kind of request may be tried once.
+    /// Why the run can't pass, even without a witness. A probe may use a key once, and a kind of request may be tried
+    /// once.
     pub(super) fn doubt(&self, end: &Ending<'_>) -> Option<String> {
-        let is_rewritten = |rewrite: Moment| self.failures().is_some_and(|of| of.last.0.index > rewrite.index);
-        let is_owed =
+        let is_rewritten =
+            |rewrite: Moment| self.failures().is_some_and(|failures| failures.last.0.index > rewrite.index);
+        let must_be_served =
             self.state.last_success(self.access).is_some() || end.ledger.parts.rewrite.is_some_and(is_rewritten);
-        // Without that phase, nobody has waited for a lease or repeated a write.
-        let was_pursued = self.access == Access::Read || end.ledger.parts.rewrite.is_some();
-        (is_owed && was_pursued && !matches!(self.part, Part::Requests(_)))
-            .then(|| format!("{} after the heal{}", self.in_words(), self.errors()))
+        // Without the final rewrite of all keys, nobody has waited for a lease or repeated a write.
+        let was_retried = self.access == Access::Read || end.ledger.parts.rewrite.is_some();
+        (must_be_served && was_retried && !matches!(self.part, Part::Requests(_)))
+            .then(|| format!("{} after the heal{}", self.describe(), self.errors()))
     }
 
     /// The line of the first failure.
-    pub(super) fn began(&self) -> u64 {
+    pub(super) fn first_failure_line(&self) -> u64 {
         self.failures().map_or(0, |failures| failures.first.0.index)
     }
 
@@ -91,7 +106,7 @@ impl Unserved<'_> {
         self.state.of(self.access).failures.as_ref()
     }
 
-    fn in_words(&self) -> String {
+    fn describe(&self) -> String {
         let part = self.part;
         match (part, self.access) {
             (Part::Requests(_), _) => format!("no {part} request succeeded"),

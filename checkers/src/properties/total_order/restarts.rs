@@ -3,9 +3,8 @@
 //! A kill may cut any number of unflushed lines off a log, so positions can't be compared. One rule remains: if a node
 //! never delivered x, its deliveries end before x, so it may only have messages that the others deliver before x.
 //!
-//! The [`Ledger`], which holds the facts of the history, has an [`Excuse`] for each delivery that may be among lost
-//! lines. A skip is *proven* if no excuse explains it, and *likely* if only an implausible one does, such as a broker
-//! that redelivered just some of the lost messages.
+//! The ledger has an [`Excuse`] for each delivery that may be among lost lines. A skip is proven if no excuse explains
+//! it. It is only likely if an implausible one does, such as a broker that redelivered just some of the lost messages.
 
 use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
@@ -30,7 +29,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
     let ledger = end.ledger;
     // `processes` lists all nodes, including those that have left the cluster.
     let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
-    // A *cut* is a place where a kill may have lost lines. This check needs a log with deliveries after one.
+    // This check needs a log that has deliveries after a kill may have lost lines.
     if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_cut(*node)) {
         return finding;
     }
@@ -41,7 +40,6 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
             continue;
         }
         if let Some(skip) = find_skip(node, other, Certainty::Proven, end) {
-            // File a new violation (no consequence of another) under no sender, at the history's last line.
             finding.tally.add(None, Rank::First, end.last.index, || skip.into_proof(end));
             return finding;
         }
@@ -84,7 +82,7 @@ fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) ->
 
     // Find a message of `node` that `other` can't have delivered by then: not in its log, not in a lost line, and not
     // in a lost line that a later redelivery repeats. `lost.may_repeat` says that the system may redeliver, and
-    // `excuse.line` is the first cut that can hide the delivery.
+    // `excuse.line` is the first kill that can hide the delivery.
     let may_repeat = certainty == Certainty::Proven && logs.lost.may_repeat && logs.is_cut_before(other, line);
     let (_, later) = logs.events.deliveries(node).find(|(_, id)| {
         let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| is_accepted(excuse) && excuse.line < line);

@@ -1,4 +1,4 @@
-//! The fast path for transactions. As a JSON value, a line of theirs would take dozens of allocations.
+//! The fast path for transactions. As a JSON value, a line with a transaction would take dozens of allocations.
 
 use serde_json::{Value, json};
 
@@ -28,29 +28,32 @@ impl Default for TransactionLine {
 impl TransactionLine {
     /// Reads the line at the beginning of these bytes, if it is a canonical one. Returns its length with the LF.
     pub(in crate::reader) fn read(&mut self, bytes: &[u8], table: &NameTable, names: &Names) -> Option<usize> {
-        let (mut at, op) = (Cursor { rest: bytes }, &mut self.op);
-        (op.index, op.time) = at.beginning()?;
-        op.process = Process::Client(u32::try_from(at.number()?).ok()?);
-        at.literal(b",\"type\":\"")?;
-        op.kind = at.kind()?;
-        at.literal(b"\",\"f\":\"txn\",\"value\":{")?;
+        let mut cursor = Cursor { rest: bytes };
+        let op = &mut self.op;
+        (op.index, op.time) = cursor.index_and_time()?;
+        op.process = Process::Client(u32::try_from(cursor.number()?).ok()?);
+        cursor.literal(b",\"type\":\"")?;
+        op.kind = cursor.kind()?;
+        cursor.literal(b"\",\"f\":\"txn\",\"value\":{")?;
         self.node = Node::UNNAMED;
-        if at.literal(b"\"node\":").is_some() {
-            self.node = table.find_packed(at.name()?)?;
-            at.literal(b",")?;
+        if cursor.literal(b"\"node\":").is_some() {
+            self.node = table.find_packed(cursor.name()?)?;
+            cursor.literal(b",")?;
         }
-        at.literal(b"\"txn\":[")?;
+
+        cursor.literal(b"\"txn\":[")?;
         self.micro_ops.ops.clear();
         self.micro_ops.elements.clear();
-        if at.literal(b"]}").is_none() {
-            micro_op(&mut at, &mut self.micro_ops)?;
-            while at.literal(b",").is_some() {
-                micro_op(&mut at, &mut self.micro_ops)?;
+        if cursor.literal(b"]}").is_none() {
+            micro_op(&mut cursor, &mut self.micro_ops)?;
+            while cursor.literal(b",").is_some() {
+                micro_op(&mut cursor, &mut self.micro_ops)?;
             }
-            at.literal(b"]}")?;
+            cursor.literal(b"]}")?;
         }
-        let code = if at.literal(b",\"error\":[").is_some() { at.error()? } else { 0 };
-        at.literal(b"}\n")?;
+
+        let code = if cursor.literal(b",\"error\":[").is_some() { cursor.error()? } else { 0 };
+        cursor.literal(b"}\n")?;
         if let (Event::Other(other), false) = (&mut op.event, op.kind == Kind::Invoke) {
             for field in other.value.as_object_mut()?.values_mut() {
                 match field {
@@ -60,31 +63,31 @@ impl TransactionLine {
                 }
             }
         }
-        Some(bytes.len() - at.rest.len())
+        Some(bytes.len() - cursor.rest.len())
     }
 }
 
 #[inline(always)]
-fn micro_op(at: &mut Cursor<'_>, ops: &mut MicroOps) -> Option<()> {
-    let (key, action) = if at.literal(b"[\"r\",").is_some() {
-        let key = key(at)?;
-        if at.literal(b"null").is_some() {
+fn micro_op(cursor: &mut Cursor<'_>, ops: &mut MicroOps) -> Option<()> {
+    let (key, action) = if cursor.literal(b"[\"r\",").is_some() {
+        let key = key(cursor)?;
+        if cursor.literal(b"null").is_some() {
             (key, Action::Read(Scalar::NULL))
-        } else if at.literal(b"[").is_some() {
+        } else if cursor.literal(b"[").is_some() {
             let first = ops.elements.len();
-            at.rest = elements(at.rest, &mut ops.elements)?;
+            cursor.rest = elements(cursor.rest, &mut ops.elements)?;
             (key, Action::ReadList(first as u32, ops.elements.len() as u32))
         } else {
-            (key, Action::Read(scalar(at)?))
+            (key, Action::Read(scalar(cursor)?))
         }
-    } else if at.literal(b"[\"append\",").is_some() {
-        (key(at)?, Action::Append(scalar(at)?))
+    } else if cursor.literal(b"[\"append\",").is_some() {
+        (key(cursor)?, Action::Append(scalar(cursor)?))
     } else {
-        at.literal(b"[\"w\",")?;
-        (key(at)?, Action::Write(scalar(at)?))
+        cursor.literal(b"[\"w\",")?;
+        (key(cursor)?, Action::Write(scalar(cursor)?))
     };
     ops.ops.push((key, action));
-    at.literal(b"]")
+    cursor.literal(b"]")
 }
 
 /// Reads a list after its opening bracket. Returns what follows it.
@@ -94,34 +97,37 @@ fn elements<'a>(mut rest: &'a [u8], elements: &mut Vec<Scalar>) -> Option<&'a [u
         return Some(after);
     }
     loop {
-        // Most elements are short. For these, a branch that the processor predicts is faster than arithmetic that it must wait for.
-        let (element, mark, after) = match rest {
-            [ones @ b'0'..=b'9', mark @ (b',' | b']'), after @ ..] => (Scalar(u32::from(ones - b'0')), mark, after),
-            [tens @ b'1'..=b'9', ones @ b'0'..=b'9', mark @ (b',' | b']'), after @ ..] => {
-                (Scalar(u32::from((tens - b'0') * 10 + (ones - b'0'))), mark, after)
+        // Most elements are short. For these, a branch that the processor predicts is faster than arithmetic that it
+        // must wait for.
+        let (element, separator, after) = match rest {
+            [ones @ b'0'..=b'9', separator @ (b',' | b']'), after @ ..] => {
+                (Scalar(u32::from(ones - b'0')), separator, after)
+            }
+            [tens @ b'1'..=b'9', ones @ b'0'..=b'9', separator @ (b',' | b']'), after @ ..] => {
+                (Scalar(u32::from((tens - b'0') * 10 + (ones - b'0'))), separator, after)
             }
             _ => {
-                let mut at = Cursor { rest };
-                let element = scalar(&mut at)?;
-                let (mark, after) = at.rest.split_first()?;
-                (element, mark, after)
+                let mut cursor = Cursor { rest };
+                let element = scalar(&mut cursor)?;
+                let (separator, after) = cursor.rest.split_first()?;
+                (element, separator, after)
             }
         };
         elements.push(element);
-        if *mark != b',' {
-            return (*mark == b']').then_some(after);
+        if *separator != b',' {
+            return (*separator == b']').then_some(after);
         }
         rest = after;
     }
 }
 
 #[inline(always)]
-fn key(at: &mut Cursor<'_>) -> Option<Scalar> {
-    let key = scalar(at)?;
-    at.literal(b",").map(|()| key)
+fn key(cursor: &mut Cursor<'_>) -> Option<Scalar> {
+    let key = scalar(cursor)?;
+    cursor.literal(b",").map(|()| key)
 }
 
 #[inline(always)]
-fn scalar(at: &mut Cursor<'_>) -> Option<Scalar> {
-    Scalar::of_number(at.number()?)
+fn scalar(cursor: &mut Cursor<'_>) -> Option<Scalar> {
+    Scalar::of_number(cursor.number()?)
 }

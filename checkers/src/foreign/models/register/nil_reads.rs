@@ -6,37 +6,38 @@ use serde_json::Value;
 
 use crate::foreign::requests::Request;
 
-/// Takes acknowledged requests in the order of their completions.
+/// Tracks which registers hold a value. Requests must be acknowledged, and arrive in the order of their completions.
 pub(super) struct NilReads {
     starts_empty: bool,
     /// By key, as JSON: the first completion that showed a value in the register.
     filled: BTreeMap<String, u64>,
-    /// The line of the first read of nil that began after that.
-    suspect: Option<u64>,
+    /// The line of the first read of nil that began when its register held a value.
+    unexpected_nil_line: Option<u64>,
 }
 
 impl NilReads {
     pub fn new(initially: &Value) -> Self {
-        Self { starts_empty: initially.is_null(), filled: BTreeMap::new(), suspect: None }
+        Self { starts_empty: initially.is_null(), filled: BTreeMap::new(), unexpected_nil_line: None }
     }
 
-    /// Takes a request that wrote or found a value.
-    pub fn take_value(&mut self, key: &Value, request: &Request) {
+    /// Records a request that wrote or observed a value.
+    pub fn record_value(&mut self, key: &Value, request: &Request) {
         self.filled.entry(key.to_string()).or_insert(request.end);
     }
 
-    pub fn take_nil(&mut self, key: &Value, read: &Request) {
+    pub fn record_nil(&mut self, key: &Value, read: &Request) {
         let was_filled = self.filled.get(&key.to_string()).is_some_and(|end| *end < read.begin);
         if was_filled || !self.starts_empty {
-            self.suspect.get_or_insert(read.line);
+            self.unexpected_nil_line.get_or_insert(read.line);
         }
     }
 
     /// Why the history proves nothing, if skipping its reads of nil may have hidden a violation.
     pub fn doubt(&self) -> Option<String> {
-        let line = self.suspect?;
+        let line = self.unexpected_nil_line?;
         Some(format!(
-            "the read of nil in line {line} may show a lost write (--model register checks it, --model cas-register skips it)"
+            "the read of nil in line {line} may show a lost write (--model register checks it, --model cas-register \
+             skips it)"
         ))
     }
 }

@@ -1,8 +1,7 @@
 //! Infers from all requests of an imported Jepsen history whether its registers have keys, and versions.
 //!
-//! One request can't tell: `:write [7 3]` may write 3 to key 7 (`Layout::Pairs`), or a pair to the only register
-//! (`Layout::Single`). So the unambiguous requests are counted, and the majority decides. A request's `asked` is the
-//! value of its invocation, and `answered` that of its completion.
+//! A single request is ambiguous: `:write [7 3]` may write 3 to key 7 (`Layout::Pairs`), or a pair to the only register
+//! (`Layout::Single`). So the unambiguous requests are counted, and the majority decides.
 
 use serde_json::{Value, json};
 
@@ -58,19 +57,19 @@ fn has_version_slot(value: &Value) -> bool {
 /// The request as `jepsen.independent` writes it, if it has its key in another way: `[7 3 4]`, `{:key 7, :from 3, :to
 /// 4}`, `{:key 7}`.
 pub fn paired(request: &Request, access: Access) -> Option<Request> {
-    let asked = match (access, &request.asked) {
+    let invoke_value = match (access, &request.invoke_value) {
         (Access::Cas, Value::Array(items)) if items.len() == 3 => json!([items[0], items[1..]]),
-        (Access::Cas, Value::Object(fields)) => json!([fields.get("key")?, change(&request.asked)?]),
+        (Access::Cas, Value::Object(fields)) => json!([fields.get("key")?, change(&request.invoke_value)?]),
         (Access::Read | Access::Delete, Value::Object(fields)) if fields.len() == 1 => {
             json!([fields.get("key")?, null])
         }
         _ => return None,
     };
-    Some(Request { asked, ..request.clone() })
+    Some(Request { invoke_value, ..request.clone() })
 }
 
 impl Shapes {
-    /// Counts the shape of one request. Its `argument()` is `asked`, or `answered` if only the reply has a value.
+    /// Counts the shape of one request.
     pub fn record(&mut self, request: &Request, access: Access) {
         let value = request.argument();
         // `pair` splits `[7 3]` or `{:key 7, :value 3}`. A first part of nil is no key, but a place for a version.
@@ -103,13 +102,13 @@ impl Shapes {
     }
 
     fn record_read(&mut self, read: &Request) {
-        if pair(&read.asked).is_some_and(|(key, result)| !key.is_null() && is_placeholder(result)) {
+        if pair(&read.invoke_value).is_some_and(|(key, result)| !key.is_null() && is_placeholder(result)) {
             self.keyed += 1;
         }
 
-        if read.is_ok() && !read.answered.is_null() {
-            self.reads_maps |= read.answered.is_object();
-            if items(&read.answered).is_some() {
+        if read.is_ok() && !read.reply_value.is_null() {
+            self.reads_maps |= read.reply_value.is_object();
+            if items(&read.reply_value).is_some() {
                 self.reads_collections = true;
             } else {
                 self.reads_others = true;
@@ -134,8 +133,8 @@ impl Shapes {
             // With `:key` beside the value, the value itself has no key, which is all that `Single` says.
             _ if self.has_key_fields() => Ok(Layout::Single),
             (0, 1..) if self.reads_collections && !self.reads_others && !self.writes_collections && self.writes > 0 => {
-                Err("its writes have single values, but its reads return collections, as in Jepsen's tests `comments` and \
-                     `sequential`; no model has such requests"
+                Err("its writes have single values, but its reads return collections, as in Jepsen's tests `comments` \
+                     and `sequential`; no model has such requests"
                     .to_owned())
             }
             (0, 0) if self.has_several_keys && has_reads => {

@@ -1,8 +1,8 @@
-//! The receivers that lack too many messages from after the heal for all of these to be on their way.
+//! Finds the receivers that lack too many messages from after the heal for all of these to be on their way.
 //!
-//! Such a *late* message is not due by the end of the run, so its absence proves nothing. But a receiver that lacks most
-//! of them may have gone deaf at about the time of the heal, to all senders or to a single one. Or the lines of the broadcasts or
-//! the deliveries were buffered. Either way, the run has not shown that they arrive.
+//! A message that late is not due by the end of the run, so its absence proves nothing. But a receiver that lacks most
+//! of them may have stopped receiving at about the time of the heal, from all senders or from a single one. Or the
+//! lines of the broadcasts or the deliveries were buffered. Either way, the run has not shown that they arrive.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use crate::ledger::bits::Bits;
 use crate::op::{Message, Node};
 
-/// So many late messages may all be on their way in the end.
+/// This many late messages may all still be on their way at the end.
 const IN_FLIGHT_MIN: usize = 4;
 
 /// Whether a node subscribes to the group of a message.
@@ -25,7 +25,7 @@ pub struct Backlogs {
     by_sender: BTreeMap<(Node, Node), Backlog>,
 }
 
-/// How many of some late messages are missing.
+/// How many messages were sent too late to be due, and how many of those are missing.
 #[derive(Clone, Copy, Default)]
 pub struct Backlog {
     pub missing: usize,
@@ -55,7 +55,8 @@ impl Backlogs {
         self.overall.contains(receiver.at()) || self.by_sender.contains_key(&(receiver, sender))
     }
 
-    /// The receiver, the sender and the counts of the largest backlog that one of these receivers has from another node.
+    /// The receiver, the sender and the counts of the largest backlog that one of these receivers has from another
+    /// node.
     pub fn largest(&self, receivers: &[Node]) -> Option<(Node, Node, Backlog)> {
         let between_two =
             self.by_sender.iter().filter(|((receiver, sender), _)| receivers.contains(receiver) && receiver != sender);
@@ -64,9 +65,9 @@ impl Backlogs {
     }
 
     /// Adds the backlogs of a whole history to those of one of its groups.
-    pub fn absorb(&mut self, whole: &Backlogs) {
-        self.overall.absorb(&mut whole.overall.clone());
-        self.by_sender.extend(&whole.by_sender);
+    pub fn absorb(&mut self, full_history: &Backlogs) {
+        self.overall.absorb(&mut full_history.overall.clone());
+        self.by_sender.extend(&full_history.by_sender);
     }
 
     /// Records what these nodes lack together.

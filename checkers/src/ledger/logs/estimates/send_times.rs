@@ -1,17 +1,18 @@
-//! What the arrival of log lines shows about when messages were sent.
+//! Estimates when messages were sent, from the arrival times of log lines.
 //!
-//! One line shows only that its message existed by then: it may have waited in a buffer, or its sender may have been paused
-//! between sending and logging. But buffers empty in order. Once a log has grown several times after some moment, all that was
-//! pending at that moment has come out, and its later lines are about later messages.
+//! One line shows only that its message existed by then: it may have waited in a buffer, or its sender may have been
+//! paused between sending and logging. But buffers empty in order. Once a log has grown several times after some
+//! moment, all that was pending at that moment has come out, and its later lines are about later messages.
 //!
-//! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive before their
-//! broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything. It also fails if all logs lag
-//! alike, unless [a kill reveals that](super::shared_lag).
+//! That fails for a sender which always logs late, such as one that waits for confirmations. Deliveries that arrive
+//! before their broadcasts reveal such a lag, so only a log that some receiver has kept up with proves anything. It
+//! also fails if all logs lag alike, unless [a kill reveals that](super::shared_lag).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::shared_lag::{leads_ns, shared_lag_ns};
+use super::{BLOCK_NS, has_arrival_time};
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::Logs;
 use crate::ledger::logs::events::{EventKind, LogEvent};
@@ -22,13 +23,14 @@ use crate::op::Node;
 const BURST_NS: u64 = 100_000_000;
 /// No line counts as late within this time, however often its log has grown, ns.
 pub const MARGIN_NS: u64 = 500_000_000;
-/// How many bursts can hold old broadcasts: one for each of two stacked buffers, and one for a line that was still to be written.
+/// How many bursts can hold old broadcasts: one for each of two stacked buffers, and one for a line that was still to
+/// be written.
 const PENDING_BURSTS: usize = 3;
-/// The same for a log whose broadcasts arrive one by one. It has no block buffer, but a timer may flush it.
+/// Like [`PENDING_BURSTS`], for a log whose broadcasts arrive one by one. It has no block buffer, but a timer may flush
+/// it.
 const PENDING_LINES: usize = 2;
-/// So many broadcasts within this time, in ns, have come out of a block buffer together.
+/// This many broadcasts within [`BLOCK_NS`] have come out of a block buffer together.
 const BLOCK_LINES: usize = 3;
-pub(super) const BLOCK_NS: u64 = 5_000_000;
 
 /// How sure a conclusion has to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +45,8 @@ pub enum Certainty {
 #[derive(Clone)]
 pub struct SendTimes {
     messages: Arc<[MessageTimes]>,
-    /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which they showed up.
+    /// By node. The last one stands for the messages that are known from their deliveries alone, in the order in which
+    /// they showed up.
     senders: Arc<[SenderLog]>,
     /// By receiver: how far its log was seen to be ahead of the senders' logs, ns. Empty if these share no lag.
     leads: Arc<BTreeMap<Node, u64>>,
@@ -51,16 +54,16 @@ pub struct SendTimes {
 
 #[derive(Clone, Copy)]
 struct MessageTimes {
-    /// The time by which it existed, ns.
+    /// The time by which the message existed, ns.
     existed_by: u64,
     requested: Option<Moment>,
-    /// The position of its sender, and its own among that sender's broadcasts.
+    /// The index of the message's sender, and the message's position among that sender's broadcasts.
     logged: Option<(u32, u32)>,
 }
 
 struct SenderLog {
-    /// Its broadcasts, in order.
-    sent: Vec<Sent>,
+    /// The sender's broadcasts, in order.
+    sent: Vec<LoggedBroadcast>,
     lag: Lag,
 }
 
@@ -74,16 +77,16 @@ struct Lag {
 }
 
 #[derive(Clone, Copy)]
-struct Sent {
+struct LoggedBroadcast {
     id: Id,
-    /// The arrival of its line.
+    /// The arrival of the `broadcast` line.
     logged: Moment,
-    /// When temblor started this life of its sender.
+    /// When temblor started this incarnation of its sender.
     started: Moment,
     existed_by: u64,
 }
 
-const BEGINNING: Moment = Moment { index: 0, time: 0 };
+const START_OF_RUN: Moment = Moment { index: 0, time: 0 };
 
 impl SendTimes {
     /// `unnamed` has the first delivery of each message that has neither a `broadcast` line nor an id yet.
@@ -98,7 +101,7 @@ impl SendTimes {
             }
             match event.kind {
                 EventKind::Request(id) => requests[id.at()] = Some(event.at),
-                EventKind::Deliver(id) if has_own_time(event.at, logs) => {
+                EventKind::Deliver(id) if has_arrival_time(event.at, logs) => {
                     delivered[id.at()] = delivered[id.at()].min(event.at.time);
                 }
                 _ => {}
@@ -106,7 +109,7 @@ impl SendTimes {
         }
 
         let mut unlogged = delivered[messages - logs.anonymous..].to_vec();
-        unlogged.extend(unnamed.iter().filter(|at| has_own_time(**at, logs)).map(|at| at.time));
+        unlogged.extend(unnamed.iter().filter(|at| has_arrival_time(**at, logs)).map(|at| at.time));
         let shared_ns = shared_lag_ns(logs, &delivered, &unlogged);
         let leads = if shared_ns > 0 { leads_ns(logs, messages) } else { BTreeMap::new() };
 
@@ -115,10 +118,10 @@ impl SendTimes {
             let sent = broadcasts(events, &mut existed_by);
             senders.push(SenderLog { lag: Lag { lines: lag(&sent, &delivered), shared_ns }, sent });
         }
-        let anonymous = (messages - logs.anonymous..messages).map(|at| Sent {
+        let anonymous = (messages - logs.anonymous..messages).map(|at| LoggedBroadcast {
             id: Id(at as u32),
-            logged: BEGINNING,
-            started: BEGINNING,
+            logged: START_OF_RUN,
+            started: START_OF_RUN,
             existed_by: existed_by[at],
         });
         senders.push(SenderLog { sent: anonymous.collect(), lag: Lag::default() });
@@ -127,7 +130,7 @@ impl SendTimes {
         let mut times =
             Vec::from_iter(times.map(|(existed_by, requested)| MessageTimes { existed_by, requested, logged: None }));
         for (sender, log) in (0..).zip(&senders) {
-            for (position, Sent { id, .. }) in (0..).zip(&log.sent) {
+            for (position, LoggedBroadcast { id, .. }) in (0..).zip(&log.sent) {
                 times[id.at()].logged = Some((sender, position));
             }
         }
@@ -166,8 +169,8 @@ impl SendTimes {
         self.senders.get(node.at()).is_some_and(|sender| sender.lag.lines > Some(0))
     }
 
-    /// Whether a node provably sent a message after an event that the log of `receiver` showed at this moment, and logged it
-    /// before that line.
+    /// Whether a node provably sent a message after an event that the log of `receiver` showed at this moment, and
+    /// logged it before that line.
     pub fn has_sent_between(&self, node: Node, receiver: Node, moment: Moment, line: u64) -> bool {
         let Some(SenderLog { sent, lag }) = self.senders.get(node.at()) else { return false };
         // The moment is the arrival of a line too, so the lag cancels out as far as the receiver was seen to share it.
@@ -191,13 +194,13 @@ impl SenderLog {
 }
 
 /// The broadcasts in a log. Each existed by the time that a later one did, which corrects `existed_by`.
-fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<Sent> {
+fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<LoggedBroadcast> {
     let mut sent = Vec::new();
-    let mut started = BEGINNING;
+    let mut started = START_OF_RUN;
     for event in events {
         match event.kind {
             EventKind::Start => started = event.at,
-            EventKind::Broadcast(id) => sent.push(Sent { id, logged: event.at, started, existed_by: 0 }),
+            EventKind::Broadcast(id) => sent.push(LoggedBroadcast { id, logged: event.at, started, existed_by: 0 }),
             _ => {}
         }
     }
@@ -211,12 +214,13 @@ fn broadcasts(events: &[LogEvent], existed_by: &mut [u64]) -> Vec<Sent> {
     sent
 }
 
-/// The most lines that arrived between the first delivery of a message and its own line. A pause or one full buffer adds none.
-fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
+/// The most lines that arrived between the first delivery of a message and its own line. A pause or one full buffer
+/// adds none.
+fn lag(sent: &[LoggedBroadcast], delivered: &[u64]) -> Option<usize> {
     let arriving_from = |time: u64| sent.partition_point(|broadcast| broadcast.logged.time < time);
 
     let mut longest = None;
-    for Sent { id, logged, .. } in sent {
+    for LoggedBroadcast { id, logged, .. } in sent {
         let delivered = delivered[id.at()];
         if delivered < logged.time.saturating_add(MARGIN_NS) {
             let first = arriving_from(delivered.saturating_add(BURST_NS));
@@ -226,19 +230,15 @@ fn lag(sent: &[Sent], delivered: &[u64]) -> Option<usize> {
     longest
 }
 
-/// Whether a line arrived before the final SIGTERM. The later ones all have the same time.
-pub(super) fn has_own_time(at: Moment, logs: &Logs) -> bool {
-    logs.stopped.is_none_or(|line| at.index < line)
-}
-
-/// The cut of an unseen restart has a later time than its line, so both are compared.
+/// Whether one moment is after another. The cut of an unseen restart has a later time than its line, so both are
+/// compared.
 fn is_after(moment: Moment, other: Moment) -> bool {
     moment.index > other.index && moment.time >= other.time
 }
 
 /// The position from which on these broadcasts of one sender were sent after a moment.
-fn first_sent_after(sent: &[Sent], lag: Lag, moment: Moment, certainty: Certainty) -> usize {
-    let of_later_life = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
+fn first_sent_after(sent: &[LoggedBroadcast], lag: Lag, moment: Moment, certainty: Certainty) -> usize {
+    let of_later_incarnation = sent.partition_point(|broadcast| !is_after(broadcast.started, moment));
 
     // Receivers may show that this log lags. Its lines are old for as long as their messages had been seen before.
     let old = sent.partition_point(|broadcast| broadcast.existed_by <= moment.time);
@@ -247,7 +247,7 @@ fn first_sent_after(sent: &[Sent], lag: Lag, moment: Moment, certainty: Certaint
     let unless_late = skip_pending(sent, |broadcast| broadcast.logged.time, caught_up, PENDING_LINES);
 
     // Buffered receivers only show samples of the lag, so it counts double.
-    let proven = lag.lines.map_or(sent.len(), |lines| unless_late + 2 * lines).min(of_later_life);
+    let proven = lag.lines.map_or(sent.len(), |lines| unless_late + 2 * lines).min(of_later_incarnation);
     if certainty == Certainty::Proven {
         return proven;
     }
@@ -258,7 +258,12 @@ fn first_sent_after(sent: &[Sent], lag: Lag, moment: Moment, certainty: Certaint
 }
 
 /// The position of the first broadcast that arrived after all lines which may have been pending at `since_ns`.
-fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending_lines: usize) -> usize {
+fn skip_pending(
+    sent: &[LoggedBroadcast],
+    arrival: fn(&LoggedBroadcast) -> u64,
+    since_ns: u64,
+    pending_lines: usize,
+) -> usize {
     let arriving_from = |time: u64| sent.partition_point(|broadcast| arrival(broadcast) < time);
 
     // Logs are polled, so the first lines may have been there before.
@@ -268,8 +273,8 @@ fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending
         let Some(broadcast) = sent.get(next) else { break };
         next = arriving_from(arrival(broadcast).saturating_add(BURST_NS));
 
-        // A line that seems to arrive alone may be the beginning of a block: a run holds back the lines after a delivery
-        // while it waits for that message's broadcast in another log.
+        // A line that seems to arrive alone may be the beginning of a block: a run holds back the lines after a
+        // delivery while it waits for that message's broadcast in another log.
         let precedes_block = sent
             .get(next..next + BLOCK_LINES)
             .is_some_and(|block| arrival(&block[BLOCK_LINES - 1]).saturating_sub(arrival(&block[0])) < BLOCK_NS);
@@ -282,15 +287,21 @@ fn skip_pending(sent: &[Sent], arrival: fn(&Sent) -> u64, since_ns: u64, pending
 
 #[cfg(test)]
 mod tests {
-    use super::{BEGINNING, Certainty, Id, Lag, Moment, Sent, first_sent_after, lag};
+    use super::{Certainty, Id, Lag, LoggedBroadcast, Moment, START_OF_RUN, first_sent_after, lag};
 
-    /// How many messages may have been sent before 1000 ms. Each has the times of its line and of its first delivery, in ms.
+    /// How many messages may have been sent before 1000 ms. Each has the times of its line and of its first delivery,
+    /// in ms.
     fn possibly_earlier(times: impl IntoIterator<Item = (u64, u64)>) -> usize {
         let mut sent = Vec::new();
         let mut delivered = Vec::new();
         for (id, (line_ms, delivery_ms)) in (0..).map(Id).zip(times) {
             let logged = Moment { index: 2, time: line_ms * 1_000_000 };
-            sent.push(Sent { id, logged, started: BEGINNING, existed_by: line_ms.min(delivery_ms) * 1_000_000 });
+            sent.push(LoggedBroadcast {
+                id,
+                logged,
+                started: START_OF_RUN,
+                existed_by: line_ms.min(delivery_ms) * 1_000_000,
+            });
             delivered.push(delivery_ms * 1_000_000);
         }
         let lag = Lag { lines: lag(&sent, &delivered), shared_ns: 0 };

@@ -1,16 +1,16 @@
 //! Measures a lag that a sender's log shares with others.
 //!
-//! Comparing the logs can't show such a lag, but a kill can: the messages whose `broadcast` lines it cut off go on trickling
-//! into the other logs for that long.
+//! Comparing the logs can't show such a lag, but a kill can: the messages whose `broadcast` lines it lost go on
+//! trickling into the other logs for that long.
 
 use std::collections::BTreeMap;
 
-use super::send_times::{BLOCK_NS, has_own_time};
+use super::{BLOCK_NS, has_arrival_time};
 use crate::ledger::logs::events::EventKind;
 use crate::ledger::logs::{BROADCAST, Logs};
 use crate::op::Node;
 
-/// So many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
+/// This many separate arrivals come from a logger that lags, and not from a few flushes or a healed link.
 const TRICKLE_ARRIVALS: usize = 4;
 
 /// The longest trickle after a kill. `delivered` has the arrival of each message's first delivery, and `unlogged` has
@@ -19,10 +19,10 @@ pub(super) fn shared_lag_ns(logs: &Logs, delivered: &[u64], unlogged: &[u64]) ->
     // By the time of a cut: when the messages whose lines it lost showed up.
     let mut by_cut: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (_, events) in logs.events.iter().filter(|(node, _)| logs.declares_at(BROADCAST, *node)) {
-        for (position, cut) in events.iter().enumerate().filter(|(_, event)| event.kind == EventKind::SenderCut) {
+        for (position, cut) in events.iter().enumerate().filter(|(_, event)| event.kind == EventKind::BroadcastLogCut) {
             let arrivals = by_cut.entry(cut.at.time).or_default();
 
-            // A lost broadcast whose number shows its place is put just before the cut.
+            // A lost broadcast whose number shows its position is put just before the cut.
             for event in events[..position].iter().rev().take_while(|event| event.at.time == cut.at.time) {
                 if let EventKind::Broadcast(id) = event.kind {
                     arrivals.push(delivered[id.at()]);
@@ -30,7 +30,7 @@ pub(super) fn shared_lag_ns(logs: &Logs, delivered: &[u64], unlogged: &[u64]) ->
             }
         }
     }
-    // The others have no known sender, and count for the latest cut.
+    // The other lost broadcasts have no known sender, and count for the latest cut.
     for &arrival in unlogged {
         if let Some((_, arrivals)) = by_cut.range_mut(..=arrival).next_back() {
             arrivals.push(arrival);
@@ -61,10 +61,11 @@ pub(super) fn leads_ns(logs: &Logs, messages: usize) -> BTreeMap<Node, u64> {
 
     let mut leads = BTreeMap::new();
     for (node, events) in logs.events.iter() {
-        let each = events.iter().filter(|event| has_own_time(event.at, logs)).filter_map(|event| match event.kind {
-            EventKind::Deliver(id) => Some(logged[id.at()]?.saturating_sub(event.at.time)),
-            _ => None,
-        });
+        let each =
+            events.iter().filter(|event| has_arrival_time(event.at, logs)).filter_map(|event| match event.kind {
+                EventKind::Deliver(id) => Some(logged[id.at()]?.saturating_sub(event.at.time)),
+                _ => None,
+            });
         leads.extend(each.max().map(|lead| (node, lead)));
     }
     leads

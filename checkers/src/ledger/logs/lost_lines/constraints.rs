@@ -1,10 +1,11 @@
-//! Where the promised orders and the times allow a message in the log of one receiver, and whether that is plausible.
+//! Decides where the promised orders and the send times allow a message in the log of one receiver, and whether that is
+//! plausible.
 
 use std::ops::Range;
 
 use super::delivery_order::{DeliveryOrder, SenderOrder, add_proven_order, logged_order, sender_order};
 use super::happens_before::HappensBefore;
-use super::receiver::{Bounds, Cut, FirstLine, Receiver, Repeats};
+use super::receiver::{Bounds, FirstLine, LogCut, Receiver, Repeats};
 use super::{Context, Placements};
 use crate::header::Crashes;
 use crate::ledger::logs::BROADCAST;
@@ -21,7 +22,7 @@ pub struct Orders {
     usual: Option<DeliveryOrder>,
 }
 
-/// What these orders and the times allow at one receiver.
+/// What the orders and the send times allow at one receiver.
 pub struct Constraints<'a> {
     pub cx: &'a Context<'a>,
     pub receiver: &'a Receiver,
@@ -74,43 +75,45 @@ impl<'a> Constraints<'a> {
     }
 
     /// The first cut whose lost lines can hold a missing message.
-    pub fn first_possible_cut(&self, id: Id) -> Option<Cut> {
+    pub fn first_possible_cut(&self, id: Id) -> Option<LogCut> {
         Some(self.receiver.cuts[self.possible_cuts(id).next()?])
     }
 
-    /// All such cuts, by their places among the receiver's.
+    /// All cuts whose lost lines can hold a message, as a range of the receiver's cuts.
     pub fn possible_cuts(&self, id: Id) -> Range<usize> {
         self.receiver.possible_cuts(id, self.with_repeats.as_ref().unwrap_or(&self.as_logged))
     }
 
     /// The last cut that explains a missing message without any further assumption.
-    pub fn last_plausible_cut(&self, id: Id) -> Option<Cut> {
+    pub fn last_plausible_cut(&self, id: Id) -> Option<LogCut> {
         let possible = self.receiver.possible_cuts(id, &self.as_logged);
         let first = possible.start.max(self.likely_cuts_before_send[id.at()] as usize);
         let cuts = self.receiver.cuts.get(first..possible.end)?;
         cuts.iter().copied().rfind(|cut| self.cx.was_in_flight(id, *cut) || self.is_hole_at(id, *cut))
     }
 
-    /// Whether a message is missing right at a cut. Otherwise the node may just as well have dropped it later, or gone deaf.
-    fn is_hole_at(&self, id: Id, cut: Cut) -> bool {
+    /// Whether a message is missing right at a cut. Otherwise the node may just as well have dropped it later, or
+    /// stopped receiving.
+    fn is_hole_at(&self, id: Id, cut: LogCut) -> bool {
         let was_next = self.usual.as_ref().is_none_or(|usual| usual.lower(id) <= cut.position);
-        was_next && (self.receiver.goes_on_after(cut) || self.cx.ledger.faulty(self.receiver.node))
+        was_next && (self.receiver.delivers_after(cut) || self.cx.ledger.faulty(self.receiver.node))
     }
 
-    /// The first cut that can hold the original of a line that is out of order. `proven` has the bounds by the proven order.
-    pub fn cut_with_original(&self, line: FirstLine, proven: &Bounds) -> Option<Cut> {
+    /// The first cut that can hold the original of a line that is out of order. `proven` has the bounds by the proven
+    /// order.
+    pub fn cut_with_original(&self, line: FirstLine, proven: &Bounds) -> Option<LogCut> {
         let receiver = self.receiver;
         let with_repeats = self.with_repeats.as_ref().filter(|_| self.cx.ledger.crashes == Crashes::Recover)?;
         let possible = receiver.possible_cuts(line.id, with_repeats);
-        let life = receiver.cuts_before(line.position);
-        let cuts = receiver.cuts.get(possible.start..possible.end.min(life))?;
+        let incarnation = receiver.cuts_before(line.position);
+        let cuts = receiver.cuts.get(possible.start..possible.end.min(incarnation))?;
         let last = *cuts.last()?;
 
-        // Without times, a whole life could consist of repeats. A life that resumed in order is taken at its word, unless
-        // something suggests otherwise.
+        // Without times, a whole incarnation could consist of repeats. An incarnation that resumed in order is taken at
+        // its word, unless something suggests otherwise.
         let is_at_restart = proven.lower(line.id) <= last.position;
-        let spans_lives = receiver.cuts_before(self.as_logged.upper(line.id)) < life;
+        let spans_incarnations = receiver.cuts_before(self.as_logged.upper(line.id)) < incarnation;
         let is_suggested = receiver.repeats == Repeats::Late || self.cx.was_in_flight(line.id, last);
-        (is_at_restart || spans_lives || is_suggested).then_some(cuts[0])
+        (is_at_restart || spans_incarnations || is_suggested).then_some(cuts[0])
     }
 }

@@ -1,4 +1,4 @@
-//! The orders in which a receiver has to deliver messages, as edges of a graph.
+//! Builds the graph of the orders in which a receiver has to deliver messages.
 
 use super::Placements;
 use super::precedence::{Builder, Precedence, Vertex};
@@ -38,10 +38,10 @@ pub fn logged_order(senders: SenderOrder, peers: &[&Receiver], placements: &Plac
 /// An order of senders, if the logs show it.
 pub fn sender_order(order: SenderOrder, ledger: &Ledger) -> Builder {
     let mut builder = Builder::new(ledger.messages.len());
-    if order >= SenderOrder::Fifo && ledger.logs.show_orders() {
+    if order >= SenderOrder::Fifo && ledger.logs.are_ordered() {
         add_fifo_order(&mut builder, ledger);
     }
-    if order == SenderOrder::Causal && ledger.logs.show_orders() {
+    if order == SenderOrder::Causal && ledger.logs.are_ordered() {
         add_causes(&mut builder, ledger);
     }
     builder

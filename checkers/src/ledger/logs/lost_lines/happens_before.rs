@@ -1,4 +1,5 @@
-//! Which messages were sent only after a kill (Lamport 1978): by the times of a run, and by the order within each log.
+//! Decides which messages were sent only after a kill (Lamport 1978): by the times of a run, and by the order within
+//! each log.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -84,8 +85,8 @@ fn add_log(
     placements: &Placements,
     cx: &Context<'_>,
 ) -> Vec<Vertex> {
-    // Causal order can only be promised by a program that logs each event as it happens. Any other may send a batch of messages,
-    // deliver some more, and only then log the batch.
+    // Causal order can only be promised by a program that logs each event as it happens. Any other may send a batch of
+    // messages, deliver some more, and only then log the batch.
     let logs_promptly = certainty == Certainty::Likely || cx.promises.sender_order == SenderOrder::Causal;
     let logs_late = cx.times.as_ref().is_some_and(|times| times.logs_late(node));
     let has_one_stream = cx.ledger.logs.has_one_stream(node);
@@ -102,7 +103,7 @@ fn add_log(
                 }
                 latest = Some(builder.add_after(latest.into_iter().chain([id.0])));
             }
-            EventKind::Cut => {
+            EventKind::DeliveryLogCut => {
                 let lost = placements.get(&(node, position)).into_iter().flatten().map(|id| id.0);
                 latest = Some(builder.add_after(latest.into_iter().chain(lost)));
                 previous_batch = latest;

@@ -16,29 +16,31 @@ pub struct Receiver {
     /// The first line of each message that it logged, in order.
     pub firsts: Vec<FirstLine>,
     pub logged: Bits,
-    pub cuts: Vec<Cut>,
+    pub cuts: Vec<LogCut>,
     pub repeats: Repeats,
     /// By message: how many cuts provably came before it was sent. Empty if nothing depends on that.
     pub cuts_before_send: Vec<u32>,
 }
 
+/// The first `deliver` line of a message.
 #[derive(Clone, Copy)]
 pub struct FirstLine {
     pub position: u32,
     pub id: Id,
 }
 
+/// A place in the receiver's log at which `deliver` lines may be lost.
 #[derive(Clone, Copy)]
-pub struct Cut {
+pub struct LogCut {
     pub position: u32,
     pub at: Moment,
 }
 
-/// Whether a log shows deliveries of an earlier life again.
+/// Whether a log shows deliveries of an earlier incarnation again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Repeats {
     Never,
-    /// Only before the new messages of a life.
+    /// Only before the new messages of an incarnation.
     AtStart,
     /// Also after new messages.
     Late,
@@ -55,34 +57,35 @@ pub struct Bounds {
 impl Receiver {
     pub fn new(node: Node, events: &[LogEvent]) -> Self {
         let mut firsts: Vec<FirstLine> = Vec::new();
-        let mut cuts: Vec<Cut> = Vec::new();
+        let mut cuts: Vec<LogCut> = Vec::new();
         let mut repeats = Repeats::Never;
-        let mut in_earlier_lives = Bits::default();
-        let mut in_this_life = Bits::default();
+        let mut in_earlier_incarnations = Bits::default();
+        let mut in_this_incarnation = Bits::default();
 
         for (position, event) in (0..).zip(events) {
             match event.kind {
-                EventKind::Deliver(id) if in_earlier_lives.contains(id.at()) => {
-                    repeats = repeats.max(if in_this_life.is_empty() { Repeats::AtStart } else { Repeats::Late });
+                EventKind::Deliver(id) if in_earlier_incarnations.contains(id.at()) => {
+                    repeats =
+                        repeats.max(if in_this_incarnation.is_empty() { Repeats::AtStart } else { Repeats::Late });
                 }
-                EventKind::Deliver(id) if !in_this_life.contains(id.at()) => {
-                    in_this_life.insert(id.at());
+                EventKind::Deliver(id) if !in_this_incarnation.contains(id.at()) => {
+                    in_this_incarnation.insert(id.at());
                     firsts.push(FirstLine { position, id });
                 }
-                EventKind::Cut => {
-                    in_earlier_lives.absorb(&mut in_this_life);
-                    cuts.push(Cut { position, at: event.at });
+                EventKind::DeliveryLogCut => {
+                    in_earlier_incarnations.absorb(&mut in_this_incarnation);
+                    cuts.push(LogCut { position, at: event.at });
                 }
                 _ => {}
             }
         }
 
-        in_earlier_lives.absorb(&mut in_this_life);
-        Self { node, firsts, logged: in_earlier_lives, cuts, repeats, cuts_before_send: Vec::new() }
+        in_earlier_incarnations.absorb(&mut in_this_incarnation);
+        Self { node, firsts, logged: in_earlier_incarnations, cuts, repeats, cuts_before_send: Vec::new() }
     }
 
-    /// Whether it logged a new message after this cut.
-    pub fn goes_on_after(&self, cut: Cut) -> bool {
+    /// Whether the node logged a new message after this cut.
+    pub fn delivers_after(&self, cut: LogCut) -> bool {
         self.firsts.last().is_some_and(|last| last.position > cut.position)
     }
 
@@ -112,7 +115,7 @@ impl Receiver {
         order.to_earlier.first_to_reach(self.firsts.iter().map(|first| (first.id.0, first.position)))
     }
 
-    /// The cuts whose lost lines can hold a message, by their places in `cuts`.
+    /// The cuts whose lost lines can hold a message, as a range of `cuts`.
     pub fn possible_cuts(&self, id: Id, bounds: &Bounds) -> Range<usize> {
         let first = self.cuts_before(bounds.lower(id)).max(self.cuts_before_send[id.at()] as usize);
         first..self.cuts_before(bounds.upper(id))

@@ -1,17 +1,17 @@
-//! Many short lists in two vectors.
+//! Stores many short lists in two vectors.
 
-/// Lists by number.
+/// A list of lists, indexed by number.
 #[derive(Debug)]
-pub struct Groups<T> {
+pub struct FlatLists<T> {
     /// Where each list begins, and where the last one ends.
     starts: Vec<u32>,
     items: Vec<T>,
 }
 
-impl<T> Groups<T> {
-    /// No lists.
-    pub fn new() -> Groups<T> {
-        Groups { starts: vec![0], items: Vec::new() }
+impl<T> FlatLists<T> {
+    /// An empty collection.
+    pub fn new() -> FlatLists<T> {
+        FlatLists { starts: vec![0], items: Vec::new() }
     }
 
     /// Adds an item to the list that is not closed yet.
@@ -29,19 +29,24 @@ impl<T> Groups<T> {
         self.starts.len() - 1
     }
 
-    /// A list.
+    /// The list with this number.
     pub fn get(&self, number: u32) -> &[T] {
         &self.items[self.starts[number as usize] as usize..self.starts[number as usize + 1] as usize]
     }
 }
 
-impl Groups<u32> {
-    /// Sorts `(list, item)` pairs into so many lists, keeping their order.
-    pub fn sorted(lists: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> Groups<u32> {
+impl FlatLists<u32> {
+    /// Sorts `(list, item)` pairs into `lists` lists, keeping their order.
+    pub fn sorted(lists: usize, pairs: impl Iterator<Item = (u32, u32)> + Clone) -> FlatLists<u32> {
         // Shifted by one, so that filling a list moves its entry from its start to its end.
         let mut starts = vec![0_u32; lists + 2];
-        pairs.clone().for_each(|(list, _)| starts[list as usize + 2] += 1);
-        (2..starts.len()).for_each(|at| starts[at] += starts[at - 1]);
+        for (list, _) in pairs.clone() {
+            starts[list as usize + 2] += 1;
+        }
+        for at in 2..starts.len() {
+            starts[at] += starts[at - 1];
+        }
+
         let mut items = vec![0; starts[lists + 1] as usize];
         for (list, item) in pairs {
             let next = &mut starts[list as usize + 1];
@@ -49,6 +54,6 @@ impl Groups<u32> {
             *next += 1;
         }
         starts.pop();
-        Groups { starts, items }
+        FlatLists { starts, items }
     }
 }

@@ -1,7 +1,7 @@
-//! What the nodes still have, in a system whose restarts forget everything.
+//! Tracks which messages the nodes still have, in a system that keeps them only in memory (`restart_forgets`).
 //!
-//! A message that died with the only node that had it is owed to nobody. So a delivery binds the other nodes only while its
-//! node stays up, and a node no longer owes what it sent before a restart.
+//! A message that died with the only node that had it is owed to nobody. So a delivery binds the other nodes only while
+//! its node stays up, and a node no longer owes what it sent before a restart.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use super::messages::Id;
 use crate::op::Node;
 
 #[derive(Default)]
-pub struct Memories {
+pub struct VolatileState {
     /// By node and message: the line of its latest delivery.
     deliveries: BTreeMap<Node, BTreeMap<Id, u64>>,
     /// By node: its restarts, each with the number of messages that were known by then.
     restarts: BTreeMap<Node, Vec<(Moment, usize)>>,
 }
 
-impl Memories {
+impl VolatileState {
     pub fn record_delivery(&mut self, node: Node, id: Id, at: Moment) {
         self.deliveries.entry(node).or_default().insert(id, at.index);
     }
@@ -42,7 +42,7 @@ impl Memories {
 
 impl Ledger {
     /// Records a restart of a node's program, if that forgets everything.
-    pub fn forget(&mut self, node: Node, at: Moment) {
+    pub fn lose_volatile_state(&mut self, node: Node, at: Moment) {
         let Some(memories) = &mut self.memories else { return };
         memories.restarts.entry(node).or_default().push((at, self.messages.len()));
 
@@ -58,7 +58,8 @@ impl Ledger {
         self.memories.as_ref().is_none_or(|memories| memories.has(node, id, line))
     }
 
-    /// Whether a message has died with its sender by this line. That of a publisher is in the system's hands instead.
+    /// Whether a message has died with its sender by this line. A pure publisher's message can't, since the system has
+    /// it.
     pub fn is_forgotten(&self, id: Id, line: u64) -> bool {
         let sender = self.messages.get(id).sender;
         self.memories

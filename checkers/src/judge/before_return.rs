@@ -1,14 +1,13 @@
-//! Nodes that the heal left out, and that came back at a `return` line.
+//! Judges the time before the `return` line, at which the nodes that the heal left out come back.
 //!
-//! Such a history has two endings, and both count. The copy of a returning node can repair a write that never had a quorum, so a
-//! second judge gets the same ops up to the `return`, and takes that line for `drained`. Its violations stand, whatever
-//! happened later.
+//! A returning node's data can repair a write that never had a quorum, and so hide its loss. A second judge therefore
+//! gets the same ops up to the `return`, and treats that line as `drained`. Its violations stand, whatever happened
+//! later.
 
 use serde_json::Value;
 
-use super::Judge;
-use super::nemesis::node_in;
 use super::outcome::Judged;
+use super::{Judge, node_in};
 use crate::ledger::Ledger;
 use crate::ledger::logs::{BROADCAST, DELIVER, Logs};
 use crate::logs::Summary;
@@ -20,11 +19,11 @@ use crate::reason::Reason;
 use crate::table::{CHECKERS, Checker};
 use crate::verdict::{Judgement, NOT_PROVEN, Standing};
 
-/// The `f` of the line.
+/// The `f` of the op at which the nodes come back.
 pub(super) const RETURN: &str = "return";
 
-/// The properties whose violations a returning node could repair. `validity` is not listed, because it is about correct senders.
-/// Nor is `replicas-agree`, whose comparison stays closed once it has failed.
+/// The properties whose violations a returning node could repair. `validity` is not listed, because it is about correct
+/// senders. Nor is `replicas-agree`, whose comparison stays closed once it has failed.
 const REPAIRABLE: [&str; 15] = [
     "agreement",
     "uniform-agreement",
@@ -43,23 +42,23 @@ const REPAIRABLE: [&str; 15] = [
     "recovers",
 ];
 
-/// The judgement of the time before the `return`.
+/// The state of the second judge, which checks the history up to the `return`.
 #[derive(Default)]
-pub(super) enum FirstEnding {
+pub(super) enum BeforeReturn {
     /// No node is going to return.
     #[default]
     None,
     /// The first line says that nodes may return, so this judge gets each op too.
     Expected(Box<Judge>),
-    /// Nodes have returned. This has the judge of the time without them, and the value of the `return` line.
+    /// Nodes have returned. Holds the judge of the time without them, and the value of the `return` line.
     Reached(Box<Judge>, Value),
     /// Nodes have returned, although the first line did not announce that.
     Missed,
 }
 
-/// The properties that were violated, unknown or not proven at the first ending.
+/// The properties that were violated, unknown or not proven before the `return`.
 #[derive(Default)]
-pub(super) struct FirstFindings(Vec<Judged>);
+pub(super) struct FindingsBeforeReturn(Vec<Judged>);
 
 impl Judge {
     /// Starts the second judge with the first line, if that says that nodes may return.
@@ -75,18 +74,18 @@ impl Judge {
             earlier.expect_groups();
         }
         earlier.count(first_line, names);
-        earlier.first_line(value, names);
-        self.first_ending = FirstEnding::Expected(Box::new(earlier));
+        earlier.read_first_line(value, names);
+        self.before_return = BeforeReturn::Expected(Box::new(earlier));
     }
 
-    /// Takes the value of the `return` line.
-    pub(super) fn take_return(&mut self, value: &Value, names: &Names) {
-        self.first_ending = match std::mem::take(&mut self.first_ending) {
-            FirstEnding::Expected(mut earlier) => {
+    /// Handles the `return` line.
+    pub(super) fn record_return(&mut self, value: &Value, names: &Names) {
+        self.before_return = match std::mem::take(&mut self.before_return) {
+            BeforeReturn::Expected(mut earlier) => {
                 earlier.last = self.last;
-                FirstEnding::Reached(earlier, value.clone())
+                BeforeReturn::Reached(earlier, value.clone())
             }
-            FirstEnding::None => FirstEnding::Missed,
+            BeforeReturn::None => BeforeReturn::Missed,
             unchanged => unchanged,
         };
 
@@ -97,10 +96,11 @@ impl Judge {
         self.ledger.copies.restart_final_rounds();
     }
 
-    /// Judges the first ending. That has to wait for the end of the history, which says how far the logs can be trusted.
-    pub(super) fn judge_first_ending(&mut self, processes: &[Node], names: &Names) -> FirstFindings {
-        let FirstEnding::Reached(mut earlier, value) = std::mem::take(&mut self.first_ending) else {
-            return FirstFindings::default();
+    /// Judges the time before the `return`. That has to wait for the end of the history, which says how far the logs
+    /// can be trusted.
+    pub(super) fn judge_before_return(&mut self, processes: &[Node], names: &Names) -> FindingsBeforeReturn {
+        let BeforeReturn::Reached(mut earlier, value) = std::mem::take(&mut self.before_return) else {
+            return FindingsBeforeReturn::default();
         };
 
         let logs = &self.ledger.logs;
@@ -113,14 +113,14 @@ impl Judge {
         earlier.ledger.transactions.close();
 
         let mut of_groups = earlier.judge_groups(processes, names);
-        let states = std::mem::take(&mut earlier.checkers);
+        let states = earlier.checkers.take_all();
         let mut findings = Vec::new();
         earlier.with_evidence(processes, names, |evidence| {
             for (checker, state) in
                 CHECKERS.iter().zip(states).filter(|(checker, _)| REPAIRABLE.contains(&checker.name))
             {
-                let mut finding = of_groups.weighed(checker, state, evidence);
-                if stands(&finding, checker, logs) {
+                let mut finding = of_groups.finish_and_judge(checker, state, evidence);
+                if counts_after_return(&finding, checker, logs) {
                     if rests_on_logs(checker, logs) {
                         excuse_late_lines(&mut finding, &self.ledger);
                     }
@@ -128,39 +128,39 @@ impl Judge {
                 }
             }
         });
-        FirstFindings(findings)
+        FindingsBeforeReturn(findings)
     }
 }
 
-impl FirstEnding {
+impl BeforeReturn {
     /// The second judge, while it still takes ops.
     #[inline]
     pub(super) fn judge(&mut self) -> Option<&mut Judge> {
         if let Self::Expected(judge) = self { Some(judge) } else { None }
     }
 
-    /// Why the history can't be clean, if only its second ending can be judged.
+    /// Why the run has no verdict, if the time before the `return` could not be judged.
     pub(super) fn reason(&self) -> Option<Reason> {
         let why = "the time before nodes returned was not judged, because the first line lacks `faulty_return`";
         matches!(self, Self::Missed).then(|| Reason::Unresolved { why: why.to_owned() })
     }
 }
 
-impl FirstFindings {
+impl FindingsBeforeReturn {
     /// The properties that were violated before the nodes returned.
     pub(super) fn violated(&self) -> Vec<String> {
         let violated = self.0.iter().filter(|finding| finding.verdict.judgement == Judgement::Invalid);
         violated.map(|finding| finding.verdict.property.clone()).collect()
     }
 
-    /// Gives each property the worse of its results at the two endings.
+    /// Gives each property the worse of its results before the `return` and at the end.
     pub(super) fn merge_into(self, at_end: &mut [Judged]) {
         for mut earlier in self.0 {
             let later = at_end.iter_mut().find(|later| later.verdict.property == earlier.verdict.property);
             let later = later.expect("both judges have the same table");
             match (earlier.verdict.judgement, later.verdict.judgement) {
                 (Judgement::Invalid, Judgement::Invalid) if earlier.verdict.standing == later.verdict.standing => {
-                    // Most violations are the same at both endings. One of another shape must not be masked.
+                    // Most violations show up both times. One of another shape must not be masked.
                     later.proofs.retain(|proof| earlier.proofs.iter().all(|known| known.shape != proof.shape));
                     earlier.verdict.violations += later.proofs.len() as u64;
                     earlier.proofs.append(&mut later.proofs);
@@ -176,8 +176,8 @@ impl FirstFindings {
     }
 }
 
-/// Whether a finding at the first ending counts, whatever the second one shows.
-fn stands(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
+/// Whether a finding from before the `return` counts, whatever happens later.
+fn counts_after_return(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
     if matches!(finding.verdict.standing, Standing::NotInForce(_)) {
         return false;
     }
@@ -190,7 +190,8 @@ fn stands(finding: &Judged, checker: &Checker, logs: &Logs) -> bool {
     }
 }
 
-/// Turns a violation into "not proven" if each of its proofs is about a buffered log, whose lines may have come too late.
+/// Turns a violation into "not proven" if each of its proofs is about a buffered log, whose lines may have come too
+/// late.
 fn excuse_late_lines(finding: &mut Judged, ledger: &Ledger) {
     let is_buffered = |proof: &Proof| proof.nodes.iter().any(|node| ledger.is_buffered(*node));
     let Some(proof) = finding.proofs.first() else { return };
@@ -201,7 +202,7 @@ fn excuse_late_lines(finding: &mut Judged, ledger: &Ledger) {
     }
 }
 
-/// Whether logs feed a property.
+/// Whether the events of a property are parsed from logs.
 fn rests_on_logs(checker: &Checker, logs: &Logs) -> bool {
     if checker.feed.is_of_messages() {
         return logs.declares(DELIVER) || logs.declares(BROADCAST);

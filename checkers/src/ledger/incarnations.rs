@@ -1,17 +1,15 @@
-//! Records the starts and exits of nodes in the ledger (the checkers' shared state), and decides which nodes are
-//! faulty. Properties such as validity and agreement require deliveries only from the others.
+//! Records the starts and exits of nodes in the ledger, and decides which nodes are faulty. Properties such as validity
+//! and agreement require deliveries only from the others.
 //!
-//! A *life* is one incarnation of a node. Under crash-stop (`Crashes::Stop`), only the first life has obligations, and
-//! a killed node is faulty for good. Under crash-recovery, it is correct again once restarted. A node is *gone* if no
-//! more deliveries are expected from it. The *heal* is the point at which the run lifts its faults.
+//! Under crash-stop (`Crashes::Stop`), only the first incarnation has obligations, and a killed node is faulty for
+//! good. Under crash-recovery, it is correct again once restarted.
 
 use super::Ledger;
-use super::broadcasts::stream_mut;
 use super::faults::Moment;
 use super::logs::{DELIVER, events::EventKind};
 use super::members::Members;
 use super::messages::Id;
-use super::nodes::{ExitCause, MAX_NODES};
+use super::nodes::{ExitCause, MAX_NODES, OWES_NOTHING};
 use crate::faults::RecoveryStep;
 use crate::header::{Acknowledges, Crashes};
 use crate::op::Node;
@@ -25,7 +23,7 @@ impl Ledger {
             if !members.serves(node) {
                 self.nodes.leave(node);
             }
-            if !members.is_founder(node) {
+            if !members.is_initial_member(node) {
                 self.expect_join(node);
             }
         }
@@ -35,30 +33,28 @@ impl Ledger {
     /// Prepares for a node that will join later. If the system keeps no old messages that it could hand over, the node
     /// owes no deliveries until it has joined. Otherwise it owes them all.
     pub fn expect_join(&mut self, node: Node) {
-        // With `Taken`, the `ok` of a broadcast promises no delivery. `owes_from` is the id of the first message owed,
-        // so `usize::MAX` means no message, and `None` means all.
+        // With `Taken`, the `ok` of a broadcast promises no delivery.
         let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
-        self.nodes.get_mut(node).owes_from = if keeps_no_messages { Some(usize::MAX) } else { None };
+        self.nodes.get_mut(node).owes_from = if keeps_no_messages { OWES_NOTHING } else { None };
     }
 
-    /// Records the beginning of a life. Returns whether it is a restart.
+    /// Records the beginning of an incarnation. Returns whether it is a restart.
     pub fn record_start(&mut self, node: Node, at: Moment) -> bool {
         // If deliveries are parsed from logs, keep the start among the events of those logs.
         self.logs.record(node, at, EventKind::Start);
         let state = self.nodes.get_mut(node);
         state.lives += 1;
         state.started = at.index;
-        // A pending upgrade or downgrade takes effect with this life.
+        // A pending upgrade or downgrade takes effect with this incarnation.
         state.version = state.next_version.take().or(state.version);
 
-        // Forget that the previous life lost a daemon, or exited although its disk faults were over (`gave_up`).
-        state.lacks_process = false;
+        // Forget that the previous incarnation lost a daemon, or exited although its disk faults were over (`gave_up`).
+        state.has_lost_daemon = false;
         state.gave_up = None;
-        // A start is one step of recovering from a disk fault (`recover`), and from an unexcused failure (`comeback`).
         state.recover(RecoveryStep::Started);
-        state.comeback.restart();
+        state.crash_recovery.restart();
         // Transient disk faults that are over no longer excuse the node.
-        state.passing_errors.retain(|id| self.faults.is_in_force(*id));
+        state.transient_faults.retain(|id| self.faults.is_in_force(*id));
 
         let was_down = state.down.take().is_some();
         let is_restart = was_down || state.lives > 1;
@@ -67,16 +63,16 @@ impl Ledger {
             self.replicas.restarted(node);
             // A crash-stop node has lost its memory, so its new broadcasts are not ordered after its old ones.
             if self.crashes == Crashes::Stop {
-                stream_mut(&mut self.streams, node).begin_life();
+                self.streams.get_mut(node).begin_incarnation();
             }
         }
         is_restart
     }
 
-    /// Records the end of a life, as soon as its line is read.
+    /// Records the end of an incarnation, as soon as its line is read.
     pub fn record_exit(&mut self, node: Node, cause: ExitCause) {
         // A real system may lose the broadcasts that this node had neither acknowledged nor resent.
-        self.lose_unsent(node);
+        self.record_sender_crash(node);
 
         let state = self.nodes.get_mut(node);
         state.down = Some(cause);
@@ -86,9 +82,9 @@ impl Ledger {
         }
     }
 
-    /// Marks a crash-stop node as gone, once the checkers have seen all events of its life. That can be later than
-    /// [`Self::record_exit`], because a delivery is held back until its broadcast has been read.
-    pub fn finish_life(&mut self, node: Node) {
+    /// Marks a crash-stop node as gone, once the checkers have seen all events of its incarnation. That can be later
+    /// than [`Self::record_exit`], because a delivery is held back until its broadcast has been read.
+    pub fn finish_incarnation(&mut self, node: Node) {
         if self.crashes == Crashes::Stop {
             self.nodes.leave(node);
         }
@@ -105,21 +101,20 @@ impl Ledger {
         if self.logs.has_deliveries { self.logs.declares_at(DELIVER, node) } else { !state.only_sends }
     }
 
-    /// Whether a node has no obligations, because it is [broken](Self::is_broken) or not a member.
+    /// Whether a node has no obligations, because it is [out of action](Self::is_broken) or not a member.
     pub fn faulty(&self, node: Node) -> bool {
-        !self.members.has(node) || self.is_broken(node)
+        !self.members.has(node) || self.is_out_of_action(node)
     }
 
     /// Whether a node may exit or fall silent now: a fault has hit its disk or cost it a daemon, or it is not a member.
     pub fn may_stop(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
-        // `impairment` is the latest disk error or file damage from which the node has not recovered.
-        state.impairment.is_some() || state.lacks_process || !self.members.has(node)
+        state.impairment.is_some() || state.has_lost_daemon || !self.members.has(node)
     }
 
     /// Whether a fault has put a node out of action: the heal left it out, a disk fault keeps it from serving, or it
     /// was killed (and, under crash-recovery, not restarted).
-    pub fn is_broken(&self, node: Node) -> bool {
+    pub fn is_out_of_action(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
         // Only damaged files and transient disk errors excuse a node from serving.
         let has_disk_fault = state.is_excused();
@@ -138,13 +133,13 @@ impl Ledger {
         self.service.unready.contains_key(&node) || self.service.read_after_heal.get(&node) == Some(&false)
     }
 
-    /// How many nodes are not gone; `usize::MAX` if the number of nodes is unknown or can grow.
+    /// How many nodes may still deliver; `usize::MAX` if the number of nodes is unknown or can grow.
     #[inline]
-    pub fn staying(&self) -> usize {
+    pub fn remaining_receivers(&self) -> usize {
         self.size.map_or(usize::MAX, |size| size.saturating_sub(self.nodes.gone()))
     }
 
-    /// Whether it is certain that every node which is not gone has delivered a message.
+    /// Whether it is certain that every node which may still deliver has delivered a message.
     pub fn is_everywhere(&self, id: Id) -> bool {
         let Some(size) = self.size else { return false };
         (0..size as u16).map(Node).all(|node| self.nodes.get(node).gone || self.nodes.has(node, id))

@@ -1,7 +1,7 @@
-//! What a run has observed about its programs' logs, and when it gave the system time without faults.
+//! Records what a run has observed about its programs' logs, and when it gave the system time without faults.
 //!
-//! A system promises to work once it has had `settle` without faults. The run holds it to that in each long *stretch*
-//! without faults, and in the *demand*, which begins `settle` after the heal.
+//! A system promises to work once it has had `settle` without faults. The run checks that in each long fault-free
+//! period, and in the demand, which begins `settle` after the heal.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use crate::logs::{DEMAND, FAULT_FREE, Flushing};
 use crate::op::{Node, Op, Other};
 
 #[derive(Clone, Default)]
-pub struct Watch {
+pub struct LogMonitor {
     pub settle_ns: u64,
     pub flushing: BTreeMap<Node, Flushing>,
-    /// The stretches before the heal: when each began, in ns, and the line that ends it.
+    /// The fault-free periods before the heal: when each began, in ns, and the line that ends it.
     pub stretches: Vec<(u64, Moment)>,
     /// The time of the latest heal, in ns.
     pub heal_ns: u64,
@@ -25,16 +25,16 @@ pub struct Watch {
 #[derive(Clone, Copy)]
 pub struct Demand {
     pub began: Moment,
-    /// `None` in the preview with which a run asks what is still owed.
+    /// `None` while the demand lasts. The run then checks its history so far, to learn what is still owed.
     pub ended: Option<Moment>,
 }
 
-impl Watch {
+impl LogMonitor {
     pub fn new(settle_us: u64) -> Self {
         Self { settle_ns: settle_us.saturating_mul(1_000), ..Self::default() }
     }
 
-    /// Records an op of the nemesis if it is about a demand or a stretch. Returns whether it is.
+    /// Records an op of the nemesis if it is about a demand or a fault-free period. Returns whether it is.
     pub fn record(&mut self, op: &Op, Other { f, value }: &Other) -> bool {
         match (f.as_str(), &mut self.demand) {
             (DEMAND, _) if value["ended"] != true => {
@@ -65,7 +65,7 @@ impl Watch {
 }
 
 impl Ledger {
-    /// When a node writes its lines; `None` if the run did not watch its log.
+    /// When a node writes its lines; `None` if the run did not monitor its log.
     pub fn flushing(&self, node: Node) -> Option<Flushing> {
         self.logs.watch.as_ref()?.flushing.get(&self.members.first(node)).copied()
     }

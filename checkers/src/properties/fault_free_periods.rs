@@ -1,4 +1,4 @@
-//! The stretches without faults, as the properties of leadership judge them, and the logs that can't show who led.
+//! Finds the fault-free periods in which the leadership properties are checked, and the logs that can't show who led.
 
 use std::ops::Range;
 
@@ -8,13 +8,14 @@ use crate::op::Node;
 use crate::property::Ending;
 use crate::text::seconds;
 
-/// The part of a stretch without faults in which the system has promised to work.
-pub(super) struct Settled {
+/// A period without faults. `times` is the part of it in which the system has promised to work, after the time to
+/// settle.
+pub(super) struct FaultFreePeriod {
     pub times: Range<u64>,
     pub last_line: Moment,
-    /// Whether it lasted for another `settle`, so that what is still missing is a violation.
+    /// Whether the period lasted for another `settle`, so that what is still missing is a violation.
     pub is_long: bool,
-    /// `in 8.0 s without faults`.
+    /// A phrase for a witness: `in 8.0 s without faults`.
     pub description: String,
 }
 
@@ -27,24 +28,28 @@ pub(super) fn unwritten_claims(nodes: &[Node], line: u64, end: &Ending<'_>) -> O
     Some(format!("{} buffers its log, and its lost lines may show that it began or ceased to lead", end.name(node)))
 }
 
-/// The settled parts of the stretches. There are none if members change, since nobody knows when a new one is ready.
-pub(super) fn settled_stretches(ledger: &Ledger) -> Vec<Settled> {
-    let Some(watch) = ledger.logs.watch.as_ref().filter(|_| !ledger.members.is_dynamic) else { return Vec::new() };
-    let mut all = Vec::new();
+/// The fault-free periods of a run. There are none if members change, since nobody knows when a new one is ready.
+pub(super) fn fault_free_periods(ledger: &Ledger) -> Vec<FaultFreePeriod> {
+    if ledger.members.is_dynamic {
+        return Vec::new();
+    }
+    let Some(watch) = &ledger.logs.watch else { return Vec::new() };
+
+    let mut periods = Vec::new();
     for &(from_ns, last_line) in &watch.stretches {
         let settled_ns = from_ns.saturating_add(watch.settle_ns);
-        all.push(Settled {
+        periods.push(FaultFreePeriod {
             times: settled_ns..last_line.time,
             last_line,
             is_long: settled_ns.saturating_add(watch.settle_ns) <= last_line.time,
             description: format!("in {} without faults", seconds(last_line.time.saturating_sub(from_ns))),
         });
     }
-    all
+    periods
 }
 
-impl Settled {
-    /// Why the logs of these nodes don't prove who led in this time, if they don't.
+impl FaultFreePeriod {
+    /// Why the logs of these nodes don't prove who led in this period, if they don't.
     pub fn doubt(&self, nodes: &[Node], end: &Ending<'_>) -> Option<&'static str> {
         let ledger = end.ledger;
         let mut late = ledger.service.late.iter();

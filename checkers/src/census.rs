@@ -1,4 +1,4 @@
-//! How many nodes of each role are faulty in the end, and how many may be.
+//! Counts how many nodes of each role are faulty at the end, and how many the model allows.
 
 use crate::ledger::Ledger;
 use crate::op::Node;
@@ -7,30 +7,33 @@ use crate::op::Node;
 pub struct Census {
     /// The role, if the system has roles.
     role: Option<String>,
-    /// Its members. A node that was still leaving or joining may be one, so it counts.
+    /// How many members the role has. A node that was still leaving or joining may be one, so it counts.
     pub size: usize,
-    /// Those of them that are faulty, or were still leaving or joining.
+    /// The members that are faulty, or were still leaving or joining.
     pub faulty: Vec<Node>,
     /// How many may be faulty, if the history says so.
     pub allowed: Option<usize>,
 }
 
 impl Census {
-    /// One for each role that has members. `processes` are all that ever were, or might have become, members.
+    /// Counts each role that has members. `processes` are all nodes that ever were, or might have become, members.
     pub fn of_roles(ledger: &Ledger, processes: &[Node]) -> Vec<Census> {
         let members = &ledger.members;
         let census = |at: usize| {
-            let (role, nodes) = (members.roles.get(at), processes.iter().filter(|node| members.role(**node) == at));
-            let founders = nodes.clone().filter(|node| members.is_founder(**node)).count();
+            let role = members.roles.get(at);
+            let nodes = processes.iter().filter(|node| members.role(**node) == at);
+            let initial_size = nodes.clone().filter(|node| members.is_initial_member(**node)).count();
             let nodes = nodes.filter(|node| members.has(**node) || members.is_changing(**node));
             let size = nodes.clone().count();
             // A system that relies on a majority tolerates fewer faults once it has shrunk.
-            let shrunk = |most: usize| if 2 * most < founders { most.min(size.saturating_sub(1) / 2) } else { most };
+            let shrunk = |faulty_max: usize| {
+                if 2 * faulty_max < initial_size { faulty_max.min(size.saturating_sub(1) / 2) } else { faulty_max }
+            };
             Census {
                 role: role.and_then(|role| role.name.clone()),
                 size,
                 faulty: nodes.copied().filter(|node| ledger.faulty(*node)).collect(),
-                allowed: role.map(|role| if size < founders { shrunk(role.faulty_max) } else { role.faulty_max }),
+                allowed: role.map(|role| if size < initial_size { shrunk(role.faulty_max) } else { role.faulty_max }),
             }
         };
         (0..members.roles.len().max(1)).map(census).filter(|census| census.size > 0).collect()
@@ -46,7 +49,7 @@ impl Census {
         2 * self.faulty.len() < self.size
     }
 
-    /// What to call its nodes in a sentence.
+    /// What to call the role's nodes in a sentence.
     pub fn nodes(&self) -> String {
         self.role.as_ref().map_or("nodes".to_owned(), |role| format!("{role} nodes"))
     }

@@ -1,4 +1,8 @@
-//! The ends of the programs' logs: decides what their lost lines can explain, before the deliveries after a kill are judged.
+//! Decides which events may be among the lines that killed programs had not flushed.
+//!
+//! A `log-cut` op marks a place at which a log may have lost lines. The deliveries after it are held back until the end
+//! of the history. [`Judge::close_logs`] then works out which broadcasts and deliveries the lost lines can hold, so
+//! that the checkers don't blame a node for those.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,64 +25,72 @@ use crate::op::{Message, Node};
 use crate::property::ReportContent;
 use crate::table::find;
 
-/// A place at which the log of a sender may have lost broadcasts.
-struct LostEnd {
+/// An incarnation of a sender whose last `broadcast` lines may be lost.
+struct SenderWithLostLines {
     sender: Node,
-    /// The lines in which that life began and ended.
+    /// The line at which the incarnation began.
     start: u64,
+    /// The line of its `log-cut`; `u64::MAX` if it ran until the end, but did not flush its log.
     cut: u64,
 }
 
 impl Judge {
-    /// Takes the value of a `log-cut` in the middle of a run.
-    pub(super) fn cut_log(&mut self, node: Node, value: &Value) {
+    /// Handles a `log-cut` in the middle of a run. Its `intact` lists the kinds of lines that can't have been lost.
+    pub(super) fn record_log_cut(&mut self, node: Node, value: &Value) {
         let intact = Vec::<String>::deserialize(&value["intact"]).unwrap_or_default();
         let log = self.ledger.logs.get_mut(node);
         log.last_cut = Some(self.last.index);
         log.busy_threads.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
 
-        // Only a run that watches its logs says which daemon's log is cut.
+        // Only a run that monitors its logs records which daemon's log has lost lines.
         let logs = &self.ledger.logs;
         if logs.watch.is_some() && logs.declares_at(LEADER, node) && !intact.iter().any(|key| key == LEADER) {
             self.report(node, ReportContent::LeaderCut);
         }
 
         if !intact.iter().any(|key| key == BROADCAST) {
-            self.ledger.logs.record(node, self.last, EventKind::SenderCut);
+            self.ledger.logs.record(node, self.last, EventKind::BroadcastLogCut);
             for distance in Vec::<u32>::deserialize(&value["resent"]).unwrap_or_default() {
                 self.ledger.mark_resent(node, distance);
             }
-            self.ledger.lose_unsent(node);
+            self.ledger.record_sender_crash(node);
         }
 
         if !intact.iter().any(|key| key == DELIVER) {
             self.ledger.logs.get_mut(node).cuts.push(self.last.index);
-            self.ledger.logs.record(node, self.last, EventKind::Cut);
+            self.ledger.logs.record(node, self.last, EventKind::DeliveryLogCut);
             self.ledger.applied.restart(node, self.last);
-            self.ledger.forget(node, self.last);
+            self.ledger.lose_volatile_state(node, self.last);
             if self.ledger.logs.declares_at(DELIVER, node) {
-                self.held.push(node, WaitingLine::Cut);
+                self.hold_back.push(node, WaitingLine::LostLines);
             }
         }
     }
 
-    /// Completes the events of the logs with the deliveries that still wait, and finds the excuses.
-    pub(super) fn close_logs(&mut self, whole: Option<&Ledger>) {
+    /// Completes `ledger.logs` at the end of the history, and finds the deliveries that lost lines can excuse.
+    ///
+    /// The judge of a group passes the ledger of the whole history as `full_ledger`.
+    pub(super) fn close_logs(&mut self, full_ledger: Option<&Ledger>) {
+        // Deliveries that still wait are not among the events yet. Some are of messages with no `broadcast` line.
         let mut unlogged = Vec::new();
-        for (node, message, at) in self.held.deliveries() {
+        for (node, message, at) in self.hold_back.deliveries() {
             match self.ledger.messages.find(message) {
                 Some(id) => self.ledger.logs.record(node, at, EventKind::Deliver(id)),
-                None if self.unfollowed.contains(&message) => {}
+                None if self.untracked_messages.contains(&message) => {}
                 None => unlogged.push((node, message, at)),
             }
         }
+
+        // The log parser has found messages whose sender or position is unknown.
         if self.ledger.logs.summary.anonymous {
-            self.name_unlogged(unlogged, whole);
+            self.identify_unlogged(unlogged, full_ledger);
         }
 
+        // Each step below reads what the earlier ones have set: the events, `due`, `backlogs`, `times`, and then
+        // `lost`.
         self.ledger.logs.close();
-        if let Some(whole) = whole {
-            return self.close_logs_of_group(whole);
+        if let Some(full_ledger) = full_ledger {
+            return self.close_logs_of_group(full_ledger);
         }
         self.ledger.logs.due = self.ledger.due_messages(self.last);
         self.find_backlogs();
@@ -92,25 +104,28 @@ impl Judge {
         self.ledger.logs.lost = LostLines::find(&self.ledger, &promises);
     }
 
-    /// Finds the excuses within one group. Its own lines may be too few to show when its messages were sent, so all lines decide that.
-    fn close_logs_of_group(&mut self, whole: &Ledger) {
-        let ids = Vec::from_iter(self.ledger.messages.iter().map(|(_, message)| whole.messages.lookup(message.number)));
-        self.ledger.logs.inherit_times(&whole.logs, &ids);
+    /// Finds the excuses within one group. The group may have too few lines to show when its messages were sent, so it
+    /// takes the times from the whole history.
+    fn close_logs_of_group(&mut self, full_ledger: &Ledger) {
+        let ids =
+            Vec::from_iter(self.ledger.messages.iter().map(|(_, message)| full_ledger.messages.lookup(message.number)));
+        self.ledger.logs.inherit_times(&full_ledger.logs, &ids);
 
         self.find_backlogs();
-        self.ledger.logs.backlogs.absorb(&whole.logs.backlogs);
+        self.ledger.logs.backlogs.absorb(&full_ledger.logs.backlogs);
 
         self.ledger.logs.lost = LostLines::find(&self.ledger, &self.promises_of_each_node());
-        if whole.comparison.is_none() && ids.len() < whole.messages.len() {
-            self.ledger.logs.lost.narrow_to(&whole.logs.lost, &ids);
+        if full_ledger.comparison.is_none() && ids.len() < full_ledger.messages.len() {
+            self.ledger.logs.lost.narrow_to(&full_ledger.logs.lost, &ids);
         }
     }
 
-    /// The promises that narrow down what a node's lost lines can hold. Those to a consumer group bind no single member.
+    /// The promises that limit what a node's lost lines can hold. Those to a consumer group bind no single member.
     fn promises_of_each_node(&self) -> BTreeMap<String, Condition> {
         if self.ledger.consumers.groups.is_empty() { self.promises.clone() } else { BTreeMap::new() }
     }
 
+    /// Finds the receivers that lack too many late messages. A run that monitors its logs has a demand instead.
     fn find_backlogs(&mut self) {
         if self.ledger.logs.watch.is_some() {
             return;
@@ -133,33 +148,33 @@ impl Judge {
         self.ledger.logs.backlogs = backlogs;
     }
 
-    /// Names the delivered messages whose broadcasts may be among lost lines, so that their deliveries can still be compared.
-    /// The others remain inventions.
-    fn name_unlogged(&mut self, mut deliveries: Vec<(Node, Message, Moment)>, whole: Option<&Ledger>) {
+    /// Gives an id to each delivered message whose broadcast may be among lost lines, so that its deliveries can still
+    /// be compared. The other messages get none, and so violate `no-creation`.
+    fn identify_unlogged(&mut self, mut deliveries: Vec<(Node, Message, Moment)>, full_ledger: Option<&Ledger>) {
         deliveries.sort_by_key(|(.., at)| at.index);
-        let times = match whole {
-            Some(whole) => whole.logs.times.clone(),
-            None => self.times_before_naming(&deliveries),
+        let times = match full_ledger {
+            Some(full_ledger) => full_ledger.logs.times.clone(),
+            None => self.send_times_with_unlogged(&deliveries),
         };
-        let ends = self.lost_ends();
+        let senders = self.senders_with_lost_lines();
 
-        let mut invented = BTreeSet::new();
+        let mut spurious = BTreeSet::new();
         for (node, message, at) in deliveries {
             if self.ledger.messages.find(message).is_none() {
-                if invented.contains(&message) || !self.may_lack_broadcast(node, at, &ends, times.as_ref()) {
-                    invented.insert(message);
+                if spurious.contains(&message) || !self.may_lack_broadcast(node, at, &senders, times.as_ref()) {
+                    spurious.insert(message);
                     continue;
                 }
-                self.ledger.logs.anonymous += 1;
+                self.ledger.logs.count_delivery_only_message();
             }
             let id = self.ledger.messages.find_or_insert(message, node);
             self.ledger.logs.record(node, at, EventKind::Deliver(id));
         }
-        self.ledger.logs.summary.has_invention |= !invented.is_empty();
+        self.ledger.logs.summary.has_invention |= !spurious.is_empty();
     }
 
-    /// The send times, with the lag that these deliveries of unlogged messages reveal.
-    fn times_before_naming(&self, deliveries: &[(Node, Message, Moment)]) -> Option<SendTimes> {
+    /// Estimates the send times before these unlogged messages have ids. Their deliveries may reveal that a log lags.
+    fn send_times_with_unlogged(&self, deliveries: &[(Node, Message, Moment)]) -> Option<SendTimes> {
         let logs = &self.ledger.logs;
         let mut seen = BTreeSet::new();
         let firsts = deliveries.iter().filter(|(_, message, _)| seen.insert(*message));
@@ -167,44 +182,56 @@ impl Judge {
         (!logs.summary.of_files).then(|| SendTimes::new(logs, self.ledger.messages.len(), &unnamed))
     }
 
-    fn lost_ends(&self) -> Vec<LostEnd> {
+    /// The incarnations whose last `broadcast` lines may be lost.
+    fn senders_with_lost_lines(&self) -> Vec<SenderWithLostLines> {
         let logs = &self.ledger.logs;
-        let mut ends = Vec::new();
+        let mut senders = Vec::new();
         for (sender, _) in self.ledger.nodes.iter().filter(|(node, _)| logs.declares_at(BROADCAST, *node)) {
-            // A flushed sender logs a message before it sends it, so only a cut that is no kill can lose that line.
+            // A sender that flushes each line logs a message before it sends it, so a kill can't lose that line.
+            // Another kind of `log-cut`, such as a rotated file, can.
             let is_flushed = self.ledger.flushing(sender) == Some(Flushing::Declared);
-            let is_kill = |line: u64| logs.get(sender).is_some_and(|log| log.busy_threads.contains_key(&line));
             let mut start = 0;
             for event in logs.events.of_node(sender) {
                 match event.kind {
                     EventKind::Start => start = event.at.index,
-                    EventKind::SenderCut if is_flushed && is_kill(event.at.index) => {}
-                    EventKind::SenderCut => ends.push(LostEnd { sender, start, cut: event.at.index }),
+                    EventKind::BroadcastLogCut if is_flushed && logs.is_kill(sender, event.at.index) => {}
+                    EventKind::BroadcastLogCut => {
+                        senders.push(SenderWithLostLines { sender, start, cut: event.at.index })
+                    }
                     _ => {}
                 }
             }
             if logs.get(sender).is_some_and(|log| log.is_unflushed) {
-                ends.push(LostEnd { sender, start, cut: u64::MAX });
+                senders.push(SenderWithLostLines { sender, start, cut: u64::MAX });
             }
         }
-        ends
+        senders
     }
 
-    /// Whether missing lines can hold the broadcast of a message whose first delivery, by `receiver`, arrived at this moment.
-    fn may_lack_broadcast(&self, receiver: Node, seen: Moment, ends: &[LostEnd], times: Option<&SendTimes>) -> bool {
+    /// Whether missing lines can hold the broadcast of a message that `receiver` was the first to deliver, at `seen`.
+    fn may_lack_broadcast(
+        &self,
+        receiver: Node,
+        seen: Moment,
+        senders: &[SenderWithLostLines],
+        times: Option<&SendTimes>,
+    ) -> bool {
         let logs = &self.ledger.logs;
         let has_other_holes = !logs.gaps.is_empty() || !logs.summary.unknown_names.is_empty() || logs.summary.truncated;
         if !logs.declares(BROADCAST) || has_other_holes {
             return true;
         }
-        let Some(times) = times else { return !ends.is_empty() };
+        let Some(times) = times else { return !senders.is_empty() };
 
         // The final SIGTERM may fall between a send and its line.
         let is_at_end = !logs.summary.settled && seen.time.saturating_add(MARGIN_NS) > self.last.time;
 
         // Without such a promise, one thread of a sender may stall before it logs, while the others go on.
         let logs_in_order = self.promises.contains_key("fifo-order") || self.promises.contains_key("causal-order");
-        let mut begun = ends.iter().filter(|end| end.start < seen.index);
-        is_at_end || begun.any(|end| !logs_in_order || !times.has_sent_between(end.sender, receiver, seen, end.cut))
+        let mut begun = senders.iter().filter(|candidate| candidate.start < seen.index);
+        is_at_end
+            || begun.any(|candidate| {
+                !logs_in_order || !times.has_sent_between(candidate.sender, receiver, seen, candidate.cut)
+            })
     }
 }

@@ -2,14 +2,9 @@
 //!
 //! The sentence names the operation that does not fit: the value that it saw, and why that value was impossible.
 //!
-//! A [`Problem`] has the operations on one key, which is a register or a text that clients append to. Values are
-//! numbered, with 0 for the initial one. An operation's `call` and `end` are positions in the order of all calls and
-//! returns, and `call` also identifies it. Its action *needs* the value that it must find, and *makes* the value that
-//! it leaves. A *change* is any operation but a read. The *core* is a small subset of the operations that still has no
-//! valid order; a compare-and-set may be weakened to a read or a write there.
-//!
-//! `Action::Differs(v)` is a refused compare-and-set, which shows that the value was not `v`, and is no change. An
-//! operation without a reply ends at `NEVER`, and so does the client's request behind it.
+//! The witness is built from the register's [`core`](core()): a small subset of its operations that still has no valid
+//! order. A compare-and-set may be weakened to a read or a write there. An operation is identified by its `call`, and
+//! value 0 is the initial one.
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};
@@ -32,7 +27,7 @@ const VALUES_NAMED: usize = 10;
 const OPERATIONS_SHOWN: usize = 100;
 
 /// A violation, and the operations that prove it.
-struct Account<'a> {
+struct Violation<'a> {
     problem: &'a Problem<'a>,
     /// The operations without a valid order.
     core: Vec<TimedOperation>,
@@ -48,9 +43,8 @@ struct Account<'a> {
     alternatives: Option<String>,
 }
 
-/// The proof that a register is not linearizable, or the reason why we can't show one. `end` is the checker's state at
-/// the end of the history, and only supplies node names here.
-pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String> {
+/// The witness that a register is not linearizable, or the reason why we can't show one.
+pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String> {
     // Cross-check the core by brute force, which returns `None` if there are too many orders to try.
     let (object, core) = core(&problem.object, &problem.operations);
     let brute_force_finds_order = has_order(&object, &core);
@@ -67,23 +61,22 @@ pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String>
     let (written, replaced) = if core.len() == 1 { replacement(problem, &wrong) } else { (None, None) };
     let written_later = if core.len() == 1 { later_write(problem, &wrong) } else { None };
     let alternatives = if replaced.is_none() { describe_alternatives(problem, &wrong) } else { None };
-    let account = Account { problem, core, wrong, written, replaced, written_later, alternatives };
+    let violation = Violation { problem, core, wrong, written, replaced, written_later, alternatives };
 
-    let mut sentence = account.sentence();
-    if let Some(stale_or_lost) = account.stale_or_lost() {
+    let mut sentence = violation.sentence();
+    if let Some(stale_or_lost) = violation.stale_or_lost() {
         sentence += &stale_or_lost;
     }
     if brute_force_finds_order.is_none() {
         sentence += "; the search shows this, but there are too many orders to confirm it by trying them all";
     }
-    if account.core.len() > OPERATIONS_SHOWN {
+    if violation.core.len() > OPERATIONS_SHOWN {
         sentence +=
-            &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", account.core.len());
+            &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", violation.core.len());
     }
 
-    // A point is a step of the proof: a line of the history, who acted, what they did, and why that matters.
-    let mut points: Vec<Point> = account.shown().map(|operation| account.point(operation, end)).collect();
-    if let Some(refused) = account.refused() {
+    let mut points: Vec<Point> = violation.shown().map(|operation| violation.point(operation, end)).collect();
+    if let Some(refused) = violation.refused() {
         let by = format!("client {}", refused.client);
         let node = end.name(refused.node);
         sentence += &format!("; {node} refused {by}'s request to write it");
@@ -93,9 +86,9 @@ pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String>
     Ok(Proof {
         sentence,
         points,
-        nodes: account.nodes(),
+        nodes: violation.nodes(),
         messages: Vec::new(),
-        shape: account.shape(),
+        shape: violation.shape(),
         consequence_of: None,
     })
 }
@@ -122,7 +115,7 @@ fn later_write(problem: &Problem<'_>, seen: &TimedOperation) -> Option<TimedOper
     (first.call > seen.end).then_some(*first)
 }
 
-/// The values that an operation could have found instead, in words. The core can't tell, since it lacks writes.
+/// Describes the values that an operation could have found instead. The core can't show them, since it lacks writes.
 fn describe_alternatives(problem: &Problem<'_>, wrong: &TimedOperation) -> Option<String> {
     if problem.object != Object::Register {
         return None;
@@ -147,7 +140,7 @@ fn describe_alternatives(problem: &Problem<'_>, wrong: &TimedOperation) -> Optio
     Some(if words.is_empty() { last } else { format!("{} or {last}", words.join(", ")) })
 }
 
-impl Account<'_> {
+impl Violation<'_> {
     /// The name of this kind of violation in a verdict.
     fn shape(&self) -> &'static str {
         match (self.replaced, self.core.len()) {
@@ -328,7 +321,7 @@ impl Account<'_> {
         Some(self.problem.request(rival).client)
     }
 
-    /// An operation as a step of the proof, with its interval (a [`Bar`]) for the diagram.
+    /// An operation as an op of the witness, with its interval (a [`Bar`]) for the diagram.
     fn point(&self, operation: &TimedOperation, end: &Ending<'_>) -> Point {
         let request = self.problem.request(operation);
         let node = end.name(request.node);
@@ -357,10 +350,10 @@ impl Account<'_> {
             format!("{} at {node}", self.problem.step_text(operation)),
             self.fact(operation),
         );
-        self.problem.typed(operation, point.with_bar(bar))
+        self.problem.tag_point(operation, point.with_bar(bar))
     }
 
-    /// The remark beside an operation in the proof; empty if there is nothing to add.
+    /// The note beside an operation in the witness; empty if there is nothing to add.
     fn fact(&self, operation: &TimedOperation) -> String {
         if operation.call == self.wrong.call {
             return match &self.alternatives {
@@ -383,7 +376,8 @@ impl Account<'_> {
 }
 
 impl Problem<'_> {
-    /// The operations that can change the value, in the order of their calls.
+    /// The operations that can change the value (all but reads and refused compare-and-sets), in the order of their
+    /// calls.
     fn changes(&self) -> impl DoubleEndedIterator<Item = &TimedOperation> {
         self.operations.iter().filter(|operation| !operation.action.is_read())
     }
@@ -434,8 +428,8 @@ impl Problem<'_> {
         }
     }
 
-    /// Tags a step for reports: as a read, or with the value that it writes if that is a number.
-    pub fn typed(&self, operation: &TimedOperation, point: Point) -> Point {
+    /// Tags an op of the witness for reports: as a read, or with the value that it writes if that is a number.
+    pub fn tag_point(&self, operation: &TimedOperation, point: Point) -> Point {
         match self.original(operation).action {
             Action::Read(_) => point.doing(steps::Action::Reads),
             Action::Differs(_) => point,

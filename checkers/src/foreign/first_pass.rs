@@ -1,12 +1,8 @@
-//! The first of two readings of a history from Jepsen or a similar tool: finds out what its requests mean.
+//! The first of two passes over a foreign history: finds the [`Model`] that explains its requests.
 //!
-//! Such a file does not say what was tested. So every *model* (register, set, bank, ...) is offered the requests whose
-//! function it knows, and says whether their values have its *shapes*. The model that fits most requests wins, unless
-//! the user named one. It then fills in a `Setup`: the properties to check, and what had to be assumed. The second
-//! reading translates the ops into temblor's *native* format.
-//!
-//! The importer calls `survey`, and then `Survey::choose` on the result. A `ModelRow` is a model's entry in the table
-//! `MODELS`. `Syntax::Forms` is EDN or JSON, and `Syntax::Lines` is Jepsen's log or its table `history.txt`.
+//! Such a file does not say what was tested. So every model is offered the requests whose function it knows, and
+//! reports whether their values fit. The model that fits the most requests wins, unless the user named one. It then
+//! fills in a [`Setup`]: the properties to check, and what had to be assumed.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -18,7 +14,7 @@ use super::models::{Context, MODELS, Model, ModelRow, Setup};
 use super::nemesis::Nemesis;
 use super::op::JepsenOp;
 use super::options::TestOptions;
-use super::requests::{NAMED, Paired, Pairing, Request};
+use super::requests::{FIRST_NAMED_CLIENT, Paired, Pairing, Request};
 use super::syntax::{Ops, Syntax};
 use super::{ImportError, Settings, native};
 use crate::edn::Dialect;
@@ -29,15 +25,15 @@ use crate::text::{excerpt, shortened};
 /// How many different functions an error can name.
 const FUNCTIONS_MAX: usize = 64;
 
-/// What the first reading has found so far.
-pub struct Survey {
+/// What the first pass has found so far.
+pub struct FirstPass {
     syntax: Syntax,
     candidates: Vec<Candidate>,
     /// Matches invocations with their completions, to form requests.
     pub pairing: Pairing,
     /// Tracks the faults in the nemesis's ops.
     pub nemesis: Nemesis,
-    /// The highest client number in the file. Numbers from `NAMED` on stand for clients that have names.
+    /// The highest client number in the file, not counting clients that have names.
     pub highest_client: u32,
     /// By function: the value of its first request.
     functions: BTreeMap<String, String>,
@@ -49,10 +45,10 @@ pub struct Survey {
     /// Some tests name an op's object in a `:key` field. This is the first such key.
     key: Option<Value>,
     /// The line of the first request with a different key, which a model of one object can't accept.
-    other_key: Option<u64>,
+    second_key_line: Option<u64>,
     /// Whether the ops are wrapped in one list.
     is_list: bool,
-    /// What a log shows besides its ops, such as the `preamble`: the test's command line and options.
+    /// What a log shows besides its ops.
     pub facts: LogFacts,
 }
 
@@ -63,22 +59,24 @@ pub struct Candidate {
     fitting: u64,
     /// Whether any fitting request is not a read.
     has_changes: bool,
-    /// The first request with one of its functions, but with other shapes: its line, and in words.
+    /// The first request with one of the model's functions, but with a value that doesn't fit: its line and a
+    /// description.
     misfit: Option<(u64, String)>,
 }
 
-/// Whose format the ops are in.
-pub enum Surveyed {
-    Foreign(Box<Survey>),
-    /// temblor's, and whether they are JSON lines with all their keys.
+/// The result of the first pass.
+pub enum ScanResult {
+    Foreign(Box<FirstPass>),
+    /// The ops are temblor's own. `is_canonical` says whether they are JSON lines with all their keys, which need no
+    /// conversion.
     Native {
-        is_plain: bool,
+        is_canonical: bool,
     },
 }
 
 /// Reads all ops, or those up to the first that is in temblor's own format.
-pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<Surveyed, ImportError> {
-    let mut survey = Survey::new(syntax, settings)?;
+pub fn scan(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<ScanResult, ImportError> {
+    let mut first_pass = FirstPass::new(syntax, settings)?;
     let mut ops = Ops::new(input, syntax);
     // The line numbers of the first ops show whether the file has one op per line.
     let mut lines = Vec::new();
@@ -89,31 +87,31 @@ pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<S
         if syntax != Syntax::Lines && native::is_native(&op) {
             lines.extend(ops.next().ok().flatten().map(|next| next.line));
             let is_json = syntax == Syntax::Forms(Dialect::Json) && !ops.is_list();
-            let is_plain = is_json && op.has_index && op.time.is_some() && lines.starts_with(&[1, 2]);
-            return Ok(Surveyed::Native { is_plain });
+            let is_canonical = is_json && op.has_index && op.time.is_some() && lines.starts_with(&[1, 2]);
+            return Ok(ScanResult::Native { is_canonical });
         }
-        survey.record_op(&mut op)?;
+        first_pass.record_op(&mut op)?;
     }
 
-    for request in survey.pairing.finish() {
-        survey.record_request(&request);
+    for request in first_pass.pairing.finish() {
+        first_pass.record_request(&request);
     }
-    survey.is_list = ops.is_list();
-    survey.facts = ops.into_facts();
+    first_pass.is_list = ops.is_list();
+    first_pass.facts = ops.into_facts();
 
     // An `ok` without an invocation is an error, unless the history has only completions.
-    match survey.pairing.orphan.take() {
-        Some(error) if survey.pairing.has_invocations => Err(error),
-        _ => Ok(Surveyed::Foreign(Box::new(survey))),
+    match first_pass.pairing.orphan.take() {
+        Some(error) if first_pass.pairing.has_invocations => Err(error),
+        _ => Ok(ScanResult::Foreign(Box::new(first_pass))),
     }
 }
 
-impl Survey {
-    fn new(syntax: Syntax, settings: &Settings) -> Result<Survey, ImportError> {
+impl FirstPass {
+    fn new(syntax: Syntax, settings: &Settings) -> Result<FirstPass, ImportError> {
         let mut candidates = Vec::new();
         for row in MODELS.iter() {
             // Variants of a model take part only if the user names them.
-            let is_wanted = settings.model.as_ref().map_or(row.is_guessed, |name| row.is_called(name));
+            let is_wanted = settings.model.as_ref().map_or(row.is_auto_detected, |name| row.is_called(name));
             if is_wanted {
                 candidates.push(Candidate { row, model: (row.start)(), fitting: 0, has_changes: false, misfit: None });
             }
@@ -127,7 +125,7 @@ impl Survey {
         // In old logs, a client may go on without a completion.
         let mut pairing = Pairing::default();
         pairing.may_abandon = syntax == Syntax::Lines;
-        Ok(Survey {
+        Ok(FirstPass {
             syntax,
             candidates,
             pairing,
@@ -138,7 +136,7 @@ impl Survey {
             ops: 0,
             first_time: None,
             key: None,
-            other_key: None,
+            second_key_line: None,
             is_list: false,
             facts: LogFacts::default(),
         })
@@ -147,8 +145,8 @@ impl Survey {
     fn record_op(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
         self.first_time = self.first_time.or(op.time);
         if op.is_of_nemesis() {
-            self.nemesis.survey(op);
-        } else if let Paired::Ends(request) = self.pairing.take(op, self.ops)? {
+            self.nemesis.scan(op);
+        } else if let Paired::Ends(request) = self.pairing.pair(op, self.ops)? {
             self.record_request(&request);
         }
         self.ops += 1;
@@ -156,14 +154,14 @@ impl Survey {
     }
 
     fn record_request(&mut self, request: &Request) {
-        if request.client < NAMED {
+        if request.client < FIRST_NAMED_CLIENT {
             self.highest_client = self.highest_client.max(request.client);
         }
         if !self.functions.contains_key(&request.f) && self.functions.len() < FUNCTIONS_MAX {
             self.functions.insert(request.f.clone(), excerpt(request.argument()));
         }
         if !request.key.is_null() && *self.key.get_or_insert_with(|| request.key.clone()) != request.key {
-            self.other_key.get_or_insert(request.line);
+            self.second_key_line.get_or_insert(request.line);
         }
         if request.outcome != Kind::Fail {
             self.requests += 1;
@@ -174,7 +172,7 @@ impl Survey {
             return;
         }
         for candidate in self.candidates.iter_mut().filter(|candidate| candidate.row.has(&request.f)) {
-            if candidate.model.survey(request) {
+            if candidate.model.scan(request) {
                 candidate.fitting += 1;
                 candidate.has_changes |= request.f != "read";
             } else if request.outcome != Kind::Fail && request.f != "init" {
@@ -195,7 +193,7 @@ impl Survey {
         // Most models have reads, so reads alone identify one only if there are no other requests.
         let is_weak_guess = settings.model.is_none() && !best.has_changes && best.fitting < self.requests;
         if !self.functions.is_empty() && (best.fitting == 0 || is_weak_guess) {
-            return Err(self.misfit(settings));
+            return Err(self.no_model_error(settings));
         }
         self.check_shapes(&best)?;
 
@@ -207,14 +205,14 @@ impl Survey {
             is_unfinished: self.facts.is_log && test.is_maelstrom && !self.facts.is_finished,
             test,
             // Logs and tables omit `:final?`, Maelstrom's mark on the final reads.
-            has_marks: self.syntax != Syntax::Lines,
+            can_mark_final: self.syntax != Syntax::Lines,
             has_invocations: self.pairing.has_invocations,
             is_knossos: self.syntax == Syntax::Forms(Dialect::Edn) && self.is_list && self.first_time.is_none(),
             is_porcupine: self.facts.is_porcupine,
         };
 
         let mut setup = Setup::of(best.row, &context);
-        best.model.settle(&context, &mut setup)?;
+        best.model.configure(&context, &mut setup)?;
         if settings.initial.is_some() && !best.row.has_initial {
             return Err(ImportError::of_settings(format!("the model `{}` has no initial value to set", setup.model)));
         }
@@ -229,14 +227,14 @@ impl Survey {
             return Err(ImportError::at(*line, what));
         }
         if row.is_one_object
-            && let Some(line) = self.other_key
+            && let Some(line) = self.second_key_line
         {
             return Err(ImportError::at(line, format!("this is a second `key`, but the model `{name}` has none")));
         }
         Ok(())
     }
 
-    /// The syntax, in words.
+    /// Describes the file's syntax, for the title of the verdict.
     pub fn source(&self) -> &'static str {
         match self.syntax {
             Syntax::Forms(Dialect::Edn) => "Jepsen's ops in EDN",
@@ -247,7 +245,7 @@ impl Survey {
     }
 
     /// The error for a history that no candidate fits.
-    fn misfit(&self, settings: &Settings) -> ImportError {
+    fn no_model_error(&self, settings: &Settings) -> ImportError {
         let shapes = self.functions.iter().map(|(f, value)| format!("`{} {value}`", shortened(f)));
         let shapes = listed(shapes.collect());
         ImportError::of_file(match &settings.model {

@@ -1,4 +1,5 @@
-//! Delivery logs in crash mode `recover`: reports of positions, and snapshots that cover many positions.
+//! Handles the delivery logs of crash-recovery nodes: deliveries with positions, and snapshots that cover many
+//! positions.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +12,10 @@ use crate::op::{Message, Node};
 use crate::property::{LogError, ReportContent};
 
 impl Judge {
-    /// A node reports a delivery at a position. Returns whether this is a new delivery, which must be judged.
-    pub(super) fn positioned(&mut self, node: Node, message: Message, position: Option<u64>) -> bool {
+    /// Records a delivery at a position. Returns whether this is a new delivery, which must be judged.
+    pub(super) fn record_position(&mut self, node: Node, message: Message, position: Option<u64>) -> bool {
         let Some(position) = position.filter(|_| self.ledger.crashes == Crashes::Recover) else { return true };
-        let displaced = match self.ledger.nodes.get_mut(node).log.report(position, message) {
+        let error = match self.ledger.nodes.get_mut(node).log.report(position, message) {
             PositionFit::Next => None,
             PositionFit::Again => {
                 self.report(node, ReportContent::Repeated);
@@ -27,93 +28,95 @@ impl Judge {
             PositionFit::Other(before) => Some(LogError::Other { position, before, after: message }),
             PositionFit::Skipped(expected) => Some(LogError::Skipped { expected, position, message }),
         };
-        let news = !matches!(displaced, Some(LogError::Other { .. }));
-        if let Some(displaced) = displaced {
-            self.report(node, ReportContent::LogError(displaced));
+        let is_new = !matches!(error, Some(LogError::Other { .. }));
+        if let Some(error) = error {
+            self.report(node, ReportContent::LogError(error));
         }
-        news
+        is_new
     }
 
-    /// A node reports a snapshot that covers its deliveries up to `through`. It counts as having the messages that other nodes
-    /// report there.
+    /// Records a snapshot that covers a node's deliveries up to `through`. The node counts as having the messages that
+    /// other nodes report at those positions.
     pub(super) fn installed(&mut self, node: Node, through: u64, hash: Option<u64>) {
         let from = self.ledger.nodes.get(node).log.next();
-        let snapshot = Snapshot { from, through, hash, at: self.last, known: 1 };
+        let snapshot = Snapshot { from, through, hash, at: self.last, first_unchecked: 1 };
         self.ledger.nodes.get_mut(node).log.install(through);
-        self.awaited = self.awaited.max(through);
+        self.highest_snapshot_position = self.highest_snapshot_position.max(through);
         self.wait(node, WaitingLine::Snapshot(Box::new(snapshot)));
     }
 
     /// Queues a line if earlier lines of the same node are waiting; otherwise handles it now.
-    fn wait(&mut self, node: Node, held: WaitingLine) {
-        let is_first = !self.held.holds(node);
-        self.held.push(node, held);
+    fn wait(&mut self, node: Node, line: WaitingLine) {
+        let is_first = !self.hold_back.holds(node);
+        self.hold_back.push(node, line);
         if is_first {
-            self.go_on(node);
+            self.release_node(node);
         }
     }
 
     /// Releases nodes that waited for the messages in their snapshots, as far as these are known by now.
     pub(super) fn release_snapshots(&mut self) {
-        for node in self.held.nodes() {
-            if matches!(self.held.first(node), Some(WaitingLine::Snapshot(_))) {
-                self.go_on(node);
+        for node in self.hold_back.nodes() {
+            if matches!(self.hold_back.first(node), Some(WaitingLine::Snapshot(_))) {
+                self.release_node(node);
             }
         }
     }
 
     /// Releases as many lines of a node as possible, then the lines that waited for its broadcasts.
-    pub(super) fn go_on(&mut self, node: Node) {
+    pub(super) fn release_node(&mut self, node: Node) {
         let mut released = Vec::new();
         self.release_from(node, &mut released);
         released.into_iter().for_each(|message| self.release(message));
     }
 
     /// Whether all messages of the snapshot that a node waits for are known.
-    pub(super) fn is_known(&mut self, node: Node) -> bool {
-        let Some(WaitingLine::Snapshot(snapshot)) = self.held.first(node) else { return true };
+    pub(super) fn is_snapshot_known(&mut self, node: Node) -> bool {
+        let Some(WaitingLine::Snapshot(snapshot)) = self.hold_back.first(node) else { return true };
         let unknown = self.first_unknown(&snapshot);
-        if let (Some(known), Some(WaitingLine::Snapshot(snapshot))) = (unknown, self.held.first_mut(node)) {
-            snapshot.known = known;
+        if let (Some(first_unchecked), Some(WaitingLine::Snapshot(snapshot))) =
+            (unknown, self.hold_back.first_mut(node))
+        {
+            snapshot.first_unchecked = first_unchecked;
         }
         unknown.is_none()
     }
 
     /// Replaces a snapshot by the deliveries that it covers, as far as they are known.
-    pub(super) fn open(&mut self, node: Node, snapshot: Snapshot) {
+    pub(super) fn expand_snapshot(&mut self, node: Node, snapshot: Snapshot) {
         let positions = snapshot.from..=snapshot.through;
         let messages: Vec<Message> = match self.first_unknown(&snapshot) {
             None => {
                 self.compare_hash(node, &snapshot);
-                positions.filter_map(|position| self.known(position)).collect()
+                positions.filter_map(|position| self.message_at(position)).collect()
             }
             Some(_) => {
                 // From here on it is unknown which messages the node lacks.
                 self.ledger.nodes.leave(node);
                 self.ledger.unreported = self.ledger.unreported.or(Some(node));
                 let logs = self.ledger.nodes.iter().map(|(_, state)| &state.log);
-                let known: BTreeMap<u64, Message> = logs.flat_map(|log| log.among(positions.clone())).collect();
-                known.into_values().collect()
+                let by_position: BTreeMap<u64, Message> = logs.flat_map(|log| log.among(positions.clone())).collect();
+                by_position.into_values().collect()
             }
         };
         let deliveries = messages.into_iter().map(|message| WaitingLine::Delivery(message, snapshot.at));
-        self.held.put_first(node, deliveries.collect());
+        self.hold_back.put_first(node, deliveries.collect());
     }
 
     /// Compares the hash of a snapshot with its messages, all of which are known.
     fn compare_hash(&mut self, node: Node, snapshot: &Snapshot) {
-        let known = || hash((1..=snapshot.through).filter_map(|position| self.known(position)));
-        if snapshot.hash.is_some_and(|said| said != known()) {
-            let displaced = LogError::Snapshot { through: snapshot.through };
-            self.report_at(node, snapshot.at, ReportContent::LogError(displaced));
+        let actual = || hash((1..=snapshot.through).filter_map(|position| self.message_at(position)));
+        if snapshot.hash.is_some_and(|reported| reported != actual()) {
+            let error = LogError::Snapshot { through: snapshot.through };
+            self.report_at(node, snapshot.at, ReportContent::LogError(error));
         }
     }
 
-    /// A node reports a delivery that a snapshot of an earlier life covers.
-    pub(super) fn uncover(&mut self, node: Node, Covered { position, message, at }: Covered) {
+    /// Checks a delivery at a position that a snapshot of an earlier incarnation covers.
+    pub(super) fn check_covered(&mut self, node: Node, Covered { position, message, at }: Covered) {
         let of_other = |(other, state): (Node, &NodeState)| state.log.at(position).filter(|_| other != node);
-        let there = self.ledger.nodes.iter().find_map(of_other);
-        let what = match there.filter(|before| *before != message) {
+        let other_message = self.ledger.nodes.iter().find_map(of_other);
+        let what = match other_message.filter(|before| *before != message) {
             Some(before) => ReportContent::LogError(LogError::Other { position, before, after: message }),
             None => ReportContent::Repeated,
         };
@@ -122,21 +125,21 @@ impl Judge {
         if id.is_some_and(|id| self.ledger.nodes.has(node, id)) {
             return;
         }
-        match there {
-            // The snapshot was opened without this message, because no other node had reported it.
-            None => self.held.put_first(node, vec![WaitingLine::Delivery(message, at)]),
-            // It was opened with the different message that another node had reported there.
+        match other_message {
+            // The snapshot was expanded without this message, because no other node had reported it.
+            None => self.hold_back.put_first(node, vec![WaitingLine::Delivery(message, at)]),
+            // It was expanded with the different message that another node had reported there.
             Some(_) => self.ledger.nodes.get_mut(node).log.note_conflict(message),
         }
     }
 
     /// The first position of a snapshot that no node has reported a message for.
     fn first_unknown(&self, snapshot: &Snapshot) -> Option<u64> {
-        (snapshot.known..=snapshot.through).find(|position| self.known(*position).is_none())
+        (snapshot.first_unchecked..=snapshot.through).find(|position| self.message_at(*position).is_none())
     }
 
     /// The message that some node has reported at a position.
-    fn known(&self, position: u64) -> Option<Message> {
+    fn message_at(&self, position: u64) -> Option<Message> {
         self.ledger.nodes.iter().find_map(|(_, state)| state.log.at(position))
     }
 }

@@ -1,28 +1,29 @@
-//! Requests that a program of the user's own judges. The judge counts them like all others, and weighs the program's answer.
+//! Handles the requests that a user's custom checker judges. The judge counts them like all others, and turns the
+//! program's answer into a finding.
 
 use std::collections::BTreeSet;
 
 use super::Judge;
-use super::requests::{Sent, node_of};
+use super::requests::{RequestInfo, node_of};
 use crate::op::{Kind, Names, Op, Other};
-use crate::own::{Answer, Found, OwnChecker, Violation};
+use crate::own::{Answer, OwnChecker, ProgramVerdict, Violation};
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
 
-/// The most ops that a witness shows.
+/// A witness shows at most this many ops.
 const SHOWN: usize = 40;
 
-/// A program, and what the judge knows about its property.
-pub(super) struct Own {
+/// A user's checker program, and what the judge knows about its property.
+pub(super) struct CustomChecker {
     pub(super) checker: OwnChecker,
     /// The types of final requests that have not succeeded since the heal.
     unanswered: BTreeSet<String>,
     answer: Answer,
 }
 
-impl Own {
+impl CustomChecker {
     pub(super) fn new(checker: OwnChecker) -> Self {
         let answer = Answer::unknown("its checker is a program, which was not started");
         Self { unanswered: checker.finals.iter().cloned().collect(), checker, answer }
@@ -30,7 +31,7 @@ impl Own {
 
     /// The shape of the program's violation, which a [`Proof`] can't hold.
     pub(super) fn shape(&self) -> Option<String> {
-        let Found::Invalid(violation) = &self.answer.0 else { return None };
+        let ProgramVerdict::Invalid(violation) = &self.answer.0 else { return None };
         Some(violation.shape.clone())
     }
 
@@ -41,46 +42,46 @@ impl Own {
             end.requests.ok > 0 && self.unanswered.is_empty() && end.ledger.service.unanswered_final.is_none();
         let (checked, unknown) = match self.answer.0 {
             // What was lost often shows only in the final requests.
-            Found::Valid(checked) => {
+            ProgramVerdict::Valid(checked) => {
                 let of_type =
                     self.unanswered.first().map(|f| format!("no final `{f}` request succeeded after the heal"));
                 let single = end.ledger.service.unanswered_final.as_ref();
                 (checked, of_type.or(single.map(|request| format!("no node answered the final request {request}"))))
             }
-            Found::Invalid(violation) => {
+            ProgramVerdict::Invalid(violation) => {
                 let checked = violation.checked.map(|checked| checked.max(1));
                 tally.add(None, Rank::First, 0, || proof(violation));
                 (checked, None)
             }
             // A checker may rely on replies that an outage has prevented.
-            Found::Failed(reason) if has_replies => {
+            ProgramVerdict::Failed(reason) if has_replies => {
                 return Finding::of_safety(tally, 0).or_unknown(Some(Unknown::checker_error(reason)));
             }
-            Found::Unknown(reason) | Found::Failed(reason) => (Some(0), Some(reason)),
+            ProgramVerdict::Unknown(reason) | ProgramVerdict::Failed(reason) => (Some(0), Some(reason)),
         };
         Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)).or_unknown(unknown)
     }
 }
 
 impl Judge {
-    /// The program of the history, if its verdict counts and there is a request to judge.
-    pub(crate) fn own_checker(&self) -> Option<&OwnChecker> {
-        let checker = &self.own.as_ref()?.checker;
+    /// The history's custom checker, if its property is promised and there is a request to judge.
+    pub(crate) fn custom_checker_to_ask(&self) -> Option<&OwnChecker> {
+        let checker = &self.custom_checker.as_ref()?.checker;
         (self.promises.contains_key(&checker.property) && self.counts.invoked > 0).then_some(checker)
     }
 
-    /// The program has answered.
+    /// Stores the custom checker's answer.
     pub(crate) fn answered(&mut self, answer: Answer) {
-        self.own.as_mut().expect("only the history's own checker answers").answer = answer;
+        self.custom_checker.as_mut().expect("only the history's own checker answers").answer = answer;
     }
 
-    /// Takes a client's op, if the history has its own checker. Returns whether it has.
-    pub(super) fn own_request(&mut self, op: &Op, client: u32, Other { f, value }: &Other, names: &Names) -> bool {
-        let Some(own) = &self.own else { return false };
-        let sent = Sent { client, node: node_of(value, names), f, only_reads: own.checker.reads.contains(f) };
-        let request = self.track(op, sent);
-        if let (Some(own), Kind::Ok, true) = (&mut self.own, op.kind, request.is_after_heal) {
-            own.unanswered.remove(f);
+    /// Records a client's op, if the history has a custom checker. Returns whether it has one.
+    pub(super) fn custom_request(&mut self, op: &Op, client: u32, Other { f, value }: &Other, names: &Names) -> bool {
+        let Some(custom) = &self.custom_checker else { return false };
+        let info = RequestInfo { client, node: node_of(value, names), f, only_reads: custom.checker.reads.contains(f) };
+        let request = self.track(op, info);
+        if let (Some(custom), Kind::Ok, true) = (&mut self.custom_checker, op.kind, request.is_after_heal) {
+            custom.unanswered.remove(f);
         }
         true
     }

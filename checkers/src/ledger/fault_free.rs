@@ -1,10 +1,9 @@
-//! Selects the broadcast messages that spread while no fault could have lost them. A message is *named* when the
-//! history first mentions it, and messages are indexed in that order.
+//! Selects the broadcast messages that spread while no fault could have lost them.
 //!
-//! Statistics about how messages spread hold only for messages that met no crash and no link fault. Choosing them by
-//! how they fared would skew the statistics, so we choose by time alone: a message counts if no such fault was in force
-//! when the file first named it, nor within [`HORIZON_NS`] after that. A paused node loses nothing, but its messages
-//! may wait longer than the horizon, so a pause counts as part of the fault that follows it.
+//! Statistics about how messages spread hold only for messages that no crash and no link fault affected. Choosing them
+//! by how they fared would skew the statistics, so we choose by time alone: a message counts if no such fault was in
+//! force when the history first mentioned it, nor within [`HORIZON_NS`] after that. A paused node loses nothing, but
+//! its messages may wait longer than the horizon, so a pause counts as part of the fault that follows it.
 //!
 //! The times of messages are approximate: we keep at most [`MARKS_MAX`] time marks. A message between two marks counts
 //! only if the whole interval between them is undisturbed.
@@ -13,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The longest time that an undisturbed message is assumed to travel, ns.
 pub const HORIZON_NS: u64 = 1_000_000_000;
-/// The first distance of two marks, ns.
+/// The initial distance between two marks, ns.
 const STEP_NS: u64 = 50_000_000;
 /// How many marks to keep. At this number, every second one is dropped.
 const MARKS_MAX: usize = 4_096;
@@ -29,23 +28,23 @@ pub enum Harm {
     Delays,
 }
 
-/// Faults that disturbed the spread of messages, and when messages were first named.
-pub struct Calm {
-    marks: Vec<Mark>,
+/// The periods of the faults that disturbed messages, and when messages were first mentioned.
+pub struct FaultFreePeriods {
+    marks: Vec<TimeMark>,
     /// The least distance between two new marks.
     step_ns: u64,
     /// The next mark is due at this time.
     due_ns: u64,
     disturbances: Vec<Disturbance>,
-    /// The place among `disturbances` of each fault in force, by its id.
+    /// The position in `disturbances` of each fault in force, by its id.
     open: BTreeMap<u64, usize>,
 }
 
-/// A time, and how many messages had been named before it.
+/// A time, and how many messages the history had mentioned before it.
 #[derive(Clone, Copy)]
-struct Mark {
+struct TimeMark {
     time_ns: u64,
-    named: usize,
+    messages: usize,
 }
 
 /// The period of one fault or crash.
@@ -53,14 +52,14 @@ struct Mark {
 struct Disturbance {
     harm: Harm,
     from_ns: u64,
-    /// `u64::MAX` while it lasts.
+    /// `u64::MAX` while the fault lasts.
     to_ns: u64,
 }
 
-impl Default for Calm {
+impl Default for FaultFreePeriods {
     fn default() -> Self {
-        Calm {
-            marks: vec![Mark { time_ns: 0, named: 0 }],
+        FaultFreePeriods {
+            marks: vec![TimeMark { time_ns: 0, messages: 0 }],
             step_ns: STEP_NS,
             due_ns: STEP_NS,
             disturbances: Vec::new(),
@@ -69,16 +68,17 @@ impl Default for Calm {
     }
 }
 
-impl Calm {
-    /// Records the time of each history line in turn; `named` is how many messages the earlier lines have named.
+impl FaultFreePeriods {
+    /// Records the time of each history line in turn, with the number of messages that the earlier lines have
+    /// mentioned.
     #[inline]
-    pub fn tick(&mut self, time_ns: u64, named: usize) {
+    pub fn tick(&mut self, time_ns: u64, messages: usize) {
         if time_ns >= self.due_ns {
-            self.mark(time_ns, named);
+            self.mark(time_ns, messages);
         }
     }
 
-    /// A disturbance begins: a fault with this id, or one that is never lifted.
+    /// Records the beginning of a fault. Without an id, it never ends.
     pub fn begins(&mut self, id: Option<u64>, harm: Harm, time_ns: u64) {
         if let Some(id) = id
             && self.open.len() < OPEN_MAX
@@ -88,7 +88,7 @@ impl Calm {
         self.disturbances.push(Disturbance { harm, from_ns: time_ns, to_ns: u64::MAX });
     }
 
-    /// A fault is lifted.
+    /// Records the end of a fault.
     pub fn ends(&mut self, id: u64, time_ns: u64) {
         if let Some(at) = self.open.remove(&id) {
             self.disturbances[at].to_ns = time_ns;
@@ -109,24 +109,24 @@ impl Calm {
     }
 
     /// The messages that count, as ranges of their indexes. Called at the end, with the number of all messages.
-    pub fn stretches(&self, named: usize) -> Vec<std::ops::Range<usize>> {
+    pub fn undisturbed_messages(&self, messages: usize) -> Vec<std::ops::Range<usize>> {
         let excluded = self.excluded_periods();
-        let ends = self.marks.iter().skip(1).copied().chain([Mark { time_ns: u64::MAX, named }]);
+        let ends = self.marks.iter().skip(1).copied().chain([TimeMark { time_ns: u64::MAX, messages }]);
 
-        let mut stretches = Vec::new();
+        let mut undisturbed_messages = Vec::new();
         for (start, end) in self.marks.iter().zip(ends) {
             let is_disturbed =
                 excluded.iter().any(|&(from_ns, to_ns)| start.time_ns <= to_ns && end.time_ns >= from_ns);
             if !is_disturbed {
-                stretches.push(start.named..end.named.min(named));
+                undisturbed_messages.push(start.messages..end.messages.min(messages));
             }
         }
-        stretches
+        undisturbed_messages
     }
 
     #[cold]
-    fn mark(&mut self, time_ns: u64, named: usize) {
-        self.marks.push(Mark { time_ns, named });
+    fn mark(&mut self, time_ns: u64, messages: usize) {
+        self.marks.push(TimeMark { time_ns, messages });
 
         // Halve the resolution, to bound the memory.
         if self.marks.len() == MARKS_MAX {
@@ -146,32 +146,37 @@ impl Calm {
         let mut disturbances = self.disturbances.clone();
         disturbances.sort_by_key(|disturbance| disturbance.from_ns);
 
-        let mut zones: Vec<Zone> = Vec::new();
+        let mut clusters: Vec<FaultCluster> = Vec::new();
         for disturbance in disturbances {
-            match zones.last_mut() {
-                Some(zone) if disturbance.from_ns <= zone.to_ns.saturating_add(HORIZON_NS) => zone.extend(disturbance),
-                _ => zones.push(Zone::new(disturbance)),
+            match clusters.last_mut() {
+                Some(cluster) if disturbance.from_ns <= cluster.to_ns.saturating_add(HORIZON_NS) => {
+                    cluster.extend(disturbance)
+                }
+                _ => clusters.push(FaultCluster::new(disturbance)),
             }
         }
 
-        // A message named up to one horizon earlier may still be travelling. A zone of mere delays excludes nothing.
-        zones.iter().filter_map(|zone| Some((zone.from_ns.saturating_sub(HORIZON_NS), zone.lost_to_ns?))).collect()
+        // A message from up to one horizon earlier may still be travelling. A zone of mere delays excludes nothing.
+        clusters
+            .iter()
+            .filter_map(|cluster| Some((cluster.from_ns.saturating_sub(HORIZON_NS), cluster.lost_to_ns?)))
+            .collect()
     }
 }
 
 /// Faults that follow each other closely.
-struct Zone {
+struct FaultCluster {
     from_ns: u64,
     to_ns: u64,
-    /// The end of the last one that can lose messages.
+    /// The end of the last fault that can lose messages.
     lost_to_ns: Option<u64>,
 }
 
-impl Zone {
-    fn new(disturbance: Disturbance) -> Zone {
-        let mut zone = Zone { from_ns: disturbance.from_ns, to_ns: disturbance.to_ns, lost_to_ns: None };
-        zone.extend(disturbance);
-        zone
+impl FaultCluster {
+    fn new(disturbance: Disturbance) -> FaultCluster {
+        let mut cluster = FaultCluster { from_ns: disturbance.from_ns, to_ns: disturbance.to_ns, lost_to_ns: None };
+        cluster.extend(disturbance);
+        cluster
     }
 
     fn extend(&mut self, disturbance: Disturbance) {
@@ -184,21 +189,21 @@ impl Zone {
 
 #[cfg(test)]
 mod tests {
-    use super::{Calm, HORIZON_NS, Harm, MARKS_MAX};
+    use super::{FaultFreePeriods, HORIZON_NS, Harm, MARKS_MAX};
 
     const SECOND: u64 = 1_000_000_000;
 
     /// The messages that count, with one message every tenth of a second for `seconds`.
-    fn counting(seconds: u64, disturb: impl Fn(&mut Calm)) -> Vec<u64> {
-        let mut calm = Calm::default();
-        let named = seconds * 10;
-        (0..named).for_each(|place| calm.tick(place * SECOND / 10, place as usize));
-        disturb(&mut calm);
-        calm.stretches(named as usize).into_iter().flatten().map(|place| place as u64).collect()
+    fn counting(seconds: u64, disturb: impl Fn(&mut FaultFreePeriods)) -> Vec<u64> {
+        let mut periods = FaultFreePeriods::default();
+        let messages = seconds * 10;
+        (0..messages).for_each(|nth| periods.tick(nth * SECOND / 10, nth as usize));
+        disturb(&mut periods);
+        periods.undisturbed_messages(messages as usize).into_iter().flatten().map(|nth| nth as u64).collect()
     }
 
     fn without(seconds: u64, gone: std::ops::Range<u64>) -> Vec<u64> {
-        (0..seconds * 10).filter(|place| !gone.contains(place)).collect()
+        (0..seconds * 10).filter(|nth| !gone.contains(nth)).collect()
     }
 
     #[test]
@@ -207,10 +212,10 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_takes_what_is_named_from_a_second_before_it_until_it_is_lifted() {
-        let cut = |calm: &mut Calm| {
-            calm.begins(Some(1), Harm::Loses, 3 * SECOND);
-            calm.ends(1, 4 * SECOND);
+    fn a_fault_excludes_messages_from_a_second_before_it_until_it_is_healed() {
+        let cut = |periods: &mut FaultFreePeriods| {
+            periods.begins(Some(1), Harm::Loses, 3 * SECOND);
+            periods.ends(1, 4 * SECOND);
         };
         // The message at the edge of a mark is excluded too.
         assert_eq!(counting(6, cut), without(6, 19..41));
@@ -218,42 +223,42 @@ mod tests {
 
     #[test]
     fn a_crash_takes_all_that_comes_after() {
-        assert_eq!(counting(6, |calm| calm.begins(None, Harm::Loses, 3 * SECOND)), without(6, 19..60));
+        assert_eq!(counting(6, |periods| periods.begins(None, Harm::Loses, 3 * SECOND)), without(6, 19..60));
     }
 
     #[test]
     fn a_pause_takes_nothing_unless_a_fault_that_loses_follows_it() {
-        let paused = |calm: &mut Calm| {
-            calm.begins(Some(1), Harm::Delays, 3 * SECOND);
-            calm.ends(1, 4 * SECOND);
+        let paused = |periods: &mut FaultFreePeriods| {
+            periods.begins(Some(1), Harm::Delays, 3 * SECOND);
+            periods.ends(1, 4 * SECOND);
         };
         assert_eq!(counting(8, paused), without(8, 0..0));
-        let killed = |calm: &mut Calm| {
-            paused(calm);
-            calm.begins(None, Harm::Loses, 5 * SECOND);
+        let killed = |periods: &mut FaultFreePeriods| {
+            paused(periods);
+            periods.begins(None, Harm::Loses, 5 * SECOND);
         };
         assert_eq!(counting(8, killed), without(8, 19..80));
-        let later = |calm: &mut Calm| {
-            paused(calm);
-            calm.begins(None, Harm::Loses, 5 * SECOND + 1);
+        let later = |periods: &mut FaultFreePeriods| {
+            paused(periods);
+            periods.begins(None, Harm::Loses, 5 * SECOND + 1);
         };
         assert_eq!(counting(8, later), without(8, 40..80));
     }
 
     #[test]
     fn a_fault_that_failed_takes_nothing() {
-        let failed = |calm: &mut Calm| {
-            calm.begins(Some(1), Harm::Loses, 3 * SECOND);
-            calm.cancelled(1);
+        let failed = |periods: &mut FaultFreePeriods| {
+            periods.begins(Some(1), Harm::Loses, 3 * SECOND);
+            periods.cancelled(1);
         };
         assert_eq!(counting(6, failed), without(6, 0..0));
     }
 
     #[test]
     fn a_long_history_keeps_few_marks_and_every_message_has_its_place() {
-        let mut calm = Calm::default();
-        (0..100_000).for_each(|place| calm.tick(place * HORIZON_NS, place as usize));
-        assert!(calm.marks.len() < MARKS_MAX);
-        assert_eq!(calm.stretches(100_000).into_iter().flatten().count(), 100_000);
+        let mut periods = FaultFreePeriods::default();
+        (0..100_000).for_each(|nth| periods.tick(nth * HORIZON_NS, nth as usize));
+        assert!(periods.marks.len() < MARKS_MAX);
+        assert_eq!(periods.undisturbed_messages(100_000).into_iter().flatten().count(), 100_000);
     }
 }

@@ -1,0 +1,91 @@
+//! Passes each event of a history to the checkers that want it.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::ledger::Ledger;
+use crate::ledger::messages::Id;
+use crate::op::Node;
+use crate::property::{Delivery, Invention, NodeReport, Property, RecordedRequest};
+
+/// The checkers of one judge. Each list of positions in `all` has those that want one kind of event.
+pub(super) struct CheckerSet {
+    all: Vec<Box<dyn Property>>,
+    for_deliveries: Vec<usize>,
+    for_broadcasts: Vec<usize>,
+    /// For deliveries of messages that nobody broadcast.
+    for_spurious: Vec<usize>,
+    /// By the `f` of a client's request.
+    for_requests: BTreeMap<&'static str, Vec<usize>>,
+}
+
+impl CheckerSet {
+    pub fn new(all: Vec<Box<dyn Property>>) -> Self {
+        let for_deliveries = (0..all.len()).filter(|at| all[*at].wants_deliveries()).collect();
+        let for_broadcasts = (0..all.len()).filter(|at| all[*at].wants_broadcasts()).collect();
+        let for_spurious = (0..all.len()).filter(|at| all[*at].wants_inventions()).collect();
+
+        let mut for_requests: BTreeMap<&'static str, Vec<usize>> = BTreeMap::new();
+        for (at, checker) in all.iter().enumerate() {
+            for f in checker.wants() {
+                for_requests.entry(f).or_default().push(at);
+            }
+        }
+        Self { all, for_deliveries, for_broadcasts, for_spurious, for_requests }
+    }
+
+    /// Removes the checkers to finish them, in their original order. No event may follow.
+    pub fn take_all(&mut self) -> Vec<Box<dyn Property>> {
+        std::mem::take(&mut self.all)
+    }
+
+    /// Whether any checker wants the requests with this `f`.
+    pub fn wants_request(&self, f: &str) -> bool {
+        self.for_requests.contains_key(f)
+    }
+
+    /// Whether a checker knows that this invocation of a wanted request changes nothing.
+    pub fn only_reads(&self, f: &str, value: &Value) -> bool {
+        self.for_requests[f].iter().any(|at| self.all[*at].only_reads(f, value))
+    }
+
+    /// Passes on the invocation or the completion of a wanted request.
+    pub fn requested(&mut self, ledger: &Ledger, request: &RecordedRequest, f: &str, value: &Value) {
+        for at in &self.for_requests[f] {
+            self.all[*at].requested(ledger, request, f, value);
+        }
+    }
+
+    #[inline]
+    pub fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
+        for at in &self.for_broadcasts {
+            self.all[*at].broadcast(ledger, node, id);
+        }
+    }
+
+    #[inline]
+    pub fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
+        for at in &self.for_deliveries {
+            self.all[*at].delivered(ledger, delivery);
+        }
+    }
+
+    pub fn invented(&mut self, delivery: &Invention) {
+        for at in &self.for_spurious {
+            self.all[*at].invented(delivery);
+        }
+    }
+
+    pub fn restarted(&mut self, node: Node) {
+        for checker in &mut self.all {
+            checker.restarted(node);
+        }
+    }
+
+    pub fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        for checker in &mut self.all {
+            checker.reported(ledger, report);
+        }
+    }
+}

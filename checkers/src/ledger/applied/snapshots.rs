@@ -1,0 +1,51 @@
+//! Determines which indexes of a replicated log a node got without applying each entry, and whether anybody reported
+//! them.
+
+use super::batches::Batches;
+use super::{Step, StepKind};
+use crate::ledger::Ledger;
+use crate::op::Node;
+
+/// The indexes through which a node has got its state without applying each entry.
+pub fn covers(reports: &[Step]) -> impl Iterator<Item = u64> {
+    let incarnations = reports.split(|step| step.kind == StepKind::Start);
+    let firsts = incarnations.filter_map(|incarnation| incarnation.iter().find(|step| step.kind != StepKind::State));
+    let snapshots = reports.iter().filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index);
+    firsts.filter_map(|first| first.index.checked_sub(1)).chain(snapshots)
+}
+
+/// A node whose state covers an index that nobody has reported or passed over. That is a no-op, or an entry whose line
+/// was lost.
+pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
+    let may_lack_lines = ledger
+        .nodes
+        .iter()
+        .any(|(node, state)| state.crashes + state.unprovoked_exits > 0 || ledger.logs.get(node).is_some());
+    if !may_lack_lines && ledger.logs.gaps.is_empty() {
+        return None;
+    }
+
+    let mut known: Vec<(u64, u64)> = batches.all.iter().map(|batch| (batch.index, batch.index)).collect();
+    known.dedup();
+    known.extend(batches.jumps.iter().map(|jump| (jump.from.index + 1, jump.to.index)));
+    for (node, reports) in &ledger.applied.nodes {
+        if let Some(first) = reports.first()
+            && first.kind != StepKind::Snapshot
+            && !ledger.logs.is_cut_before(*node, first.at.index)
+            && ledger.logs.gaps.stretch(*node, first.at.index) == 0
+        {
+            known.push((0, first.index));
+        }
+    }
+
+    known.sort_unstable();
+    let mut first_unknown = 1;
+    for (first, last) in known {
+        if first <= first_unknown {
+            first_unknown = first_unknown.max(last.saturating_add(1));
+        }
+    }
+
+    let mut nodes = ledger.applied.nodes.iter();
+    nodes.find(|(_, reports)| covers(reports).any(|through| through >= first_unknown)).map(|(node, _)| *node)
+}

@@ -1,0 +1,94 @@
+//! Counts the operations that never returned. Each may take effect at any time after its call, or never. Those with the
+//! same effect are interchangeable, so only their number matters.
+
+use super::configuration::UsedUnanswered;
+use super::operation::Action;
+use super::states::{States, UNOBSERVED};
+
+/// The operations that never returned, grouped by effect.
+#[derive(Clone, Default)]
+pub struct UnansweredOperations {
+    effects: Vec<Effect>,
+}
+
+#[derive(Clone)]
+struct Effect {
+    action: Action,
+    count: usize,
+}
+
+impl UnansweredOperations {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.effects.iter().all(|effect| effect.count == 0)
+    }
+
+    /// How many different effects there are.
+    pub fn len(&self) -> usize {
+        self.effects.len()
+    }
+
+    /// The action of an effect.
+    pub fn action(&self, effect: u32) -> Action {
+        self.effects[effect as usize].action
+    }
+
+    /// Whether an operation with this effect is left.
+    pub fn is_left(&self, effect: u32, used: &UsedUnanswered) -> bool {
+        self.effects[effect as usize].count > used.count(effect)
+    }
+
+    /// Whether an operation that leads to this state is left.
+    pub fn makes(&self, state: u32, used: &UsedUnanswered) -> bool {
+        (0..self.effects.len() as u32)
+            .any(|effect| self.action(effect).makes() == Some(state) && self.is_left(effect, used))
+    }
+
+    /// Adds an operation that will never return.
+    pub fn add(&mut self, action: Action) {
+        match self.effects.iter_mut().find(|effect| effect.action == action) {
+            Some(effect) => effect.count += 1,
+            None => self.effects.push(Effect { action, count: 1 }),
+        }
+    }
+
+    /// Merges writes of values that no operation will read any more, and drops effects that no longer matter. Returns
+    /// the new numbers of the old effects, if anything changed.
+    pub fn compact(&mut self, states: &impl States, now: u32) -> Option<Vec<Option<u32>>> {
+        let is_unobserved = |value: u32| states.merge_if_unobserved(value, now) == UNOBSERVED;
+        let is_obsolete = |effect: &Effect| match effect.action {
+            Action::Write(value) => value != UNOBSERVED && is_unobserved(value),
+            Action::Cas(from, _) => is_unobserved(from),
+            _ => false,
+        };
+        let is_obsolete = |effect: &Effect| effect.count == 0 || is_obsolete(effect);
+        if !self.effects.iter().any(is_obsolete) {
+            return None;
+        }
+
+        let mut numbers = Vec::with_capacity(self.effects.len());
+        for effect in std::mem::take(&mut self.effects) {
+            let action = match effect.action {
+                action if effect.count == 0 || matches!(action, Action::Cas(..)) && is_obsolete(&effect) => {
+                    numbers.push(None);
+                    continue;
+                }
+                Action::Write(_) if is_obsolete(&effect) => Action::Write(UNOBSERVED),
+                other => other,
+            };
+            let at = self.effects.iter().position(|other| other.action == action);
+            let at = at.unwrap_or_else(|| {
+                self.effects.push(Effect { action, count: 0 });
+                self.effects.len() - 1
+            });
+            self.effects[at].count += effect.count;
+            numbers.push(Some(at as u32));
+        }
+        Some(numbers)
+    }
+
+    /// Removes one operation with this effect, because every configuration has used it.
+    pub fn consume(&mut self, effect: u32) {
+        self.effects[effect as usize].count -= 1;
+    }
+}
