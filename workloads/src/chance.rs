@@ -1,9 +1,10 @@
 //! Random decisions without a random stream: each is a pure function of its inputs.
 //!
-//! Whether a frame is lost must not depend on the number of earlier frames; otherwise every shrinking step would change all
-//! later decisions. So we hash the seed, the fault, the link, the frame key and its occurrence, and compare the hash with a
-//! threshold, all in integers. The function must never change, because the histories of deterministic executors depend on
-//! it. A test pins its values. The mixing step is the finaliser of SplitMix64 (Steele, Lea and Flood 2014).
+//! Whether a frame is lost must not depend on the number of earlier frames; otherwise every shrinking step would change
+//! all later decisions. So we hash the seed, the fault, the link, the frame key and its occurrence, and compare the
+//! hash with a threshold, all in integers. The function must never change, because the histories of deterministic
+//! executors depend on it. A test pins its values. The mixing step is the finaliser of SplitMix64 (Steele, Lea and
+//! Flood 2014).
 
 /// Mixes numbers into one. Each bit of the result depends on every bit of the input.
 pub fn mix(seed: u64, parts: &[u64]) -> u64 {

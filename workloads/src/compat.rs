@@ -1,4 +1,5 @@
-//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Each module exports its own.
+//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Each module exports
+//! its own.
 //!
 //! Enums are re-exported, because `use` can't reach variants through a type alias.
 

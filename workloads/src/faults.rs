@@ -20,78 +20,85 @@ pub use table::FAULTS;
 #[allow(deprecated, reason = "a released name")]
 pub use crate::compat::Fault;
 
-/// One line of the table.
+/// One row of [`FAULTS`].
 #[derive(Debug)]
 pub struct FaultEntry {
-    /// Its name in plans and on the command line.
+    /// The fault's name in plans and on the command line.
     pub name: &'static str,
-    /// Its class: `--nemesis` takes either.
+    /// The fault's class. `--nemesis` takes a name or a class.
     pub class: &'static str,
-    /// What it does.
+    /// What the fault does.
     pub what: &'static str,
-    /// Its parameters in a plan.
+    /// The fault's parameters in a plan.
     pub parameters: &'static str,
-    /// The evidence that it had an effect.
+    /// The evidence that the fault had an effect.
     pub evidence: &'static str,
-    /// Whether a system's model allows it.
+    /// Whether a system's model allows the fault.
     pub within: fn(&Setting) -> bool,
 }
 
 impl FaultEntry {
-    /// Whether it has any of these traits.
+    /// Whether the fault has any of these traits.
     pub(crate) fn has(&self, any: Traits) -> bool {
         traits::of_name(self.name).is_some_and(|row| row.traits.has(any))
     }
 
-    /// Its odds as the main fault of a scene, in a system with so many nodes.
+    /// The fault's odds as the main fault of a scene, in a system with this many nodes.
     pub(crate) fn odds(&self, nodes: usize) -> u32 {
         traits::of_name(self.name).map_or(0, |row| row.odds[usize::from(nodes == 1)])
     }
 
-    /// Whether it ends the lives of nodes.
+    /// Whether the fault crashes nodes.
     pub fn ends_lives(&self) -> bool {
+        self.is_crash()
+    }
+
+    /// Whether the fault crashes nodes. This is the crate's own name for the released method above.
+    pub(crate) fn is_crash(&self) -> bool {
         self.has(CRASHES)
     }
 
-    /// Whether it damages data that was synced.
+    /// Whether the fault damages data that was synced.
     pub(crate) fn damages(&self) -> bool {
         self.has(DAMAGES)
     }
 
-    /// Whether it is a fault of a disk or a clock, which a description has to claim for `all`.
+    /// Whether this is a fault of a disk or a clock. `all` includes those only if the description claims to survive
+    /// them.
     pub fn is_of_machines(&self) -> bool {
         matches!(self.class, "disk" | "io" | "clock")
     }
 
-    /// Whether a system gets it only by its name or by a claim, because it needs machines, repeats `lose-unsynced`, or changes the
-    /// cluster itself.
+    /// Whether a system gets the fault only by its name or by a claim in its description. Such a fault needs machines,
+    /// repeats `lose-unsynced`, or changes the cluster itself.
     pub fn is_opt_in(&self) -> bool {
         self.is_added() || self.needs_machines() || self.has(ON_POWER.or(ON_MEMBERS).or(ON_VERSION))
     }
 
-    /// Whether it came after its class and `all` were released. They don't include it, so that their seeds keep their plans.
+    /// Whether the fault was added after its class and `all` were released. They don't include it, so that their seeds
+    /// keep their plans.
     pub fn is_added(&self) -> bool {
         added::row(self.name).is_some()
     }
 
-    /// Whether it acts between nodes.
+    /// Whether the fault acts on links.
     pub fn is_of_links(&self) -> bool {
         self.has(ON_LINKS)
     }
 
-    /// Whether it can hit a single process of a node.
+    /// Whether the fault can hit a single process of a node.
     pub fn can_hit_process(&self) -> bool {
         self.has(AT_PROCESS)
     }
 
-    /// Whether it is only possible on real processes.
+    /// Whether the fault is only possible on real processes.
     pub fn needs_machines(&self) -> bool {
         self.has(NEEDS_DISK.or(NEEDS_PACKETS).or(ON_CLOCK))
     }
 }
 
 impl Kind {
-    /// Whether its row has any of these traits.
+    /// Whether the fault has any of these traits.
     #[inline]
     pub(crate) fn has(&self, any: Traits) -> bool {
         traits::of_kind(self).traits.has(any)
@@ -104,7 +111,7 @@ impl Aim {
         (self.process.is_none() || fault.can_hit_process()) && (self.peer.is_none() || fault.is_of_links())
     }
 
-    /// Why the fault or class with this name can't.
+    /// Explains why the fault or class with this name can't have this aim.
     pub(crate) fn misfit(&self, name: &str) -> String {
         match self.process {
             Some(_) => format!("{name} can't target a single process; only kill, restart and pause can"),
@@ -114,18 +121,18 @@ impl Aim {
 }
 
 impl Setting {
-    /// Whether its description claims that it survives the fault with this name.
+    /// Whether the system's description claims that it survives the fault with this name.
     pub fn claims(&self, name: &str) -> bool {
         let class = find(name).map(|fault| fault.class);
         self.features.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
     }
 }
 
-/// This fault is never drawn, only written into plans.
+/// The name of the fault that lists single frames. It is never drawn, only written into plans.
 pub const BITES: &str = "bites";
 /// The fault that runs one of a description's actions.
 pub(crate) const ACTION: &str = "action";
-/// The class of what an operator does. Only real systems have it.
+/// The class of actions and shutdowns. Only real systems have it.
 pub(crate) const ADMIN: &str = "admin";
 /// The class of changes of the members.
 pub(crate) const MEMBERSHIP: &str = "membership";
@@ -154,7 +161,7 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
         // Frames that a killed node had not sent are lost because of its crash.
         Kind::Bites { frames, .. } => {
             let only_late =
-                frames.iter().all(|bite| matches!(bite.fate, PlannedFate::LateUs(_) | PlannedFate::AtUs(_)));
+                frames.iter().all(|listed| matches!(listed.fate, PlannedFate::LateUs(_) | PlannedFate::AtUs(_)));
             only_late || fair_loss(setting)
         }
         Kind::PowerFailure { nodes, .. } if nodes.is_empty() => {

@@ -1,7 +1,7 @@
 //! The random generator from which plans are drawn. A seed gives the same numbers for ever.
 //!
-//! Its methods are never inlined. The planner draws in well over a hundred places, and a copy of ChaCha's buffer handling in
-//! each of them only makes the build slow.
+//! Its methods are never inlined. The planner draws in well over a hundred places, and a copy of ChaCha's buffer
+//! handling in each of them only makes the build slow.
 
 use rand::distr::uniform::{SampleRange, SampleUniform};
 use rand::{Rng, RngCore, SeedableRng};

@@ -1,4 +1,5 @@
-//! The scenes of the lectures: each is a short plan that shows one problem. `temblor lectures` runs them, and `--plan NAME` too.
+//! The examples from the lectures. Each is a short plan that shows one problem. `temblor lectures` runs them, and so
+//! does `--plan NAME`.
 
 use crate::demonstrations;
 
@@ -8,31 +9,31 @@ pub use crate::compat::{LECTURES, Lecture};
 
 pub mod topics;
 
-/// A scene.
+/// One example from the lectures. It is unrelated to the scenes within a plan.
 #[derive(Debug)]
 pub struct Scene {
-    /// Its name, which is also the name of its plan.
+    /// The example's name, which is also the name of its plan.
     pub name: &'static str,
-    /// The part of the lectures that it belongs to.
+    /// The part of the lectures that the example belongs to.
     pub part: &'static str,
     /// The system, as arguments of `temblor run`.
     pub system: &'static str,
-    /// What it shows.
+    /// What the example shows.
     pub what: &'static str,
     /// A system that does better under the same plan; may be empty.
     pub better: &'static str,
     /// The property that does not hold here; empty if the whole run is the point.
     pub loses: &'static str,
-    /// Steps of the algorithm that the picture shows, though others don't.
+    /// The steps of the algorithm that this example's diagram shows, although diagrams usually omit them.
     pub steps: &'static [&'static str],
     /// The plan's text.
     pub text: &'static str,
 }
 
-/// What most scenes have in common.
-const SCENE: Scene = Scene { name: "", part: "", system: "", what: "", better: "", loses: "", steps: &[], text: "" };
+/// The defaults of an example.
+const DEFAULTS: Scene = Scene { name: "", part: "", system: "", what: "", better: "", loses: "", steps: &[], text: "" };
 
-/// All of them, in the order of the lectures.
+/// All examples, in the order of the lectures.
 pub const SCENES: &[Scene] = &[
     Scene {
         name: "charge-answer-lost",
@@ -41,7 +42,7 @@ pub const SCENES: &[Scene] = &[
         what: "The reply to a call is lost. The shop never learns whether the card was charged.",
         better: "rpc",
         text: include_str!("../lectures/charge-answer-lost.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "charge-repeated",
@@ -51,7 +52,7 @@ pub const SCENES: &[Scene] = &[
         better: "rpc",
         loses: "charged-at-most-once",
         text: include_str!("../lectures/charge-repeated.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "charge-repeated-after-crash",
@@ -61,7 +62,7 @@ pub const SCENES: &[Scene] = &[
         better: "rpc",
         loses: "charged-at-most-once",
         text: include_str!("../lectures/charge-repeated-after-crash.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "charge-once",
@@ -69,7 +70,7 @@ pub const SCENES: &[Scene] = &[
         system: "rpc",
         what: "The service stores the key on disk, together with the charge. So it still knows the key after a crash, and charges the card once.",
         text: include_str!("../lectures/charge-once.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "two-generals",
@@ -77,7 +78,7 @@ pub const SCENES: &[Scene] = &[
         system: "rpc --over no-retry",
         what: "Like a general who waits for an answer, the shop can't know what happened. First its request is lost, and then the reply. It sees the same both times, but only the second card is charged.",
         text: include_str!("../lectures/two-generals.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "logical-clocks",
@@ -85,7 +86,7 @@ pub const SCENES: &[Scene] = &[
         system: "causal",
         what: "Which event happened before which, and which are concurrent? Vector clocks tell. Lamport timestamps only give an order that fits.",
         text: include_str!("../lectures/logical-clocks.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "overtaken",
@@ -95,7 +96,7 @@ pub const SCENES: &[Scene] = &[
         better: "fifo",
         loses: "fifo-order",
         text: include_str!("../separations/overtaken.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "held-back",
@@ -103,7 +104,7 @@ pub const SCENES: &[Scene] = &[
         system: "fifo",
         what: "Receiving isn't delivering: m2 arrives before m1 again, but FIFO broadcast holds it back until m1 is delivered.",
         text: include_str!("../lectures/held-back.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "answer-first",
@@ -113,7 +114,7 @@ pub const SCENES: &[Scene] = &[
         better: "causal",
         loses: "causal-order",
         text: include_str!("../separations/answer-first.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "answer-held-back",
@@ -121,7 +122,7 @@ pub const SCENES: &[Scene] = &[
         system: "causal",
         what: "Causal broadcast holds the answer back until the question is there.",
         text: include_str!("../lectures/answer-held-back.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "crossed",
@@ -131,7 +132,7 @@ pub const SCENES: &[Scene] = &[
         better: "total-sequencer",
         loses: "total-order",
         text: include_str!("../separations/crossed.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "one-order",
@@ -141,7 +142,7 @@ pub const SCENES: &[Scene] = &[
         better: "fifo-total",
         loses: "fifo-order",
         text: include_str!("../lectures/one-order.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "order-of-sending",
@@ -149,7 +150,7 @@ pub const SCENES: &[Scene] = &[
         system: "fifo-total",
         what: "FIFO-total order: the same messages, but the leader holds m2 back until it has m1. So each sender's messages stay in order, at all nodes.",
         text: include_str!("../lectures/order-of-sending.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "order-of-timestamps",
@@ -157,7 +158,7 @@ pub const SCENES: &[Scene] = &[
         system: "total-lamport",
         what: "Total order without a leader: all nodes deliver in the order of Lamport timestamps. Here both messages have the timestamp 1, so the name of the sender decides. A node waits until every other node has shown a timestamp that is at least as great.",
         text: include_str!("../lectures/order-of-timestamps.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "doubled",
@@ -167,7 +168,7 @@ pub const SCENES: &[Scene] = &[
         better: "retransmit",
         loses: "no-duplication",
         text: include_str!("../separations/doubled.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "sender-killed-half-way",
@@ -177,7 +178,7 @@ pub const SCENES: &[Scene] = &[
         better: "eager",
         loses: "agreement",
         text: include_str!("../lectures/sender-killed-half-way.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "relayed",
@@ -186,7 +187,7 @@ pub const SCENES: &[Scene] = &[
         what: "Eager reliable broadcast: each node sends a message on to all others when it first receives it. For 3 nodes that takes 6 messages (12 with their acknowledgements), and for n nodes O(n²).",
         steps: &["relay"],
         text: include_str!("../lectures/relayed.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "half-way",
@@ -194,7 +195,7 @@ pub const SCENES: &[Scene] = &[
         system: "eager",
         what: "The same crash with eager reliable broadcast: n2 sends m1 on, so n3 gets it too.",
         text: include_str!("../separations/half-way.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "alone",
@@ -204,7 +205,7 @@ pub const SCENES: &[Scene] = &[
         better: "eager-uniform",
         loses: "uniform-agreement",
         text: include_str!("../separations/alone.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "gossip-misses",
@@ -214,7 +215,7 @@ pub const SCENES: &[Scene] = &[
         better: "eager",
         steps: &["gossip"],
         text: include_str!("../lectures/gossip-misses.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "fifo-over-lossy-links",
@@ -224,7 +225,7 @@ pub const SCENES: &[Scene] = &[
         better: "fifo",
         loses: "agreement",
         text: include_str!("../lectures/fifo-over-lossy-links.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "sequencer-killed",
@@ -234,7 +235,7 @@ pub const SCENES: &[Scene] = &[
         better: "raft",
         loses: "validity",
         text: include_str!("../lectures/sequencer-killed.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "one-node-down",
@@ -244,7 +245,7 @@ pub const SCENES: &[Scene] = &[
         better: "raft",
         loses: "validity",
         text: include_str!("../lectures/one-node-down.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "one-value",
@@ -253,7 +254,7 @@ pub const SCENES: &[Scene] = &[
         what: "n1 and n2 have accepted m1, but no node has learned of that yet. Then n3 proposes m2. n2 tells it which value it has accepted, so n3 proposes m1 instead, and all nodes decide on m1.",
         steps: &["2b"],
         text: include_str!("../lectures/one-value.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "one-vote",
@@ -262,7 +263,7 @@ pub const SCENES: &[Scene] = &[
         what: "Two nodes want to lead the same term. Each node has only one vote per term, so only one of them can win.",
         steps: &["request-vote", "vote"],
         text: include_str!("../lectures/one-vote.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "three-round-trips",
@@ -271,7 +272,7 @@ pub const SCENES: &[Scene] = &[
         what: "A leader needs three round trips for its first message: (1) it is elected, (2) it proposes the message, and (3) it tells the others to deliver it. Later messages need no election.",
         steps: &["request-vote", "vote", "propose", "append", "appended", "commit"],
         text: include_str!("../lectures/three-round-trips.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "leader-killed",
@@ -280,7 +281,7 @@ pub const SCENES: &[Scene] = &[
         what: "The leader crashes. The others hear nothing from it until a timeout, elect a new one, and continue in the same order.",
         steps: &["request-vote", "vote", "propose"],
         text: include_str!("../lectures/leader-killed.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "ballots",
@@ -289,7 +290,7 @@ pub const SCENES: &[Scene] = &[
         what: "Multi-Paxos: a leader needs a majority for its ballot only once. Then each message takes one round trip until it is decided. Ballot 1003 is the first one of n3.",
         steps: &["p1a", "p1b", "p2a", "p2b", "decision"],
         text: include_str!("../lectures/ballots.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "view-change",
@@ -298,7 +299,7 @@ pub const SCENES: &[Scene] = &[
         what: "Viewstamped Replication: the leader of view 1 crashes, and n2 is next in turn. No node stores anything on disk, so n1 learns everything from the others when it is back.",
         steps: &["start-view-change", "do-view-change", "start-view"],
         text: include_str!("../lectures/view-change.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "epochs",
@@ -307,7 +308,7 @@ pub const SCENES: &[Scene] = &[
         what: "Zab (ZooKeeper atomic broadcast): a new leader begins an epoch. First a majority adopts one log, and only then do new messages follow.",
         steps: &["newepoch", "ack-e", "newleader", "ack-ld", "propose", "ack", "commit"],
         text: include_str!("../lectures/epochs.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "split-brain",
@@ -316,7 +317,7 @@ pub const SCENES: &[Scene] = &[
         what: "Two leaders at the same time, in different terms. A partition cuts off the old one, so it can't deliver m3. Then it learns of the new term.",
         steps: &["request-vote", "vote", "propose"],
         text: include_str!("../lectures/split-brain.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "no-quorum",
@@ -324,7 +325,7 @@ pub const SCENES: &[Scene] = &[
         system: "raft",
         what: "Two of three nodes are down. The third has no quorum, and can't deliver anything until they are back.",
         text: include_str!("../lectures/no-quorum.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "stale-read",
@@ -334,7 +335,7 @@ pub const SCENES: &[Scene] = &[
         better: "kv",
         loses: "linearizable",
         text: include_str!("../lectures/stale-read.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "seen-and-unseen",
@@ -344,7 +345,7 @@ pub const SCENES: &[Scene] = &[
         better: "kv --over quorums",
         loses: "linearizable",
         text: include_str!("../lectures/seen-and-unseen.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "written-back",
@@ -352,7 +353,7 @@ pub const SCENES: &[Scene] = &[
         system: "kv --over quorums",
         what: "The same requests, but a read first writes the value that it found to a quorum. Now the later read finds it too.",
         text: include_str!("../lectures/written-back.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "lost-write",
@@ -362,7 +363,7 @@ pub const SCENES: &[Scene] = &[
         better: "kv",
         loses: "linearizable",
         text: include_str!("../lectures/lost-write.json"),
-        ..SCENE
+        ..DEFAULTS
     },
     Scene {
         name: "counted-apart",
@@ -370,16 +371,16 @@ pub const SCENES: &[Scene] = &[
         system: "pn-counter",
         what: "A CRDT: both sides of a partition keep counting. Later all replicas have the same sum.",
         text: include_str!("../lectures/counted-apart.json"),
-        ..SCENE
+        ..DEFAULTS
     },
 ];
 
-/// The scene with this name.
+/// The example with this name.
 pub fn find(name: &str) -> Option<&'static Scene> {
     SCENES.iter().find(|scene| scene.name == name)
 }
 
-/// The text of the plan with this name: a scene of the lectures, or the demonstration of a bug.
+/// The text of the plan with this name: an example from the lectures, or the demonstration of a bug.
 pub fn plan(name: &str) -> Option<&'static str> {
     find(name).map(|scene| scene.text).or_else(|| demonstrations::find(name))
 }

@@ -1,6 +1,8 @@
-//! Plans for temblor's runs. A plan lists every request and every fault of one run, so the run can be repeated and shrunk.
+//! Plans for temblor's runs. A plan lists every request and every fault of one run, so the run can be repeated and
+//! shrunk.
 //!
-//! Plans are generated from a seed or written by hand; `PLAN.md` in this package describes the file. All functions here are pure.
+//! Plans are generated from a seed or written by hand; `PLAN.md` in this package describes the file. All functions here
+//! are pure.
 //!
 //! ```
 //! use temblor_workloads::plan::Plan;
@@ -24,7 +26,8 @@
 //! - [`faults::FAULTS`] and [`workloads::WORKLOADS`] list what a plan can contain.
 //!
 //! # Internals
-//! The other modules serve the `temblor` command: they validate and shrink plans, and decide how a faulty link treats each message.
+//! The other modules serve the `temblor` command: they validate and shrink plans, and decide how a faulty link treats
+//! each message.
 
 pub mod chance;
 mod compat;

@@ -1,21 +1,21 @@
-//! Decides whether a *frame* (one message between nodes) is blocked, delayed or duplicated. The real proxy and the
-//! simulated networks share this decision. A frame's *key* names its protocol step, such as `relay/17`.
+//! Decides whether a frame is blocked, delayed or duplicated. The real proxy and the simulated networks share this
+//! decision.
 //!
-//! A link is an ordered pair of nodes. A frame meets the active faults of its link one after the other, in the order in
-//! which they began. The first fault that blocks it (cut, loss) decides the outcome, delays add up, and any fault can
-//! duplicate it. A link with a limited rate is a queue: a frame starts to cross when the previous one has crossed. So
-//! lost frames take no time there, and duplicated ones take twice as much.
+//! A frame meets the active faults of its link one after the other, in the order in which they began. The first fault
+//! that blocks it (cut, loss) decides the outcome, delays add up, and any fault can duplicate it. A link with a limited
+//! rate is a queue: a frame starts to cross when the previous one has crossed. So lost frames take no time there, and
+//! duplicated ones take twice as much.
 //!
-//! A random decision is a pure function of (seed, fault, link, frame key, occurrence). The occurrence counts the frames
-//! with this key on this link *since the fault began*. Each fault has its own counters ([`ActiveFault::seen`]), which
-//! go away with it. It counts every frame, even if another fault blocks it, so lifting one fault does not change the
-//! decisions of another. A link without faults costs nothing, and only random decisions need the key.
+//! A random decision is a pure function of (seed, fault, link, [`Frame::key`], occurrence). The occurrence counts the
+//! frames with this key on this link since the fault began. Each fault has its own counters ([`ActiveFault::seen`]),
+//! which go away with it. It counts every frame, even if another fault blocks it, so healing one fault does not change
+//! the decisions of another. A link without faults costs nothing, and only random decisions need the key.
 //!
 //! The executor handles faults that affect connections instead of frames (`reset-connections`, the ends of a half-open
 //! connection).
 //!
 //! **Why is a flap (a link that keeps failing and healing) not an effect of `link::decide`?** The nemesis applies and
-//! lifts an ordinary cut in turns. So the history has the time of every transition, and there is only one effect that
+//! heals an ordinary cut in turns. So the history has the time of every transition, and there is only one effect that
 //! blocks frames.
 //!
 //! **Why is a limited rate just a number in `link::decide`, not a separate queue?** The waiting time of a frame follows
@@ -50,8 +50,7 @@ pub struct ActiveFault {
     pub busy_until_ns: u64,
     /// The outcomes that the plan lists for single frames, by the hash of the key and the occurrence.
     fates: Arc<BTreeMap<(u64, u32), Vec<PlannedFate>>>,
-    /// Whether the fault affected the last decision: it blocked the frame, or delayed or duplicated one that nothing
-    /// blocked.
+    /// Whether the fault hit the last frame: it blocked the frame, or delayed or duplicated one that nothing blocked.
     pub struck: bool,
 }
 
@@ -89,7 +88,7 @@ pub struct Frame<'a> {
     pub from: usize,
     /// The receiver's position.
     pub to: usize,
-    /// The name of the protocol step that the frame carries.
+    /// The name of the protocol step that the frame carries, such as `relay/17`.
     pub key: &'a [u8],
     /// The frame's length on the wire, bytes.
     pub bytes: u64,
@@ -123,12 +122,12 @@ impl ActiveFault {
     /// connections.
     pub fn on_link(id: u32, kind: &Kind, (from, to): (&str, &str)) -> Option<Self> {
         let fault = Self::new(id, kind)?;
-        // A `Bites` fault lists the outcomes (fates) of single frames. Its `silent` nodes lose all their other frames.
+        // A `Bites` fault lists the outcomes of single frames. Its `silent` nodes lose all their other frames.
         let Kind::Bites { frames, silent } = kind else { return Some(fault) };
 
         let mut fates: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();
-        for bite in frames.iter().filter(|bite| bite.link.0 == from && bite.link.1 == to) {
-            fates.entry((of_bytes(bite.key.as_bytes()), bite.nth)).or_default().push(bite.fate);
+        for listed in frames.iter().filter(|listed| listed.link.0 == from && listed.link.1 == to) {
+            fates.entry((of_bytes(listed.key.as_bytes()), listed.nth)).or_default().push(listed.fate);
         }
         let is_silent = silent.iter().any(|node| node == from);
         let effect = if is_silent { FaultEffect::BitesAlone } else { FaultEffect::Bites };
@@ -137,8 +136,7 @@ impl ActiveFault {
 
     /// The effect of `kind` on any link. Unlike `on_link`, this leaves out the planned outcomes of single frames.
     pub fn new(id: u32, kind: &Kind) -> Option<Self> {
-        // `view` tells faults with their own variant of `Kind` (`Released`) from newer ones without (`Added`). Here a
-        // newer fault either cuts the link or does nothing.
+        // A fault without its own variant of `Kind` either cuts the link or does nothing here.
         let effect = match kind.view() {
             View::Added { effect, .. } => FaultEffect::Cut(effect.blocks()?),
             View::Released(kind) => Self::effect_of(kind)?,
@@ -253,9 +251,9 @@ impl ActiveFault {
                 true
             }
             FaultEffect::Delay(delay_ns) => decision.delay(self.id, delay_ns),
-            FaultEffect::Jitter(most_ns) => decision.delay(self.id, up_to(hash, most_ns)),
-            FaultEffect::Exponential(mean_ns, most_ns) => {
-                decision.delay(self.id, exponential(hash, mean_ns).min(most_ns))
+            FaultEffect::Jitter(max_ns) => decision.delay(self.id, up_to(hash, max_ns)),
+            FaultEffect::Exponential(mean_ns, max_ns) => {
+                decision.delay(self.id, exponential(hash, mean_ns).min(max_ns))
             }
             FaultEffect::Reorder(ppm, delay_ns) if happens(hash, ppm) => {
                 decision.set_aside_by = Some(self.id);
@@ -308,9 +306,9 @@ fn exponential(hash: u64, mean_ns: u64) -> u64 {
     u64::try_from(halves * half_ns + rest).unwrap_or(u64::MAX)
 }
 
-/// A number from 0 to `most`, derived from a hash.
-fn up_to(hash: u64, most: u64) -> u64 {
-    let numbers = u128::from(most) + 1;
+/// A number from 0 to `max`, derived from a hash.
+fn up_to(hash: u64, max: u64) -> u64 {
+    let numbers = u128::from(max) + 1;
     ((u128::from(hash) * numbers) >> 64) as u64
 }
 

@@ -1,15 +1,15 @@
-//! Occurrences: how many frames with each key a fault has seen on one link.
+//! Counts how many frames with each key a fault has seen on one link.
 //!
-//! Each occurrence of a key gets its own random decision, so we must count them. Each active fault of a link has its own
-//! counters, which begin and end with the fault.
+//! Each occurrence of a key gets its own random decision, so we must count them. Each active fault of a link has its
+//! own counters, which begin and end with the fault.
 //!
-//! Memory is bounded. The first [`KEYS_MAX`] keys are counted exactly; later keys share counters. A shared counter still
-//! increases with each occurrence, so a frame that is sent again and again gets through eventually, as fair loss requires.
-//! Only the decisions for two late keys are no longer independent.
+//! Memory is bounded. The first [`KEYS_MAX`] keys are counted exactly; later keys share counters. A shared counter
+//! still increases with each occurrence, so a frame that is sent again and again gets through eventually, as fair loss
+//! requires. Only the decisions for two late keys are no longer independent.
 //!
-//! **Why is the occurrence of a frame key counted from the beginning of the fault?** Then the counters can go away with the
-//! fault, and memory does not grow with the run. Replay and shrinking need occurrences over the whole run, so they count them in
-//! the trace.
+//! **Why is the occurrence of a frame key counted from the beginning of the fault?** Then the counters can go away with
+//! the fault, and memory does not grow with the run. Replay and shrinking need occurrences over the whole run, so they
+//! count them in the trace.
 
 /// How many keys are counted exactly. With 16 bytes per slot, and half of the slots free, this takes at most 1 MiB per
 /// fault and link.
@@ -42,7 +42,7 @@ impl Occurrences {
         if 2 * self.used >= self.slots.len() && self.used < KEYS_MAX {
             self.grow();
         }
-        let at = place(&self.slots, key);
+        let at = find_slot(&self.slots, key);
         let slot = &mut self.slots[at];
         if slot.count > 0 {
             slot.count = slot.count.saturating_add(1);
@@ -67,7 +67,7 @@ impl Occurrences {
     fn grow(&mut self) {
         let mut slots = vec![Slot::default(); (2 * self.slots.len()).max(SLOTS_MIN)];
         for slot in self.slots.iter().filter(|slot| slot.count > 0) {
-            let at = place(&slots, slot.key);
+            let at = find_slot(&slots, slot.key);
             slots[at] = *slot;
         }
         self.slots = slots;
@@ -75,7 +75,7 @@ impl Occurrences {
 }
 
 /// The slot of this key, or the free slot for it. There is always a free one.
-fn place(slots: &[Slot], key: u64) -> usize {
+fn find_slot(slots: &[Slot], key: u64) -> usize {
     let mask = slots.len() - 1;
     // The key is already a hash, so we can use its lower bits.
     let mut at = key as usize & mask;

@@ -5,7 +5,7 @@ use serde::Serialize;
 /// A charge, as in a request to a node: `{"charge":17,"card":"4000 0000 0000 0028","amount":117}`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Charge {
-    /// Its number in the plan.
+    /// The charge's number in the plan.
     pub charge: u64,
     /// The card.
     pub card: &'static str,
@@ -31,11 +31,11 @@ const CHEAPEST: u64 = 100;
 const REPEATED: u64 = 16;
 
 impl Charge {
-    /// The charge with this number. Its card and amount identify it everywhere. Nearly all charges differ, but customers do buy
-    /// the same thing twice, and a system that mistakes this for a retransmission must fail.
+    /// The charge with this number. Its card and amount identify it everywhere. Nearly all charges differ, but
+    /// customers do buy the same thing twice, and a system that mistakes this for a retransmission must fail.
     pub fn of(number: u64) -> Self {
-        let thing = if number % REPEATED == REPEATED - 1 { number - 1 } else { number };
-        let card = CARDS[(thing % CARDS.len() as u64) as usize];
-        Self { charge: number, card, amount: CHEAPEST.saturating_add(thing) }
+        let purchase = if number % REPEATED == REPEATED - 1 { number - 1 } else { number };
+        let card = CARDS[(purchase % CARDS.len() as u64) as usize];
+        Self { charge: number, card, amount: CHEAPEST.saturating_add(purchase) }
     }
 }

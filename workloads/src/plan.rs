@@ -4,9 +4,7 @@
 //! numbers, senders and targets are written out, so removing an entry changes nothing else. PLAN.md describes the file
 //! format.
 //!
-//! The entries take place in the run's *main phase*. The *heal* then ends all faults, and in the *drain* the system
-//! settles and is read. A *frame* is one message between two nodes, and its *key* names the protocol step, such as
-//! `relay/17`. A *real* system is one that a *description* file defines. *Virtual time* means a simulated run.
+//! The entries take place in the run's main phase. The heal and the drain follow.
 
 mod aim;
 mod ask;
@@ -104,7 +102,7 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub beyond_model: bool,
     /// The requested faults and fault classes (`kill`, `partition`, `link`, `loss`, ...). Each must have an effect, or
-    /// the run is inconclusive.
+    /// the run is hardly tested.
     #[serde(default)]
     pub requested: Vec<String>,
     /// Nodes that the heal does not reach. They stay down or, if they are up, are cut off from all others for good.
@@ -148,9 +146,9 @@ impl Plan {
     }
 
     /// Sets the user's limit on open requests, if there is one. Overdue requests count towards it too.
-    pub fn limit_clients(&mut self, most: Option<u32>) {
-        if most.is_some() {
-            self.clients_max = most;
+    pub fn limit_clients(&mut self, limit: Option<u32>) {
+        if limit.is_some() {
+            self.clients_max = limit;
             self.overdue_us = None;
         }
     }
@@ -166,7 +164,7 @@ pub enum When {
     After(Anchor),
 }
 
-/// An event in a run, and a delay after it.
+/// An event in a run that triggers an entry, and the delay until it does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Anchor {
@@ -207,7 +205,7 @@ pub enum Seen {
         from: String,
         /// The receiver.
         to: String,
-        /// The frame key.
+        /// The name of the frame's protocol step, such as `relay/17`.
         key: String,
         /// The number of the frame, from 1.
         nth: u64,
@@ -343,7 +341,7 @@ pub type Link = (String, String);
 pub struct Bite {
     /// The frame's link.
     pub link: Link,
-    /// The frame's key.
+    /// The name of the frame's protocol step, such as `relay/17`.
     pub key: String,
     /// The number of the frame among those with this key on this link since the fault began, from 1.
     pub nth: u32,
@@ -397,7 +395,7 @@ pub enum PartitionMode {
     /// The frames are lost.
     #[default]
     Drop,
-    /// The frames wait, and arrive when the partition is lifted.
+    /// The frames wait, and arrive when the partition is healed.
     Hold,
     /// The frames are lost, and the connection is reset.
     Reset,

@@ -1,9 +1,9 @@
 //! The steps of a fault that kills nodes. They are the same on real processes and in virtual time.
 //!
-//! **Why does `lose-unsynced` wait for a write?** A node that syncs every write has unsynced data only for a fraction of a
-//! millisecond, and no timer can hit that. On real processes the kernel reports the write (inotify), and we send the signal
-//! before we record the event, because a sync takes no longer than writing a line of the history. In virtual time, the node
-//! dies at the input that changes its files, before any output leaves.
+//! **Why does `lose-unsynced` wait for a write?** A node that syncs every write has unsynced data only for a fraction
+//! of a millisecond, and no timer can hit that. On real processes the kernel reports the write (inotify), and we send
+//! the signal before we record the event, because a sync takes no longer than writing a line of the history. In virtual
+//! time, the node dies at the input that changes its files, before any output leaves.
 
 use std::collections::VecDeque;
 
@@ -25,38 +25,40 @@ pub enum RebootStep {
     Start(String),
 }
 
-/// How a node changes its files.
+/// The kind of write that a fault waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// It changes any file.
+    /// A change to any file.
     Any,
-    /// It creates a new file.
+    /// The creation of a file.
     NewFile,
 }
 
-/// The steps of a fault that kills nodes, with `leader` replaced by `target`. Empty for any other fault. A fault of several nodes
-/// hits `nodes`.
+/// The steps of a fault that kills nodes, with `leader` replaced by `target`. Empty for any other fault. A fault of
+/// several nodes hits `nodes`.
 pub fn steps(kind: &Kind, target: &str, nodes: &[String]) -> VecDeque<RebootStep> {
     let kill = || RebootStep::Kill(target.to_owned());
-    let again = |kills: u32, down_us: u64, up_us: u64| {
-        let turn = [kill(), RebootStep::Wait(down_us), RebootStep::Start(target.to_owned()), RebootStep::Wait(up_us)];
-        let mut steps: VecDeque<RebootStep> = (0..kills).flat_map(|_| turn.clone()).collect();
+    let crash_loop = |kills: u32, down_us: u64, up_us: u64| {
+        let cycle = [kill(), RebootStep::Wait(down_us), RebootStep::Start(target.to_owned()), RebootStep::Wait(up_us)];
+        let mut steps: VecDeque<RebootStep> = (0..kills).flat_map(|_| cycle.clone()).collect();
         steps.pop_back();
         steps
     };
+
     match kind {
         Kind::KillAll {} => nodes.iter().cloned().map(RebootStep::Kill).collect(),
         Kind::Restart { .. } | Kind::Upgrade { .. } | Kind::Downgrade { .. } => {
             [kill(), RebootStep::Start(target.to_owned())].into()
         }
-        Kind::CrashLoop { kills, down_us, up_us, .. } => again(*kills, *down_us, *up_us),
-        Kind::CrashDuringRecovery { down_us, up_us, .. } => again(2, *down_us, *up_us),
+        Kind::CrashLoop { kills, down_us, up_us, .. } => crash_loop(*kills, *down_us, *up_us),
+        Kind::CrashDuringRecovery { down_us, up_us, .. } => crash_loop(2, *down_us, *up_us),
         Kind::RollingRestart { down_us, up_us } => {
-            let turn = |node: &String| {
-                let (kill, start) = (RebootStep::Kill(node.clone()), RebootStep::Start(node.clone()));
+            let cycle = |node: &String| {
+                let kill = RebootStep::Kill(node.clone());
+                let start = RebootStep::Start(node.clone());
                 [kill, RebootStep::Wait(*down_us), start, RebootStep::Wait(*up_us)]
             };
-            nodes.iter().flat_map(turn).collect()
+            nodes.iter().flat_map(cycle).collect()
         }
         Kind::LoseUnsynced { wait_us, new_file, .. } if *wait_us > 0 => {
             let write = if *new_file { Write::NewFile } else { Write::Any };
@@ -66,7 +68,7 @@ pub fn steps(kind: &Kind, target: &str, nodes: &[String]) -> VecDeque<RebootStep
             let wait = (*wait_us > 0).then(|| RebootStep::AwaitWrite(target.to_owned(), *wait_us, Write::Any));
             wait.into_iter().chain(nodes.iter().cloned().map(RebootStep::Kill)).collect()
         }
-        kind if kind.ends_lives() => [kill()].into(),
+        kind if kind.is_crash() => [kill()].into(),
         _ => VecDeque::new(),
     }
 }

@@ -13,9 +13,9 @@ pub use traffic::ConnectionKind;
 /// What links do to frames in the system's model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Links {
-    /// They may lose, duplicate, delay and reorder frames. A frame that is sent again and again gets through.
+    /// Links may lose, duplicate, delay and reorder frames. A frame that is sent again and again gets through.
     FairLoss,
-    /// They may only delay frames.
+    /// Links may only delay frames.
     Reliable,
 }
 
@@ -43,7 +43,7 @@ pub struct Setting {
     pub http: bool,
     /// The nodes' names.
     pub nodes: Vec<String>,
-    /// The principal request of its clients.
+    /// The main request of the system's workload, which is usually its write.
     pub asks: Ask,
     /// What links may do.
     pub links: Links,
@@ -63,7 +63,7 @@ pub struct Setting {
     pub foreign: bool,
     /// How many nodes may be faulty.
     pub faulty_max: u32,
-    /// How long a node must be silent before others react, us, if known. Otherwise derived from the bound.
+    /// The system's patience, us, if known. Otherwise it is derived from `bound_ms`.
     pub patience_us: Option<u64>,
     /// The model's bound for deliveries after the heal, ms.
     pub bound_ms: u64,
@@ -71,7 +71,7 @@ pub struct Setting {
     pub features: Features,
 }
 
-/// The optional abilities of a described system. Plans use only those that it has.
+/// The optional abilities of a real system. Plans use only those that it has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Features {
@@ -83,33 +83,33 @@ pub struct Features {
     pub renewals: bool,
     /// Whether each lock guards a resource that its holder updates.
     pub updates: bool,
-    /// The commands that an operator runs.
+    /// The system's actions.
     pub actions: Vec<Action>,
-    /// The names of the events that its logs show.
+    /// The names of the events that the system's logs show.
     pub events: Vec<String>,
-    /// The faults of disks and clocks that it claims to survive, by name or class.
+    /// The faults of disks and clocks that the system claims to survive, by name or class.
     pub survives: Vec<String>,
     /// The classes of faults that this host can't inject. `all` leaves them out.
     pub unavailable: Vec<String>,
-    /// The requests of its own workload, if it serves that.
+    /// The requests of the workload that the description defines, if that one is used.
     pub requests: Vec<RequestTemplate>,
-    /// The transactions that it should get.
+    /// The shape of the transactions to draw.
     pub transactions: Transactions,
-    /// The roles of its nodes, the main one first. A described system has at least one.
+    /// The roles of the system's nodes, the main one first. A real system has at least one.
     pub roles: Vec<RoleSetting>,
     /// Whether an upgraded node can go back to the old version.
     pub downgrades: bool,
-    /// The lease of its locks, ms, if it names one.
+    /// The lease of the system's locks, ms, if the description names one.
     pub lease_ms: Option<u64>,
-    /// Whether clients may add an element to its set again.
+    /// Whether clients may add an element to the set again.
     pub repeats_elements: bool,
-    /// Whether the first node of its main role always leads, so that nothing is served without it.
+    /// Whether the first node of the main role always leads, so that nothing is served without it.
     pub fixed_primary: bool,
-    /// The connections that its nodes have opened in earlier runs. Empty unless a search has made some.
+    /// The connections that nodes have opened in earlier runs. Empty except in a search.
     pub connections: Vec<ConnectionKind>,
 }
 
-/// The shape of drawn transactions. Each plan chooses what is absent.
+/// The shape of drawn transactions. Each plan chooses the values that are absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Transactions {
@@ -119,7 +119,7 @@ pub struct Transactions {
     pub length_min: Option<u32>,
     /// The most operations of a transaction.
     pub length_max: Option<u32>,
-    /// After so many writes, a key is replaced by a new one.
+    /// After this many writes, a key is replaced by a new one.
     pub writes_per_key: Option<u32>,
     /// Whether a transaction may write a register that it has not read.
     pub blind_writes: bool,
@@ -129,9 +129,9 @@ pub struct Transactions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Action {
-    /// Its name in plans and on the command line.
+    /// The action's name in plans and on the command line.
     pub name: String,
-    /// Where it makes sense.
+    /// The nodes on which the action may run.
     pub on: Role,
 }
 
@@ -145,7 +145,7 @@ pub enum Role {
     Any,
     /// The leader.
     Leader,
-    /// Every other node.
+    /// Every node but the leader.
     Follower,
 }
 
@@ -164,12 +164,22 @@ impl Features {
 }
 
 impl Setting {
-    /// Whether it is a real system: only a description states the patience.
+    /// The main request of the workload. This is the crate's own name for the released field `asks`.
+    pub(crate) fn main_request(&self) -> Ask {
+        self.asks
+    }
+
+    /// Whether the nodes are the user's own program. This is the crate's own name for the released field `foreign`.
+    pub(crate) fn has_user_nodes(&self) -> bool {
+        self.foreign
+    }
+
+    /// Whether this is a real system. Only a description states the patience.
     pub(crate) fn is_real(&self) -> bool {
         self.patience_us.is_some()
     }
 
-    /// Whether its nodes may keep anything on their disks.
+    /// Whether the nodes may keep anything on their disks.
     pub(crate) fn stores(&self) -> bool {
         self.durable || self.is_real()
     }

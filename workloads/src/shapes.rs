@@ -1,24 +1,24 @@
 //! Shapes of partitions: functions from the node list to the directed links that are cut.
 //!
-//! A directed cut is the only primitive, and every named shape is a set of cuts. The shapes come from Jepsen and from the
-//! literature on partial partitions (Alfatafta et al. 2020).
+//! A directed cut is the only primitive, and every named shape is a set of cuts. The shapes come from Jepsen and from
+//! the literature on partial partitions (Alfatafta et al. 2020).
 
 use rand::seq::SliceRandom;
 
 use crate::generator::Generator;
 use crate::plan::{AroundLeader, Direction, Link};
 
-/// One line of the table.
+/// One row of [`SHAPES`].
 #[derive(Debug)]
 pub struct Shape {
-    /// Its name in a plan.
+    /// The shape's name in a plan.
     pub name: &'static str,
-    /// The cut.
+    /// A description of the cut.
     pub what: &'static str,
     /// The minimum number of nodes.
     pub nodes_min: usize,
-    /// Pairs of nodes, by position, whose links are cut in both directions. The first of each pair is inside the group for
-    /// `in` and `out`.
+    /// Pairs of nodes, by position, whose links are cut in both directions. The first of each pair is inside the group
+    /// for `in` and `out`.
     pub pairs: fn(usize, &mut Generator) -> Vec<(usize, usize)>,
 }
 
@@ -60,9 +60,9 @@ pub const LEADER_SHAPES: &[(&str, &str)] = &[
 ];
 
 /// The links that a shape cuts.
-pub fn cut(shape: &Shape, nodes: &[String], direction: Direction, chance: &mut Generator) -> Vec<Link> {
+pub fn cut(shape: &Shape, nodes: &[String], direction: Direction, rng: &mut Generator) -> Vec<Link> {
     let named = |(a, b): (usize, usize)| (nodes[a].clone(), nodes[b].clone());
-    directed(&(shape.pairs)(nodes.len(), chance), direction).into_iter().map(named).collect()
+    directed(&(shape.pairs)(nodes.len(), rng), direction).into_iter().map(named).collect()
 }
 
 /// The links between the leader's group and the rest.
@@ -83,9 +83,9 @@ fn between(group: &[usize], rest: &[usize]) -> Vec<(usize, usize)> {
     group.iter().flat_map(|a| rest.iter().map(move |b| (*a, *b))).collect()
 }
 
-fn shuffled(nodes: usize, chance: &mut Generator) -> Vec<usize> {
+fn shuffled(nodes: usize, rng: &mut Generator) -> Vec<usize> {
     let mut order: Vec<usize> = (0..nodes).collect();
-    order.shuffle(chance);
+    order.shuffle(rng);
     order
 }
 
@@ -98,40 +98,40 @@ fn halves(nodes: usize, _: &mut Generator) -> Vec<(usize, usize)> {
     split(&(0..nodes).collect::<Vec<_>>(), nodes / 2)
 }
 
-fn random_halves(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    split(&shuffled(nodes, chance), nodes / 2)
+fn random_halves(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    split(&shuffled(nodes, rng), nodes / 2)
 }
 
-fn isolate_one(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    split(&shuffled(nodes, chance), 1)
+fn isolate_one(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    split(&shuffled(nodes, rng), 1)
 }
 
-fn minority(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    let size = chance.random_range(1..=(nodes - 1) / 2);
-    split(&shuffled(nodes, chance), size)
+fn minority(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    let size = rng.random_range(1..=(nodes - 1) / 2);
+    split(&shuffled(nodes, rng), size)
 }
 
-fn majority_minority(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    split(&shuffled(nodes, chance), nodes / 2 + 1)
+fn majority_minority(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    split(&shuffled(nodes, rng), nodes / 2 + 1)
 }
 
-fn bridge(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    let order = shuffled(nodes, chance);
+fn bridge(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    let order = shuffled(nodes, rng);
     split(&order[1..], (nodes - 1) / 2)
 }
 
-fn partial(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    let order = shuffled(nodes, chance);
+fn partial(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    let order = shuffled(nodes, rng);
     vec![(order[0], order[1])]
 }
 
-fn ring(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    circle(&shuffled(nodes, chance), 1)
+fn ring(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    circle(&shuffled(nodes, rng), 1)
 }
 
 /// Each node keeps enough neighbours on either side for a majority.
-fn majorities_ring(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
-    circle(&shuffled(nodes, chance), (nodes / 2).div_ceil(2))
+fn majorities_ring(nodes: usize, rng: &mut Generator) -> Vec<(usize, usize)> {
+    circle(&shuffled(nodes, rng), (nodes / 2).div_ceil(2))
 }
 
 /// Cuts every pair that is more than `reach` positions apart on the circle.

@@ -1,5 +1,5 @@
-//! The topology: the neighbours that are sent to each node, as in Maelstrom. The network itself stays complete, so a node
-//! can talk to any other one.
+//! The topology: the neighbours that are sent to each node, as in Maelstrom. The network itself stays complete, so a
+//! node can talk to any other one.
 
 use std::collections::BTreeMap;
 
@@ -18,18 +18,18 @@ pub enum Topology {
     Line,
     /// A tree in which each node has at most two children.
     Tree2,
-    /// The same with three.
+    /// A tree in which each node has at most three children.
     Tree3,
-    /// The same with four.
+    /// A tree in which each node has at most four children.
     Tree4,
 }
 
 impl Topology {
-    /// All of them.
+    /// All topologies.
     pub const ALL: &[Topology] =
         &[Topology::Total, Topology::Grid, Topology::Line, Topology::Tree2, Topology::Tree3, Topology::Tree4];
 
-    /// Its name on the command line and in a plan.
+    /// The topology's name on the command line and in a plan.
     pub fn name(self) -> &'static str {
         match self {
             Topology::Total => "total",
@@ -47,23 +47,24 @@ impl Topology {
         Self::ALL.iter().copied().find(|topology| topology.name() == name)
     }
 
-    /// Whether it is the default.
+    /// Whether this is the default topology.
     pub fn is_default(&self) -> bool {
         *self == Topology::default()
     }
 
     /// The neighbours of each node, by name.
     pub fn neighbours(self, nodes: &[String]) -> BTreeMap<&str, Vec<&str>> {
-        let of = |at: usize| {
+        let neighbours_of = |at: usize| {
             let near = (0..nodes.len()).filter(|other| *other != at && self.joins((at, *other), nodes.len()));
             near.map(|other| nodes[other].as_str()).collect()
         };
-        (0..nodes.len()).map(|at| (nodes[at].as_str(), of(at))).collect()
+        (0..nodes.len()).map(|at| (nodes[at].as_str(), neighbours_of(at))).collect()
     }
 
     /// Whether two of `count` nodes, given by position, are neighbours.
     fn joins(self, (a, b): (usize, usize), count: usize) -> bool {
-        let (low, high) = (a.min(b), a.max(b));
+        let low = a.min(b);
+        let high = a.max(b);
         let is_parent = |children: usize| (high - 1) / children == low;
         match self {
             Topology::Total => true,

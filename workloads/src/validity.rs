@@ -1,9 +1,7 @@
-//! Checks that a plan (the requests and faults of one run) is valid by itself, and that it fits the *setting*: a system
-//! and its fault model.
+//! Checks that a plan is valid by itself, and that it fits a system's setting.
 //!
 //! This rejects plans that can't work before anything runs: unknown names, duplicate numbers, entries that would wait
-//! for ever. It reports the first flaw in the file. A *scene* is a point at which the plan waits for the system, and
-//! the *heal* is the end of all faults. A *real* system is one that a description file defines.
+//! for ever. It reports the first flaw in the file.
 
 mod bodies;
 mod budget;
@@ -37,7 +35,7 @@ const RESERVED: &[&str] = &[LEADER, "nemesis", "observer"];
 /// An error in a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// Where.
+    /// Where in the plan the error is.
     pub place: Place,
     /// A description.
     pub what: String,
@@ -112,7 +110,7 @@ pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     check_system(plan, setting)?;
     check_requests(plan, setting)?;
 
-    // The plan may use only what the description declares, and must respect its roles (kinds of node).
+    // The plan may use only what the description declares, and must respect its roles.
     declared::check(plan, setting)?;
     roles::check(plan, setting)?;
     check_faulty_nodes(plan, setting)?;
@@ -165,21 +163,22 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     for (at, operation) in plan.operations.iter().enumerate() {
         let place = Place::Operation(at);
         let name = operation.ask.name();
-        // An `ask` is a kind of request, and `setting.asks` is the main one of the system's workload.
-        if !operation.ask.belongs_to(setting.asks) {
-            return Err(place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.asks.name())));
+        if !operation.ask.belongs_to(setting.main_request()) {
+            return Err(
+                place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.main_request().name()))
+            );
         }
 
         let is_large = plan.sizes.contains_key(&operation.number);
         if is_large && !operation.ask.has_value() {
             return Err(place.flaw(format!("`sizes` lists this request, but `{name}` does not support large values")));
         }
-        // Optional requests need support from the adapter, the program that acts as the system's client.
+        // Optional requests need support from the adapter.
         let ability = if operation.ask == Ask::Broadcast { "large-payloads" } else { "large-values" };
         let lacks_sizes = (is_large && !setting.features.large_values).then_some(ability);
-        if let Some(word) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
+        if let Some(missing) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
             return Err(place.flaw(format!(
-                "this request needs an adapter that supports \"{word}\", which {system} does not have"
+                "this request needs an adapter that supports \"{missing}\", which {system} does not have"
             )));
         }
     }
@@ -220,7 +219,7 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
     }
 
     // `requested` lists the faults that must have an effect. Without a suffix like `:db`, each name is that of a fault,
-    // a class of faults, or an operator's command that the plan runs.
+    // a class of faults, or an action that the plan runs.
     for (name, _) in plan.requested.iter().map(|name| Aim::split(name)) {
         let is_fault = FAULTS.iter().any(|fault| fault.name == name || fault.class == name);
         let mut kinds = plan.faults.iter().map(|fault| &fault.fault);

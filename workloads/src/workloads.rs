@@ -1,9 +1,9 @@
-//! The table of workloads. A workload is one value: its requests, how they are drawn, its clients, its final requests and its
-//! properties.
+//! The table of workloads. A workload is one value: its requests, how they are drawn, its clients, its final requests
+//! and its properties.
 //!
-//! To add one: a file in `workloads/`, a line here, and a line for each of its requests in [`Ask`] and in [`Asked::of`].
+//! To add one: a file in `workloads/`, a line here, and a line for each of its requests in [`Ask`] and in
+//! [`Asked::of`].
 
-mod answers;
 mod appends;
 mod asked;
 mod bank;
@@ -11,6 +11,7 @@ mod batches;
 mod broadcasts;
 pub mod clients;
 pub(crate) mod evidence;
+mod independent;
 mod locks;
 mod logs;
 mod own;
@@ -41,17 +42,17 @@ pub use own::{FINALS_MAX, TESTS, own};
 /// What clients do.
 #[derive(Debug)]
 pub struct Workload {
-    /// Its name on the command line.
+    /// The workload's name on the command line.
     pub name: &'static str,
-    /// What its clients do.
+    /// What the workload's clients do.
     pub what: &'static str,
     /// The options that only this workload uses; empty if there are none.
     pub options: &'static str,
-    /// The principal request of its clients.
+    /// The main request of the workload, which is usually its write.
     pub asks: Ask,
-    /// The bundled algorithm that it implies; empty if the user has to choose one.
+    /// The bundled algorithm that the workload implies; empty if the user has to choose one.
     pub algorithm: &'static str,
-    /// The types of its requests.
+    /// The types of the workload's requests.
     pub requests: &'static [&'static RequestType],
     /// The properties that any node has to keep, judged by its replies alone. Empty if replies are not enough.
     pub properties: &'static [&'static str],
@@ -59,17 +60,17 @@ pub struct Workload {
     pub finals: Finals,
     /// Whether replies don't show when the nodes of a real system agree. Then it gets its whole time to settle.
     pub settles_unseen: bool,
-    /// The state of its objects at the beginning, for the header of a history, unless they are empty.
+    /// The initial state of the workload's objects, for the header of a history, unless they are empty.
     pub initially: fn() -> Option<Value>,
-    /// Its clients at the beginning of a run.
+    /// Creates the clients at the beginning of a run.
     pub clients: fn(&Plan) -> Box<dyn Clients>,
-    /// How to draw its operations and rules.
+    /// How to draw the workload's operations and rules.
     pub(crate) pattern: Pattern,
     /// The request that shows what a node has, if there is one.
     pub(crate) read: Option<Ask>,
-    /// How to treat the bodies of its requests, if plans have them.
+    /// How to treat the bodies of requests, if plans have them.
     pub(crate) bodies: Option<Bodies>,
-    /// How it stores data, if it does.
+    /// How the workload stores data, if it does.
     pub(crate) storage: Option<Storage>,
 }
 
@@ -78,9 +79,9 @@ pub struct Workload {
 pub(crate) enum Pattern {
     /// One by one, at a steady rate.
     Steady,
-    /// The same, for all nodes except the first one, which is the server.
+    /// Like `Steady`, but for all nodes except the first one, which is the server.
     Clients,
-    /// Some begin chains of replies.
+    /// Some requests begin chains of replies.
     Chains,
     /// Many at once from one sender, then a pause.
     Bursts,
@@ -92,15 +93,17 @@ pub(crate) enum Pattern {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Finals {
-    /// There are none.
+    /// No requests end the run.
     None,
-    /// These, each to its node, once.
+    /// Each of these requests goes to its node once.
     Once(fn(&Plan) -> Vec<(usize, Asked)>),
-    /// This read of every node, if a promise is about all that a node has. It is repeated while something is owed.
+    /// Every node gets this read, if a promise is about all that a node has. It is repeated while an obligation is
+    /// open.
     Content(Asked),
-    /// On every node, a series of reads for each key, which begins with this one. They are repeated while something is owed.
+    /// Every node gets a series of reads for each key, which begins with this one. They are repeated while an
+    /// obligation is open.
     Series(fn(u64) -> Asked),
-    /// This read of each key. The system has not recovered until all have succeeded.
+    /// Each key gets this read. The system has not recovered until all have succeeded.
     Keys(fn(u64) -> Asked),
 }
 
@@ -141,9 +144,9 @@ pub const WORKLOADS: &[Workload] = &[
     broadcasts::STEADY,
     broadcasts::BURST,
     broadcasts::CHAT,
-    answers::PAYMENTS,
-    answers::ECHOES,
-    answers::UNIQUE_IDS,
+    independent::PAYMENTS,
+    independent::ECHOES,
+    independent::UNIQUE_IDS,
     registers::LIN_KV,
     sets::G_SET,
     sets::G_COUNTER,
@@ -159,7 +162,7 @@ pub const WORKLOADS: &[Workload] = &[
     appends::APPENDS,
 ];
 
-/// The workloads for systems with this principal request. The first one is the default.
+/// The workloads with this main request. The first one is the default.
 pub fn of(asks: Ask) -> impl Iterator<Item = &'static Workload> {
     [&own::OWN].into_iter().chain(WORKLOADS).filter(move |workload| workload.asks == asks)
 }
@@ -169,7 +172,7 @@ pub fn find(name: &str) -> Option<&'static Workload> {
     WORKLOADS.iter().find(|workload| workload.name == name)
 }
 
-/// The workload of a plan, by its requests. If they fit several, or clients only look at something, its name decides.
+/// The workload of a plan, by its requests. If they fit several, or clients only read whole nodes, its name decides.
 pub fn of_plan(plan: &Plan) -> &'static Workload {
     let named = if plan.requests.is_empty() && plan.workload != TESTS { find(&plan.workload) } else { Some(&own::OWN) };
     let asks = plan.operations.iter().map(|operation| operation.ask).find(|ask| *ask != Ask::Look);
@@ -188,7 +191,7 @@ impl Workload {
 }
 
 impl Ask {
-    /// The word in an adapter's `supports` that it needs, if the system lacks that.
+    /// The entry of an adapter's `supports` that this request needs, if the system lacks it.
     pub(crate) fn unsupported_by(self, features: &Features) -> Option<&'static str> {
         match self {
             Ask::Delete if !features.deletes => Some("delete"),

@@ -1,26 +1,22 @@
-//! Adds the faults to a plan whose steady requests are drawn, and then fits the rest of the plan to them.
+//! Adds the faults to a plan that has its steady requests, and then fits the rest of the plan to those faults.
 //!
-//! The faults come from *scenes* (groups of overlapping faults around one node), from *stories* (scripted sequences
-//! that expose a class of bugs), or at random. A *real* system is one that a description file defines. Most steps draw
-//! from one random generator, so reordering them would change the plan of every seed.
+//! The faults come from scenes, from templates or at random. Most steps draw from one random generator, so reordering
+//! them would change the plan of every seed.
 //!
-//! A `Draft` is the plan in the making, and its `setting` describes the system. The generator calls `draw_faults` and
-//! then `finish`. `setting.asks` is the workload's main request, such as `Acquire` for locks. `is_like_maelstrom` marks
-//! the plans of `temblor test`, which imitates Maelstrom.
+//! The planner calls `draw_faults` and then `finish`.
 
-use super::Draft;
+use super::PlanBuilder;
 use crate::chance::mix;
 use crate::plan::{Ask, Kind};
 
-/// A run continues until each fault that the user named has had an effect, for at most this many failure time-outs
-/// (`patience_us`, the longest that a node waits before it retries or stands for election).
-const OVERTIME: u64 = 30;
-/// Sets the choice of scenes apart from all other draws.
-const SCENES: u64 = 0x53_43_45_4E_45_53;
+/// A run is extended until each requested fault has had an effect, by at most this multiple of the patience.
+const EXTENSION_MAX: u64 = 30;
+/// Salts the hash that decides whether a plan has scenes.
+const SCENES_SALT: u64 = 0x53_43_45_4E_45_53;
 
-/// Where the faults of a plan without scenes come from: a family of stories, or chance.
+/// Where the faults of a plan without scenes come from: a family of templates, or random draws.
 #[derive(Clone, Copy)]
-enum Source {
+enum FaultSource {
     LeadersInTurn,
     RotatingQuorums,
     CompetingCandidates,
@@ -29,16 +25,17 @@ enum Source {
 }
 
 /// The odds of each source where leaders are elected, and elsewhere.
-const ODDS_WITH_ELECTIONS: [(Source, u32); 5] = [
-    (Source::LeadersInTurn, 2),
-    (Source::RotatingQuorums, 5),
-    (Source::CompetingCandidates, 2),
-    (Source::Broadcasts, 1),
-    (Source::Random, 2),
+const ODDS_WITH_ELECTIONS: [(FaultSource, u32); 5] = [
+    (FaultSource::LeadersInTurn, 2),
+    (FaultSource::RotatingQuorums, 5),
+    (FaultSource::CompetingCandidates, 2),
+    (FaultSource::Broadcasts, 1),
+    (FaultSource::Random, 2),
 ];
-const ODDS: [(Source, u32); 3] = [(Source::RotatingQuorums, 2), (Source::Broadcasts, 4), (Source::Random, 6)];
+const ODDS: [(FaultSource, u32); 3] =
+    [(FaultSource::RotatingQuorums, 2), (FaultSource::Broadcasts, 4), (FaultSource::Random, 6)];
 
-impl Draft<'_> {
+impl PlanBuilder<'_> {
     pub(super) fn draw_faults(&mut self) {
         // Only scenes can aim faults at one kind of node.
         if self.needs_roles() {
@@ -46,7 +43,7 @@ impl Draft<'_> {
         }
         // With an interval, the user wants one fault at a time.
         if let Some(interval_us) = self.options.interval_us {
-            if self.is_like_maelstrom() {
+            if self.imitates_maelstrom() {
                 self.fill_varied_intervals(interval_us);
             } else {
                 self.fill_intervals(interval_us);
@@ -59,10 +56,12 @@ impl Draft<'_> {
         }
 
         // Consensus on a single value needs faults from the first message on. Half the time these are enough.
-        if self.decides_once() {
+        if self.setting.decides_one_value() {
             self.disturb_competing_proposals();
         }
-        let has_enough = self.maybe_add_scenes() || self.maybe_add_stories() || (self.decides_once() && self.one_in(2));
+        let has_enough = self.maybe_add_scenes()
+            || self.maybe_add_templates()
+            || (self.setting.decides_one_value() && self.rng.one_in(2));
         if !has_enough {
             self.add_random_faults();
         }
@@ -76,21 +75,24 @@ impl Draft<'_> {
     /// May add scenes for a system that is not real, and returns whether it did. They need a system that keeps working,
     /// not one that decides once.
     fn maybe_add_scenes(&mut self) -> bool {
-        let suits_system = !self.setting.is_real() && !self.decides_once() && !self.is_like_maelstrom();
+        let suits_system = !self.setting.is_real() && !self.setting.decides_one_value() && !self.imitates_maelstrom();
         chooses_scenes(self.plan.seed) && suits_system && self.add_scenes()
     }
 
-    /// May add stories, and returns whether it did. Where leaders are elected, most are about their succession.
-    fn maybe_add_stories(&mut self) -> bool {
-        // Each `add_*` returns false if its story doesn't fit. `recovers` means that crashed nodes restart.
-        match self.by_odds(if self.elects() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
-            // `add_in_turn` adds figure 8 of the Raft paper, and `add_regimes` a succession of leaders by partitions.
-            Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
-            Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
-            Some(Source::CompetingCandidates) => self.add_rivals(),
-            // `add_stories` adds the stories of broadcasts, which real systems only get if they elect leaders.
-            Some(Source::RotatingQuorums | Source::Broadcasts) if self.elects() || !self.setting.is_real() => {
-                self.add_stories()
+    /// May add templates, and returns whether it did. Where leaders are elected, most are about their succession.
+    fn maybe_add_templates(&mut self) -> bool {
+        // Each `add_*` returns false if its template doesn't fit.
+        match self.rng.by_odds(if self.setting.elects_leaders() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
+            Some(FaultSource::LeadersInTurn) => self.try_add_figure_8() || self.try_add_rotating_quorums(),
+            Some(FaultSource::RotatingQuorums) if self.setting.elects_leaders() || self.setting.nodes_restart() => {
+                self.try_add_rotating_quorums()
+            }
+            Some(FaultSource::CompetingCandidates) => self.try_add_competing_candidates(),
+            // Real systems get the broadcast templates only if they elect leaders.
+            Some(FaultSource::RotatingQuorums | FaultSource::Broadcasts)
+                if self.setting.elects_leaders() || !self.setting.is_real() =>
+            {
+                self.try_add_broadcast_templates()
             }
             _ => false,
         }
@@ -100,10 +102,10 @@ impl Draft<'_> {
     pub(super) fn finish(&mut self) {
         // `faulty` nodes stay down or cut off when all other faults end. There must be none if another node has
         // `damaged` files or leaves: the rest have to be a majority.
-        if !self.damaged.is_empty() || self.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
+        if !self.victims.damaged.is_empty() || self.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
             self.plan.faulty.clear();
         }
-        // With two nodes, some stories leave no link to cut.
+        // With two nodes, some templates leave no link to cut.
         self.plan.faults.retain(
             |fault| !matches!(&fault.fault, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty()),
         );
@@ -112,19 +114,19 @@ impl Draft<'_> {
         // Add clients that keep their locks until the end, drop the requests in periods that scenes want quiet, and
         // move requests away from dead nodes. The later steps need them sorted by time.
         self.maybe_add_long_holders();
-        self.empty_quiet_times();
+        self.deferred.empty_quiet_times(&mut self.plan);
         self.redirect_from_dead_nodes();
         self.sort();
 
         // Steer requests to the links that have faults, unless scenes have brought their own requests or the plan
         // begins before the nodes are ready.
         if self.plan.scenes.is_empty() && !self.plan.surroundings.from_first_start {
-            self.aim();
+            self.steer_requests_to_faults();
         }
 
         // Settle the keys and value sizes first. The scenes' last reads need the keys, and the bodies need all
         // requests.
-        self.shape_data();
+        self.vary_data();
         self.finish_scenes();
         self.add_details();
     }
@@ -133,20 +135,23 @@ impl Draft<'_> {
     pub(super) fn add_details(&mut self) {
         let setting = self.setting;
         self.draw_surroundings();
-        self.plan.surroundings.lease_ms = if setting.asks == Ask::Acquire { setting.features.lease_ms } else { None };
-        let has_overtime = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
-        self.plan.surroundings.overtime_us = has_overtime.then(|| OVERTIME.saturating_mul(self.patience_us()));
+        self.plan.surroundings.lease_ms =
+            if setting.main_request() == Ask::Acquire { setting.features.lease_ms } else { None };
+        let may_extend = setting.is_real() && !self.plan.requested.is_empty() && !self.imitates_maelstrom();
+        self.plan.surroundings.overtime_us =
+            may_extend.then(|| EXTENSION_MAX.saturating_mul(self.setting.assumed_patience_us()));
 
         // An overwrite, or a dequeue without a reply, could hide a lost write. With `keeps_evidence`, clients read a
         // key after a fault before they overwrite it.
-        let may_hide_losses =
-            setting.asks == Ask::Enqueue || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
-        self.plan.surroundings.keeps_evidence = may_hide_losses && !self.is_like_maelstrom();
-        // For the same reason, some plans dequeue only after all faults have ended.
+        let may_hide_losses = setting.main_request() == Ask::Enqueue
+            || self.workload.storage.is_some_and(|storage| storage.has_overwrites());
+        self.plan.surroundings.keeps_evidence = may_hide_losses && !self.imitates_maelstrom();
+        // To keep dequeues from hiding losses, some plans dequeue only after all faults have ended.
         self.maybe_postpone_dequeues();
 
         // Clients may add an element to a set twice, if the system allows that.
-        self.plan.surroundings.repeats_elements = setting.features.repeats_elements && setting.asks == Ask::Add;
+        self.plan.surroundings.repeats_elements =
+            setting.features.repeats_elements && setting.main_request() == Ask::Add;
         // In a real system, nodes that stay faulty return once the others are checked, and are then checked too.
         self.plan.surroundings.faulty_return = setting.is_real();
         self.add_torn_writes();
@@ -158,7 +163,7 @@ impl Draft<'_> {
             self.plan.sizes.clear();
         }
         if let Some(bodies) = self.workload.bodies {
-            (bodies.draw)(&mut self.plan, setting, &mut self.chance);
+            (bodies.draw)(&mut self.plan, setting, &mut self.rng);
         }
         // Redirect the requests for nodes that serve no clients.
         self.send_to_adapters();
@@ -167,5 +172,5 @@ impl Draft<'_> {
 
 /// Whether a seed is among the quarter that get scenes.
 pub(super) fn chooses_scenes(seed: u64) -> bool {
-    mix(seed, &[SCENES]).is_multiple_of(4)
+    mix(seed, &[SCENES_SALT]).is_multiple_of(4)
 }

@@ -1,19 +1,19 @@
 //! The ways to break a connection without a kill, which worklist items and random scenes share.
 //!
-//! A reset alone rarely harms anything, because a fast link is empty nearly all the time. So a *break* first loses the
+//! A reset alone rarely harms anything, because a fast link is empty nearly all the time. So a break first loses the
 //! packets of one direction for a while, and then resets the connection with that data unacknowledged.
 //!
-//! Times without `_us` are percentages of the pace, which is about the system's failure time-out.
+//! Times without `_us` are percentages of the patience.
 
 use std::ops::Range;
 
-use super::Draft;
+use super::PlanBuilder;
+use super::links::{links_between, partition_of};
 use super::requested::targets::Target;
-use super::scenes::links::{cut, links};
 use crate::plan::{Aim, Condition, Direction, Kind, Link, PartitionMode, Scene, When};
 use crate::setting::{ConnectionKind, Setting};
 
-/// An outage lasts so long that retries, keepalives and sessions run out.
+/// The length of an outage, which outlasts retries, keepalives and sessions.
 const OUTAGE: u64 = 450;
 /// How long a second break loses packets.
 const SECOND_LOSS: u64 = 10;
@@ -24,18 +24,19 @@ const SLOW_US: (u64, u64) = (60_000, 200_000);
 const REPAIR: u64 = 50;
 const REPAIR_ROUND_TRIPS: u64 = 4;
 /// How long a fault lasts that only has to reset connections, us. It also separates steps that must keep their order.
-const MOMENT_US: u64 = 2_000;
+const INSTANT_US: u64 = 2_000;
 
 /// What happens to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shape {
+pub(super) enum BreakPattern {
     /// Packets vanish, or every attempt to connect is refused.
     Outage(PartitionMode),
     /// A break with data in flight: `Out` from the client, or `In` to it.
     InFlight(Direction),
     /// Another break as soon as the client has connected again.
     Twice,
-    /// The same on a slow link, while this message of the new connection is in flight, from 1. The client's are the odd ones.
+    /// Two breaks on a slow link. The second comes while this message of the new connection is in flight, counted from
+    /// 1. The client sends the odd ones.
     TwiceOnSlowLink(u64),
 }
 
@@ -49,21 +50,21 @@ pub(super) struct Connection {
     allowed: Vec<&'static str>,
 }
 
-/// What has been added to a plan for one shape.
+/// The entries that one [`BreakPattern`] has added to a plan.
 #[derive(Debug, Default)]
-pub(super) struct Breakage {
-    /// The id of the fault that begins it.
+pub(super) struct AddedBreak {
+    /// The id of the first fault.
     pub first: u32,
-    /// The ids of the faults that have to meet data.
+    /// The ids of the faults that have to hit data in flight.
     pub needs_data: Vec<u32>,
     /// The positions of the scenes that wait for the client to connect again.
-    pub returns: Vec<usize>,
-    /// From its first fault until the end of the repair, us.
+    pub reconnect_scenes: Vec<usize>,
+    /// The time from the first fault until the end of the repair, us.
     pub time: Range<u64>,
 }
 
-impl Shape {
-    /// All shapes, the most promising first. A handshake and a subscription take two messages each.
+impl BreakPattern {
+    /// All patterns, the most promising first. A handshake and a subscription take two messages each.
     pub const ALL: [Self; 11] = [
         Self::InFlight(Direction::Out),
         Self::InFlight(Direction::In),
@@ -97,7 +98,7 @@ impl Shape {
         }
     }
 
-    /// About how long it takes in a plan, if its first break loses packets for so long.
+    /// The pattern's approximate length in a plan, if its first break loses packets for the time `loss`.
     pub fn length(self, loss: u64) -> u64 {
         match self {
             Self::Outage(_) => OUTAGE + REPAIR,
@@ -117,7 +118,7 @@ impl Connection {
         }
 
         let mut aim = setting.has_roles().then(|| Aim { peer: Some(kind.server.clone()), ..Aim::at(&kind.client) });
-        if let Some(port) = kind.port.filter(|_| setting.has_sibling(kind)) {
+        if let Some(port) = kind.port.filter(|_| setting.has_other_connection_kind(kind)) {
             aim.get_or_insert_with(|| Aim::at("")).ports = vec![port];
         }
 
@@ -126,12 +127,12 @@ impl Connection {
         Some(Self { client: client.to_owned(), servers, port: kind.port, aim, allowed })
     }
 
-    /// Whether the allowed faults can make this shape.
-    pub fn permits(&self, shape: Shape) -> bool {
+    /// Whether the allowed faults can produce this pattern.
+    pub fn permits(&self, pattern: BreakPattern) -> bool {
         let can_break = self.allows("partition") || self.allows("half-open");
-        match shape {
-            Shape::Outage(PartitionMode::Reset) => self.allows("partition"),
-            Shape::TwiceOnSlowLink(_) => can_break && self.allows("delay"),
+        match pattern {
+            BreakPattern::Outage(PartitionMode::Reset) => self.allows("partition"),
+            BreakPattern::TwiceOnSlowLink(_) => can_break && self.allows("delay"),
             _ => can_break,
         }
     }
@@ -141,10 +142,10 @@ impl Connection {
     }
 
     pub fn links(&self, direction: Direction) -> Vec<Link> {
-        links(&self.client, &self.servers, direction)
+        links_between(&self.client, &self.servers, direction)
     }
 
-    /// Holds once the client has connected since the latest fault of links.
+    /// The condition that the client has connected since the latest link fault.
     pub fn connected(&self) -> Condition {
         Condition::Connected { node: self.client.clone(), port: self.port }
     }
@@ -152,7 +153,7 @@ impl Connection {
     /// A fault that loses the packets of a direction.
     fn loss(&self, direction: Direction) -> Kind {
         let links = self.links(direction);
-        if self.allows("partition") { cut("", PartitionMode::Drop, links) } else { Kind::HalfOpen { links } }
+        if self.allows("partition") { partition_of("", PartitionMode::Drop, links) } else { Kind::HalfOpen { links } }
     }
 
     /// A fault that resets both ends.
@@ -161,93 +162,110 @@ impl Connection {
         if self.allows("reset-connections") {
             Kind::ResetConnections { links }
         } else if self.allows("partition") {
-            cut("", PartitionMode::Reset, links)
+            partition_of("", PartitionMode::Reset, links)
         } else {
             Kind::HalfOpen { links }
         }
     }
 }
 
-impl Draft<'_> {
-    /// Adds the faults of a shape from this time on. Its first break loses packets for `loss`.
-    pub(super) fn add_breakage(&mut self, connection: &Connection, shape: Shape, at_us: u64, loss: u64) -> Breakage {
-        let mut breakage = Breakage { first: self.next_id(), time: at_us..at_us, ..Breakage::default() };
-        match shape {
-            Shape::Outage(mode) => self.add_outage(connection, mode, &mut breakage),
-            Shape::InFlight(direction) => self.add_break(connection, direction, loss, &mut breakage),
-            Shape::Twice => {
-                self.add_break(connection, Direction::Out, loss, &mut breakage);
-                self.add_break(connection, Direction::Out, SECOND_LOSS, &mut breakage);
+impl PlanBuilder<'_> {
+    /// Adds the faults of a pattern from `at_us` on. Its first break loses packets for the time `loss`.
+    pub(super) fn add_break_pattern(
+        &mut self,
+        connection: &Connection,
+        pattern: BreakPattern,
+        at_us: u64,
+        loss: u64,
+    ) -> AddedBreak {
+        let mut added = AddedBreak { first: self.next_id(), time: at_us..at_us, ..AddedBreak::default() };
+        match pattern {
+            BreakPattern::Outage(mode) => self.add_outage(connection, mode, &mut added),
+            BreakPattern::InFlight(direction) => self.add_break(connection, direction, loss, &mut added),
+            BreakPattern::Twice => {
+                self.add_break(connection, Direction::Out, loss, &mut added);
+                self.add_break(connection, Direction::Out, SECOND_LOSS, &mut added);
             }
-            Shape::TwiceOnSlowLink(nth) => self.add_breaks_on_slow_link(connection, nth, loss, &mut breakage),
+            BreakPattern::TwiceOnSlowLink(nth) => self.add_breaks_on_slow_link(connection, nth, loss, &mut added),
         }
-        breakage.time.end += self.percent(REPAIR);
-        breakage
+        added.time.end += self.percent_of_patience(REPAIR);
+        added
     }
 
-    /// Adds a fault of these connections. An instant one gets no length.
-    pub(super) fn add_on(&mut self, connection: &Connection, at_us: u64, for_us: Option<u64>, kind: Kind) -> u32 {
-        let id = self.add(When::AtUs(at_us), for_us.filter(|_| !kind.is_instant()), kind);
+    /// Adds a fault on `connection`, and returns its id. An instant fault gets no length.
+    pub(super) fn add_connection_fault(
+        &mut self,
+        connection: &Connection,
+        at_us: u64,
+        for_us: Option<u64>,
+        kind: Kind,
+    ) -> u32 {
+        let id = self.add_fault(When::AtUs(at_us), for_us.filter(|_| !kind.is_instant()), kind);
         self.plan.faults.last_mut().expect("it was just added").on.clone_from(&connection.aim);
         id
     }
 
-    fn add_outage(&mut self, connection: &Connection, mode: PartitionMode, breakage: &mut Breakage) {
-        let lasts_us = self.percent(OUTAGE);
+    fn add_outage(&mut self, connection: &Connection, mode: PartitionMode, added: &mut AddedBreak) {
+        let lasts_us = self.percent_of_patience(OUTAGE);
         let kind = match mode {
-            PartitionMode::Reset => cut("", mode, connection.links(Direction::Both)),
+            PartitionMode::Reset => partition_of("", mode, connection.links(Direction::Both)),
             _ => connection.loss(Direction::Both),
         };
-        let id = self.add_on(connection, breakage.time.end, Some(lasts_us), kind);
+        let id = self.add_connection_fault(connection, added.time.end, Some(lasts_us), kind);
         // A client that is refused gets no chance to send any data.
         if mode != PartitionMode::Reset {
-            breakage.needs_data.push(id);
+            added.needs_data.push(id);
         }
-        breakage.time.end += lasts_us;
-        self.await_return(connection, breakage);
+        added.time.end += lasts_us;
+        self.await_reconnect(connection, added);
     }
 
-    fn add_break(&mut self, connection: &Connection, direction: Direction, loss: u64, breakage: &mut Breakage) {
-        let loss_us = self.percent(loss);
+    fn add_break(&mut self, connection: &Connection, direction: Direction, loss: u64, added: &mut AddedBreak) {
+        let loss_us = self.percent_of_patience(loss);
         // The reset has to come first, because the end of a loss delivers the last packets after all.
-        let id = self.add_on(connection, breakage.time.end, Some(loss_us + MOMENT_US), connection.loss(direction));
-        breakage.needs_data.push(id);
-        breakage.time.end += loss_us;
-        self.add_reset(connection, breakage);
+        let id = self.add_connection_fault(
+            connection,
+            added.time.end,
+            Some(loss_us + INSTANT_US),
+            connection.loss(direction),
+        );
+        added.needs_data.push(id);
+        added.time.end += loss_us;
+        self.add_reset(connection, added);
     }
 
     /// Resets the connections, and waits for the client. Returns the fault's id.
-    fn add_reset(&mut self, connection: &Connection, breakage: &mut Breakage) -> u32 {
-        let id = self.add_on(connection, breakage.time.end, Some(MOMENT_US), connection.reset());
-        breakage.time.end += MOMENT_US;
-        self.await_return(connection, breakage);
+    fn add_reset(&mut self, connection: &Connection, added: &mut AddedBreak) -> u32 {
+        let id = self.add_connection_fault(connection, added.time.end, Some(INSTANT_US), connection.reset());
+        added.time.end += INSTANT_US;
+        self.await_reconnect(connection, added);
         id
     }
 
     /// A slow link stretches a repair, so that a reset can come between any two of its messages.
-    fn add_breaks_on_slow_link(&mut self, connection: &Connection, nth: u64, loss: u64, breakage: &mut Breakage) {
-        let delay_us = self.percent(SLOW).clamp(SLOW_US.0, SLOW_US.1);
+    fn add_breaks_on_slow_link(&mut self, connection: &Connection, nth: u64, loss: u64, added: &mut AddedBreak) {
+        let delay_us = self.percent_of_patience(SLOW).clamp(SLOW_US.0, SLOW_US.1);
         let slow = Kind::Delay { delay_us, links: connection.links(Direction::Both) };
-        let slow_id = self.add_on(connection, breakage.time.end, None, slow);
+        let slow_id = self.add_connection_fault(connection, added.time.end, None, slow);
         // A large message then takes several round trips, so the first break can cut one in two.
-        breakage.time.end += 2 * delay_us;
-        self.add_break(connection, Direction::Out, loss, breakage);
+        added.time.end += 2 * delay_us;
+        self.add_break(connection, Direction::Out, loss, added);
 
-        breakage.time.end += (nth - 1) * delay_us + delay_us / 3;
-        let id = self.add_reset(connection, breakage);
-        breakage.needs_data.push(id);
+        added.time.end += (nth - 1) * delay_us + delay_us / 3;
+        let id = self.add_reset(connection, added);
+        added.needs_data.push(id);
 
         // The plan's clock stops while a scene waits, so only a scene can end the delay at the right time.
-        breakage.time.end += 2 * REPAIR_ROUND_TRIPS * delay_us;
-        let end = Scene { until: Some(Vec::new()), lifts: vec![slow_id], ..Scene::new(breakage.time.end, 0, None) };
+        added.time.end += 2 * REPAIR_ROUND_TRIPS * delay_us;
+        let end = Scene { until: Some(Vec::new()), lifts: vec![slow_id], ..Scene::new(added.time.end, 0, None) };
         self.plan.scenes.push(end);
     }
 
     /// Stops the plan's clock until the client has connected again, for at most the system's time to recover.
-    fn await_return(&mut self, connection: &Connection, breakage: &mut Breakage) {
-        breakage.time.end += MOMENT_US;
-        let wait = Scene::new(breakage.time.end, self.setting.bound_ms.saturating_mul(1_000), None);
-        breakage.returns.push(self.plan.scenes.len());
+    fn await_reconnect(&mut self, connection: &Connection, added: &mut AddedBreak) {
+        added.time.end += INSTANT_US;
+        let wait = Scene::new(added.time.end, self.setting.bound_ms.saturating_mul(1_000), None);
+        added.reconnect_scenes.push(self.plan.scenes.len());
         self.plan.scenes.push(Scene { until: Some(vec![connection.connected()]), ..wait });
     }
 }

@@ -1,120 +1,130 @@
-//! What a search tells the planner, and what it learns of each plan. The planner stays a pure function: of a guide, too.
+//! The types that a search and the planner exchange. A search passes a [`Guide`], which holds what earlier runs showed,
+//! and gets back a [`DrawnScene`] for each scene of the new plan. The same guide, setting, options and seed always give
+//! the same plan.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::scenes::grammar::{Point, Value, pairs};
+use super::scenes::grammar::{AxisValue, SceneSpec, pairs};
 use crate::setting::ConnectionKind;
 
-/// The wishes of a search for one plan of a real system.
+/// What a search wants one plan of a real system to try, based on earlier runs.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Guide {
-    /// The class of the run's rate.
+    /// The run's request rate.
     pub rate: Rate,
-    /// How many scenes have had each of the [`DrawnScene::pairs`].
+    /// How many earlier scenes had each of the [`DrawnScene::pairs`]. The planner favours rare pairs.
     pub tried: BTreeMap<String, u32>,
-    /// What each scene takes from an earlier one, if anything.
+    /// For each scene of the plan in order, the earlier scene or behaviour that it returns to, if any.
     pub revisits: Vec<Option<Revisit>>,
-    /// If the plan begins with faults during the first start: what they aim at.
+    /// Set if the plan begins with a scene during the nodes' first start. Its main fault aims at [`Revisit::spot`].
     pub first_start: Option<Revisit>,
     /// How long a first start takes, us, if that is known.
     pub start_us: Option<u64>,
-    /// Patterns for the system's kinds of file; those that faults have hit least come first.
+    /// Patterns for the system's kinds of file. Those that faults have hit least come first.
     pub files: Vec<String>,
     /// Whether the nodes get served disks, even if no fault needs them.
     pub serves_disks: bool,
-    /// The connections that earlier runs had.
+    /// The connections that nodes opened in earlier runs.
     pub connections: Vec<ConnectionKind>,
 }
 
-/// The rate of a run, against the system's usual one.
+/// A run's request rate, relative to the system's usual one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Rate {
-    /// A small part of it, which leaves the processors to more runs.
+    /// A fraction of the usual rate, which leaves CPU time for more runs.
     Low,
-    /// That one.
+    /// The system's usual rate.
     #[default]
     Usual,
-    /// Several times as much.
+    /// Several times the usual rate.
     Saturating,
 }
 
-/// An earlier scene that is drawn again: varied, or as it was with a fault at a spot.
+/// A request to draw an earlier scene again. With a `spot`, the scene is repeated exactly, and gets another fault at
+/// that behaviour. Otherwise it is varied.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Revisit {
-    /// The scene. Without one, any is drawn.
+    /// The earlier scene. Without one, a new scene is drawn.
     pub scene: Option<DrawnScene>,
-    /// Where to aim.
+    /// The behaviour at which to aim a fault.
     pub spot: Option<Spot>,
 }
 
-/// A behaviour, and where it was seen.
+/// A behaviour that a node showed in an earlier run, with the time at which it did. A later plan can aim a fault at it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Spot {
     /// The text of a [`crate::plan::Behaviour`].
     pub behaviour: String,
-    /// The state of its node then.
+    /// Whether the node was starting, recovering or in service.
     pub stage: Stage,
-    /// The name of that node in the scene.
+    /// The node's name in the scene.
     pub node: String,
     /// The time since the scene began, us.
     pub after_us: u64,
     /// The time since the node started, us.
     pub after_start_us: u64,
-    /// How often the run had it.
+    /// How often the behaviour occurred in that run.
     pub times: u64,
-    /// How many faults have been aimed at it.
+    /// How many faults have been aimed at the behaviour.
     pub tries: u32,
 }
 
-/// The state of a node.
+/// The planner's own name for the released [`Spot`].
+pub(super) type ObservedBehaviour = Spot;
+
+/// The phase of its incarnation that a node is in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Stage {
-    /// It starts for the first time.
+    /// The node is starting for the first time.
     FirstStart,
-    /// It starts again.
+    /// The node is restarting.
     Recovery,
-    /// It is ready.
+    /// The node is ready.
     #[default]
     Service,
 }
 
-/// A scene of a plan, as the planner chose it.
+/// The choices from which a scene was drawn, so that a later plan can repeat it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DrawnScene {
+    /// The name of the main fault.
     pub(super) fault: String,
-    pub(super) values: Vec<Value>,
-    /// The seed of its details.
+    /// The scene's other choices, such as its trigger, its target and the fault's length.
+    pub(super) values: Vec<AxisValue>,
+    /// The seed for all remaining details.
     pub(super) seed: u64,
+    /// The role for which the scene was drawn.
     pub(super) role: String,
-    /// When it begins, us.
+    /// When the scene begins, us.
     #[serde(skip)]
     pub at_us: u64,
-    /// The id of its fault that is aimed at a spot, and that spot.
+    /// The id of the fault that is aimed at an observed behaviour, and that behaviour.
     #[serde(skip)]
     pub aimed: Option<(u32, Spot)>,
-    /// Its faults that are aimed at a kind of file, by their ids.
+    /// The id of each fault that is aimed at a kind of file, with the file's pattern.
     #[serde(skip)]
     pub files: Vec<(u32, String)>,
 }
 
 impl DrawnScene {
-    pub(super) fn new(point: &Point, seed: u64, role: String, at_us: u64) -> Self {
-        let (fault, values) = (point.fault.name.to_owned(), point.values.to_vec());
-        Self { fault, values, seed, role, at_us, aimed: None, files: Vec::new() }
+    pub(super) fn new(spec: &SceneSpec, seed: u64, role: String, at_us: u64) -> Self {
+        let fault = spec.fault.name.to_owned();
+        Self { fault, values: spec.values.to_vec(), seed, role, at_us, aimed: None, files: Vec::new() }
     }
 
-    /// The names of all pairs of its main fault and the values of its axes, such as `pause+leader`.
+    /// Names each pair of the scene's choices, such as `pause+leader` for a pause that targets the leader. A search
+    /// counts these to measure its coverage.
     pub fn pairs(&self) -> Vec<String> {
         pairs(&self.fault, &self.values)
     }

@@ -1,38 +1,40 @@
-//! Generates (*draws*) a plan: the requests and faults of one run. A plan is a pure function of the *setting* (the
-//! system and its fault model), the user's options ([`Wishes`]) and a seed. All arithmetic is in integers.
+//! Draws plans: the requests and faults of one run. A plan is a pure function of the setting, the user's options
+//! ([`Wishes`]) and a seed. All arithmetic is in integers.
 //!
 //! The faults come from one of three sources:
-//! - *Scenes* are groups of overlapping faults around one node. A quarter of the plans have them, and so does every
-//!   long enough plan of a *real* system, which is one that a description file defines.
-//! - *Stories* are scripted sequences that expose a class of bugs ([`TEMPLATES`]). At least half of the other plans
-//!   have them.
-//! - The rest are random, with some kinds of fault switched off and the others weighted at random (swarm testing,
-//!   Groce et al. 2012).
+//! - Scenes, each with a few overlapping faults around one node. A quarter of the plans have them, and so does every
+//!   long enough plan of a real system.
+//! - [`TEMPLATES`], which are scripted sequences that expose a class of bugs. At least half of the other plans have
+//!   them.
+//! - Random draws, with some kinds of fault switched off and the others weighted at random (swarm testing, Groce et al.
+//!   2012).
 //!
 //! A *requested* fault is one that the user named. It is always in the plan, at a time when it can have an effect.
 //!
 //! A search also varies the size and length of runs ([`vary`]), and draws storms ([`draw_storm`]). Where time is
-//! virtual, crashes move into the middle of steps ([`to_points`]).
+//! virtual, crashes move into the middle of a node's handling of an input ([`to_points`]).
 //!
-//! Start at `draw_with`, which lists the steps. The submodules add their methods to `Draft`. Where this file counts
-//! *broadcasts*, it means client requests of any workload. A *frame* is a message between nodes.
+//! Start at `draw_with`, which lists the steps. The submodules add their methods to `PlanBuilder`.
 
 mod assembly;
+mod assumptions;
 mod breaks;
 mod clients;
 mod ending;
 mod faults;
 mod guide;
 pub mod items;
+mod links;
 mod maelstrom;
 mod mutation;
-mod pace;
 mod prevented;
 mod random;
 mod requested;
 mod scenes;
 mod storms;
+mod survivors;
 mod templates;
+mod timeline;
 mod variety;
 mod victims;
 
@@ -45,10 +47,12 @@ use crate::generator::Generator;
 use crate::plan::{self, Ask, FORMAT, Kind, Operation, Plan, TIME_MAX_US, When};
 use crate::setting::{Action, Setting};
 use crate::workloads::{Pattern, Workload};
-use random::log_uniform;
+
 use requested::selection;
-use requested::targets::Target;
-use scenes::{SCENE_MAX, Scenery, Spent};
+use requested::targets::{self, Target};
+use scenes::{DeferredChanges, SCENE_MAX};
+use timeline::Timeline;
+use victims::Victims;
 
 pub use crate::plan::Latency;
 pub use crate::spelling::nearest;
@@ -61,9 +65,10 @@ pub use templates::{TEMPLATES, Template};
 pub use variety::vary;
 
 /// The number of clients per node where they contend for something.
-const CLIENTS: usize = 2;
-/// A real system gets one client for so many requests a second, up to so many.
-const RATE_OF_CLIENT: u32 = 25;
+const CLIENTS_PER_NODE: usize = 2;
+/// A real system gets one client for this many requests a second.
+const RATE_PER_CLIENT: u32 = 25;
+/// The most clients that a high rate leads to.
 const CLIENTS_MAX: u32 = 60;
 /// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for
 /// seconds.
@@ -72,7 +77,7 @@ const OVERDUE_US: u64 = 250_000;
 /// A plan counts as having few requests if it has fewer than this many requests or bursts.
 const REQUESTS_FEW: u64 = 20;
 
-/// The most broadcasts that are drawn for one plan.
+/// The most requests that are drawn for one plan.
 pub const OPERATIONS_MAX: u64 = 10_000_000;
 
 /// The user's options for a plan.
@@ -84,7 +89,7 @@ pub struct Wishes {
     pub nemesis: Vec<String>,
     /// Length of the main phase, us.
     pub length_us: u64,
-    /// Broadcasts a second, over all nodes, answers included.
+    /// Requests a second, over all nodes. The answers of the `chat` workload count too.
     pub rate: u32,
     /// The number of answers in each chain of the `chat` workload, where nodes answer messages with new broadcasts.
     pub chain_depth: u32,
@@ -96,13 +101,12 @@ pub struct Wishes {
     pub interval_us: Option<u64>,
     /// The delay of every frame on every link, us.
     pub latency_us: u64,
-    /// How that varies from frame to frame.
+    /// How the delay varies from frame to frame.
     pub latency: Latency,
     /// The total number of requests, instead of a rate. `temblor test` sets it, and gets plans like Maelstrom's.
     pub requests: Option<u64>,
 }
 
-/// The defaults.
 impl Default for Wishes {
     fn default() -> Self {
         Self {
@@ -133,50 +137,49 @@ impl fmt::Display for DrawError {
 
 impl std::error::Error for DrawError {}
 
-/// A plan in the making.
-struct Draft<'a> {
+/// A plan under construction, with everything that its draws depend on.
+struct PlanBuilder<'a> {
     setting: &'a Setting,
     options: &'a Wishes,
     workload: &'static Workload,
-    chance: Generator,
+    rng: Generator,
     plan: Plan,
     /// The faults to choose from.
     faults: Vec<&'static FaultEntry>,
-    /// Each fault with a role (kind of node) that it may hit.
+    /// Each allowed fault with a role that it may hit.
     targets: Vec<Target>,
-    /// The setting of each role.
+    /// The setting of each role, as if that role were the whole system.
     roles: &'a [Setting],
     /// The nodes of each role that the plan has crashed or damaged so far.
-    spent: Vec<Spent>,
+    role_victims: Vec<Victims>,
     /// The nodes at the other end of the current scene's links, if they are not just those of its role.
     linked: Option<Vec<String>>,
-    /// The operator's commands to choose from.
+    /// The actions to choose from.
     actions: Vec<Action>,
-    /// The unit of time in scenes, us. It starts as `patience_us`: how long a node must be silent before others react.
-    pace_us: u64,
-    /// The nodes that count towards the model's limit on crashes, each with the earliest time at which it is killed for
-    /// good, us. That is `u64::MAX` for one that restarts.
-    victims: Vec<(String, u64)>,
-    /// The nodes of a real system whose files the plan damages.
-    damaged: Vec<String>,
+    /// The unit of time in scenes, us. It starts as the system's patience, and may be scaled to fit the run.
+    scaled_patience_us: u64,
+    /// The victims of the role that is being drawn, or else of the whole plan.
+    victims: Victims,
     /// The requests with the numbers 1 to this one make up the steady load.
-    steady: u64,
+    steady_count: u64,
     /// How many steady requests in a row go to the same node: 1, or the size of a burst.
-    unit: u64,
+    burst_size: u64,
     /// The number of requests so far, of any kind, and so the number of the latest one.
     request_count: u64,
     /// How many links all faults together name.
-    links: usize,
+    link_count: usize,
     /// What a search wants this plan to try.
     guide: Option<&'a Guide>,
-    /// What the scenes have deferred until all are drawn.
-    scenery: Scenery,
+    /// The changes that the scenes have deferred until all are drawn.
+    deferred: DeferredChanges,
+    /// The scenes so far, which a search may revisit.
+    drawn_scenes: Vec<DrawnScene>,
 }
 
-/// Generates a plan for the system in `setting`, with the workload and faults in `wishes`. The same arguments give the
+/// Generates a plan for the system in `setting`, with the workload and faults in `options`. The same arguments give the
 /// same plan.
-pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawError> {
-    Ok(draw_with(setting, wishes, seed, None)?.0)
+pub fn draw(setting: &Setting, options: &Wishes, seed: u64) -> Result<Plan, DrawError> {
+    Ok(draw_with(setting, options, seed, None)?.0)
 }
 
 /// Draws a plan for a search, and returns its scenes too. Only upgrades are marked as requested: other faults need an
@@ -186,19 +189,19 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
 /// As for [`draw`].
 pub fn draw_guided(
     setting: &Setting,
-    wishes: &Wishes,
+    options: &Wishes,
     seed: u64,
     guide: &Guide,
 ) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
     let mut setting = setting.clone();
     setting.features.connections.extend(guide.connections.iter().cloned());
-    draw_with(&setting, wishes, seed, Some(guide))
+    draw_with(&setting, options, seed, Some(guide))
 }
 
 /// The shortest run in which a real system has a scene for each requested fault, us.
-pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
-    let (mut targets, requested) = selection::choose(setting, wishes).ok()?;
-    let pace_us = setting.patience_us?;
+pub fn scenes_need_us(setting: &Setting, options: &Wishes) -> Option<u64> {
+    let (mut targets, requested) = targets::choose(setting, options).ok()?;
+    let scaled_patience_us = setting.patience_us?;
 
     // Upgrades need no scene.
     targets.retain(|target| target.fault.class != VERSION);
@@ -206,20 +209,19 @@ pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
         return None;
     }
     let scenes = requested.iter().filter(|name| targets.iter().any(|target| target.name == **name));
-    // `SCENE_MAX` is the length of a scene in percent of the pace, which is the system's failure time-out here. As in
-    // the scenes themselves, one percent is at least 10 us.
-    Some((pace_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
+    // `SCENE_MAX` is in percent of the patience. As in the scenes themselves, one percent is at least 10 us.
+    Some((scaled_patience_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
 }
 
 fn draw_with(
     setting: &Setting,
-    wishes: &Wishes,
+    options: &Wishes,
     seed: u64,
     guide: Option<&Guide>,
 ) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
-    let workload = selection::workload(&wishes.workload, setting)?;
-    check_size(setting, wishes)?;
-    let (targets, requested) = selection::choose(setting, wishes)?;
+    let workload = selection::workload(&options.workload, setting)?;
+    check_size(setting, options)?;
+    let (targets, requested) = targets::choose(setting, options)?;
 
     // Upgrades are added to a plan that is complete without them.
     let (upgrades, targets): (Vec<Target>, _) = targets.into_iter().partition(|target| target.fault.class == VERSION);
@@ -227,48 +229,48 @@ fn draw_with(
         requested.into_iter().partition(|name| upgrades.iter().any(|target| target.name == *name));
 
     let roles = setting.by_role();
-    let mut draft = Draft { guide, ..Draft::new((setting, &roles), wishes, workload, targets, seed) };
+    let mut builder = PlanBuilder { guide, ..PlanBuilder::new((setting, &roles), options, workload, targets, seed) };
     if guide.is_none() {
-        draft.plan.requested = requested;
+        builder.plan.requested = requested;
     }
 
     // Requests are drawn for `plan.nodes`, so narrow that to the nodes that serve clients meanwhile. Single-value
     // consensus gets competing first proposals.
-    draft.plan.nodes = setting.serving();
-    draft.draw_operations(workload.pattern);
-    draft.plan.nodes.clone_from(&setting.nodes);
-    if draft.decides_once() {
-        draft.draw_competing_proposals();
+    builder.plan.nodes = setting.serving_nodes();
+    builder.draw_operations(workload.pattern);
+    builder.plan.nodes.clone_from(&setting.nodes);
+    if builder.setting.decides_one_value() {
+        builder.draw_competing_proposals();
     }
 
-    draft.add_base_latency();
-    draft.draw_faults();
+    builder.add_base_latency();
+    builder.draw_faults();
     // Fit the requests and the run's settings to the faults, for example by redirecting requests from dead nodes.
-    draft.finish();
+    builder.finish();
 
-    draft.draw_upgrades(&upgrades);
-    draft.plan.requested.extend(requested_upgrades);
+    builder.draw_upgrades(&upgrades);
+    builder.plan.requested.extend(requested_upgrades);
     if !upgrades.is_empty() {
-        draft.sort();
+        builder.sort();
     }
-    Ok((draft.plan, draft.scenery.drawn))
+    Ok((builder.plan, builder.drawn_scenes))
 }
 
 /// A plan without requests and faults.
-fn empty_plan(setting: &Setting, wishes: &Wishes, workload: &Workload, seed: u64) -> Plan {
+fn empty_plan(setting: &Setting, options: &Wishes, workload: &Workload, seed: u64) -> Plan {
     Plan {
         format: FORMAT,
         algorithm: setting.algorithm.clone(),
         over: setting.over.clone(),
         fanout: setting.fanout,
         http: setting.http,
-        clients_max: clients_max(workload.pattern, setting, wishes),
+        clients_max: clients_max(workload.pattern, setting, options),
         overdue_us: (workload.pattern == Pattern::Contended).then_some(OVERDUE_US),
-        workload: wishes.workload.clone(),
+        workload: options.workload.clone(),
         seed,
         nodes: setting.nodes.clone(),
-        length_us: wishes.length_us,
-        beyond_model: wishes.beyond_model,
+        length_us: options.length_us,
+        beyond_model: options.beyond_model,
         ..Plan::default()
     }
 }
@@ -281,40 +283,40 @@ fn generator(setting: &Setting, seed: u64) -> Generator {
     Generator::new(mix(seed, &names.map(|name| of_bytes(name.as_bytes()))))
 }
 
-/// How many broadcasts the steady rate makes: at least one, unless none are wanted.
-fn steady(wishes: &Wishes) -> u64 {
-    if let Some(requests) = wishes.requests {
+/// The number of requests at the steady rate: at least one, unless none are wanted.
+fn steady_request_count(options: &Wishes) -> u64 {
+    if let Some(requests) = options.requests {
         return requests;
     }
-    if wishes.rate == 0 || wishes.length_us == 0 {
+    if options.rate == 0 || options.length_us == 0 {
         return 0;
     }
-    let count = u128::from(wishes.length_us) * u128::from(wishes.rate) / 1_000_000;
+    let count = u128::from(options.length_us) * u128::from(options.rate) / 1_000_000;
     u64::try_from(count).unwrap_or(u64::MAX).max(1)
 }
 
 /// The limit on open requests. Workloads whose clients contend for one object get only a few, unless a
 /// real system needs more to reach its rate.
-fn clients_max(pattern: Pattern, setting: &Setting, wishes: &Wishes) -> Option<u32> {
-    let few = u32::try_from(CLIENTS * setting.serving().len()).unwrap_or(u32::MAX);
-    let for_rate = if setting.is_real() { (wishes.rate / RATE_OF_CLIENT).min(CLIENTS_MAX) } else { 0 };
+fn clients_max(pattern: Pattern, setting: &Setting, options: &Wishes) -> Option<u32> {
+    let few = u32::try_from(CLIENTS_PER_NODE * setting.serving_nodes().len()).unwrap_or(u32::MAX);
+    let for_rate = if setting.is_real() { (options.rate / RATE_PER_CLIENT).min(CLIENTS_MAX) } else { 0 };
     (pattern == Pattern::Contended).then_some(few.max(for_rate))
 }
 
 /// Whether no adapter gets requests, so that only the user's own tests and programs make the load.
 fn has_no_requests(workload: &Workload, setting: &Setting) -> bool {
     // With `Ask::Own`, clients send the requests that the description defines, which are in `features.requests`.
-    workload.requests.is_empty() && setting.asks == Ask::Own && setting.features.requests.is_empty()
+    workload.requests.is_empty() && setting.main_request() == Ask::Own && setting.features.requests.is_empty()
 }
 
-fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {
+fn check_size(setting: &Setting, options: &Wishes) -> Result<(), DrawError> {
     if setting.nodes.is_empty() {
         return Err(DrawError("a plan needs at least one node".to_owned()));
     }
-    if wishes.length_us > TIME_MAX_US {
+    if options.length_us > TIME_MAX_US {
         return Err(DrawError("a run can last at most a year".to_owned()));
     }
-    let count = steady(wishes);
+    let count = steady_request_count(options);
     if count > OPERATIONS_MAX {
         let what = format!("{count} broadcasts exceed the limit of {OPERATIONS_MAX} per plan");
         return Err(DrawError(format!("{what}; use a lower rate or a shorter run")));
@@ -322,35 +324,35 @@ fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {
     Ok(())
 }
 
-impl<'a> Draft<'a> {
+impl<'a> PlanBuilder<'a> {
     fn new(
         (setting, roles): (&'a Setting, &'a [Setting]),
-        wishes: &'a Wishes,
+        options: &'a Wishes,
         workload: &'static Workload,
         targets: Vec<Target>,
         seed: u64,
     ) -> Self {
         Self {
             setting,
-            options: wishes,
+            options,
             workload,
-            chance: generator(setting, seed),
-            plan: empty_plan(setting, wishes, workload, seed),
-            faults: selection::faults_of(targets.iter()),
+            rng: generator(setting, seed),
+            plan: empty_plan(setting, options, workload, seed),
+            faults: targets::faults_of(targets.iter()),
             targets,
             roles,
-            spent: vec![Spent::default(); roles.len()],
+            role_victims: vec![Victims::default(); roles.len()],
             linked: None,
-            actions: selection::actions(setting, wishes),
-            pace_us: setting.patience_us.unwrap_or_default(),
-            victims: Vec::new(),
-            damaged: Vec::new(),
-            steady: 0,
-            unit: 1,
+            actions: selection::actions(setting, options),
+            scaled_patience_us: setting.patience_us.unwrap_or_default(),
+            victims: Victims::default(),
+            steady_count: 0,
+            burst_size: 1,
             request_count: 0,
-            links: 0,
+            link_count: 0,
             guide: None,
-            scenery: Scenery::default(),
+            deferred: DeferredChanges::default(),
+            drawn_scenes: Vec::new(),
         }
     }
 
@@ -358,14 +360,18 @@ impl<'a> Draft<'a> {
         has_no_requests(self.workload, self.setting)
     }
 
+    fn any_node(&mut self) -> String {
+        let at = self.rng.random_range(0..self.plan.nodes.len());
+        self.plan.nodes[at].clone()
+    }
+
+    fn timeline(&self) -> Timeline<'_> {
+        Timeline { setting: self.setting, plan: &self.plan, victims: &self.victims }
+    }
+
     fn sort(&mut self) {
         self.plan.faults.sort_by_key(|fault| (due_us(&fault.when), fault.id));
         self.plan.operations.sort_by_key(|operation| (due_us(&operation.when), operation.number));
-    }
-
-    /// Whether the plan never kills this node for good.
-    fn survives(&self, node: &str) -> bool {
-        self.death_us(node) == u64::MAX
     }
 
     /// Whether the user and the model allow the fault with this name.
@@ -373,34 +379,24 @@ impl<'a> Draft<'a> {
         self.faults.iter().any(|fault| fault.name == name)
     }
 
-    /// Whether a pause of this node falls into this time, us.
-    fn is_paused(&self, node: &str, time: Range<u64>) -> bool {
-        self.plan.faults.iter().any(|fault| match &fault.fault {
-            Kind::Pause { node: paused } | Kind::Stutter { node: paused, .. } => {
-                paused == node && overlaps(fault, &time)
-            }
-            _ => false,
-        })
-    }
-
     /// Adds a request of the workload, whatever its kind, and returns its number. In the payment workload the first
     /// node is the server, so one of its clients gets the request instead.
-    fn broadcast(&mut self, node: &str, when: When) -> u64 {
+    fn add_workload_request(&mut self, node: &str, when: When) -> u64 {
         self.request_count += 1;
-        let serves = self.setting.asks == Ask::Charge && node == self.plan.nodes[0];
+        let serves = self.setting.main_request() == Ask::Charge && node == self.plan.nodes[0];
         let node = if serves { self.any_client() } else { node.to_owned() };
-        let (ask, key) = self.draw_ask(self.request_count);
+        let (ask, key) = self.draw_request(self.request_count);
         let operation = Operation { when, node, ask, number: self.request_count, key };
         self.plan.operations.push(operation);
         self.request_count
     }
 
     /// Adds a fault that lasts this long, unless it ends by itself or never.
-    fn add_for(&mut self, when: When, lasts_us: u64, fault: Kind) -> u32 {
-        // A crash (`ends_lives`) counts as instant, but its length is the time until the restart. `down_us` returns
-        // `lasts_us`, except for a crash that is for good or restarts its node by itself.
-        let for_us = if fault.is_instant() && !fault.ends_lives() { None } else { self.down_us(&fault, lasts_us) };
-        self.add(when, for_us, fault)
+    fn add_timed_fault(&mut self, when: When, lasts_us: u64, fault: Kind) -> u32 {
+        // A crash counts as instant, but its length is the time until the restart.
+        let for_us =
+            if fault.is_instant() && !fault.is_crash() { None } else { self.fault_length_us(&fault, lasts_us) };
+        self.add_fault(when, for_us, fault)
     }
 
     fn next_id(&self) -> u32 {
@@ -408,15 +404,15 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds a fault that is not limited to a part of the cluster (`on`), and returns its id.
-    fn add(&mut self, when: When, for_us: Option<u64>, fault: Kind) -> u32 {
+    fn add_fault(&mut self, when: When, for_us: Option<u64>, fault: Kind) -> u32 {
         let id = self.next_id();
-        self.links += fault.links().len();
+        self.link_count += fault.links().len();
         self.plan.faults.push(plan::Fault { id, when, for_us, on: None, fault });
         id
     }
 }
 
-/// A place in time for sorting: entries that wait without a bound come last.
+/// When an entry is due, as a key for sorting. Entries that wait without a bound come last.
 fn due_us(when: &When) -> u64 {
     when.earliest_us().unwrap_or(u64::MAX)
 }
@@ -424,7 +420,7 @@ fn due_us(when: &When) -> u64 {
 /// Whether a timed fault is in force at some moment of this time, us.
 fn overlaps(fault: &plan::Fault, time: &Range<u64>) -> bool {
     let begin = due_us(&fault.when);
-    // Without a length, an operator's command takes an instant, and any other fault lasts until the end.
+    // Without a length, an action takes an instant, and any other fault lasts until the end.
     let open_us = if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX };
     begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(open_us))
 }

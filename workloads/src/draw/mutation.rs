@@ -1,5 +1,5 @@
-//! Variants of a plan, for a search that has found it promising. Most of its run stays as it was, so a variant gets as far, and then
-//! takes another way.
+//! Mutates a plan that a search has found promising. Most of the run stays as it was, so a variant gets as far as the
+//! original, and then diverges.
 
 use super::faults::crash_points::to_points;
 use crate::chance::mix;
@@ -13,12 +13,12 @@ const TRIES: u64 = 8;
 /// The most faults of a variant.
 const FAULTS_MAX: usize = 200;
 
-/// A variant of a plan for a seed, with some faults of a `donor` with the same nodes. Its changes mostly come after `since_us`.
-/// `None` if none was found that the model allows.
+/// A variant of a plan for a seed, with some faults of a `donor` with the same nodes. Its changes mostly come after
+/// `since_us`. `None` if none was found that the model allows.
 pub fn mutate(plan: &Plan, donor: &Plan, setting: &Setting, since_us: u64, seed: u64) -> Option<Plan> {
     let variant = |nth: u64| {
-        let mut mutation = Mutation { plan: plan.clone(), chance: Generator::new(mix(seed, &[nth])), since_us };
-        (0..mutation.chance.random_range(1..=3)).for_each(|_| mutation.step(donor));
+        let mut mutation = Mutation { plan: plan.clone(), rng: Generator::new(mix(seed, &[nth])), since_us };
+        (0..mutation.rng.random_range(1..=3)).for_each(|_| mutation.mutate_once(donor));
         let mut plan = mutation.plan;
         if donor.faults.iter().chain(&plan.faults).any(|fault| fault.when.needs_virtual_time()) {
             to_points(&mut plan);
@@ -31,34 +31,42 @@ pub fn mutate(plan: &Plan, donor: &Plan, setting: &Setting, since_us: u64, seed:
     (0..TRIES).map(variant).find(|variant| variant != plan && is_valid(variant))
 }
 
+/// A plan while it is being mutated.
 struct Mutation {
     plan: Plan,
-    chance: Generator,
+    rng: Generator,
+    /// The promising moment, after which most changes come, us.
     since_us: u64,
 }
 
 impl Mutation {
-    fn step(&mut self, donor: &Plan) {
+    /// Makes one random change.
+    fn mutate_once(&mut self, donor: &Plan) {
         let count = self.plan.faults.len();
-        let own = (count > 0).then(|| self.chance.random_range(0..count));
-        match (self.chance.random_range(0..10), own) {
-            (0, _) => self.plan.seed = self.chance.random_range(0..1_000_000_000),
+        let random_fault = (count > 0).then(|| self.rng.random_range(0..count));
+        match (self.rng.random_range(0..10), random_fault) {
+            (0, _) => self.plan.seed = self.rng.random_range(0..1_000_000_000),
+            // Remove a fault.
             (1, Some(at)) => drop(self.plan.faults.remove(at)),
+            // Change a fault's length.
             (2, Some(at)) => {
-                let percent = self.chance.random_range(30..300);
+                let percent = self.rng.random_range(30..300);
                 let fault = &mut self.plan.faults[at];
                 fault.for_us = fault.for_us.map(|for_us| (for_us * percent / 100).max(1));
             }
+            // Move a fault.
             (3, Some(at)) => {
                 let fault = self.plan.faults.remove(at);
                 let near_us = begin_us(&fault.when).unwrap_or(self.since_us).saturating_sub(self.plan.length_us / 64);
                 self.insert(fault, near_us);
             }
+            // Repeat a fault.
             (4..=5, Some(at)) => self.insert(self.plan.faults[at].clone(), self.since_us),
+            // Take all of the donor's faults, or one of them.
             (6, _) => self.append(donor),
             _ if donor.faults.is_empty() => {}
             _ => {
-                let fault = donor.faults[self.chance.random_range(0..donor.faults.len())].clone();
+                let fault = donor.faults[self.rng.random_range(0..donor.faults.len())].clone();
                 self.insert(fault, self.since_us);
             }
         }
@@ -67,33 +75,34 @@ impl Mutation {
     /// Adds a fault soon after this time.
     fn insert(&mut self, mut fault: Fault, from_us: u64) {
         let from_us = from_us.min(self.plan.length_us.saturating_sub(1));
-        let after_us = super::random::log_uniform(&mut self.chance, 1, (self.plan.length_us - from_us) / 2) - 1;
+        let after_us = self.rng.log_uniform(1, (self.plan.length_us - from_us) / 2) - 1;
         // A crash without an end would take its node from all that follows.
         if fault.for_us.is_none()
             && fault.fault.leaves_down()
-            && self.plan.faults.iter().any(|of| of.for_us.is_some() && of.fault.ends_lives())
+            && self.plan.faults.iter().any(|other| other.for_us.is_some() && other.fault.is_crash())
         {
-            fault.for_us = Some(super::random::log_uniform(&mut self.chance, 1_000, self.plan.length_us / 4));
+            fault.for_us = Some(self.rng.log_uniform(1_000, self.plan.length_us / 4));
         }
         fault.when = When::AtUs(from_us + after_us);
-        self.add(fault);
+        self.add_fault(fault);
     }
 
     /// Replaces the faults after the promising moment by those of the donor, from their beginning on.
     fn append(&mut self, donor: &Plan) {
-        let (since_us, length_us) = (self.since_us, self.plan.length_us);
+        let since_us = self.since_us;
+        let length_us = self.plan.length_us;
         self.plan.faults.retain(|fault| begin_us(&fault.when).is_none_or(|at_us| at_us <= since_us));
         let first_us = donor.faults.iter().filter_map(|fault| begin_us(&fault.when)).min().unwrap_or(0);
         for fault in &donor.faults {
             let at_us = begin_us(&fault.when).map(|at_us| at_us - first_us + since_us);
             if let Some(at_us) = at_us.filter(|at_us| *at_us < length_us) {
-                self.add(Fault { when: When::AtUs(at_us), ..fault.clone() });
+                self.add_fault(Fault { when: When::AtUs(at_us), ..fault.clone() });
             }
         }
     }
 
-    fn add(&mut self, fault: Fault) {
-        // Its frames belong to another run.
+    fn add_fault(&mut self, fault: Fault) {
+        // The frames that such a fault lists belong to another run.
         if !matches!(fault.fault, Kind::Bites { .. }) {
             let id = 1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0);
             self.plan.faults.push(Fault { id, ..fault });

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use super::Draft;
+use super::PlanBuilder;
 use crate::faults::name_of;
 use crate::plan::{Anchor, Condition, Fault, Kind, Plan, Seen, When};
 
-impl Draft<'_> {
+impl PlanBuilder<'_> {
     pub(super) fn remove_prevented_faults(&mut self) {
         // Stored seeds of the other systems keep their plans.
         if !self.setting.is_real() {

@@ -12,15 +12,15 @@ use crate::shapes::{LEADER_SHAPES, SHAPES, SPLIT};
 use crate::validity::{check, check_against};
 use crate::workloads;
 
+mod external;
 mod grammar;
 mod items;
 mod machines;
 mod requested;
 mod roles;
 mod scenes;
-mod stories;
 mod storms;
-mod strangers;
+mod templates;
 mod traffic;
 
 /// A system on fair-loss links of which all nodes but one may crash.
@@ -71,7 +71,7 @@ pub(crate) fn settings() -> Vec<Setting> {
     ]
 }
 
-fn wishes(nemesis: &[&str]) -> Wishes {
+fn options(nemesis: &[&str]) -> Wishes {
     Wishes {
         workload: "broadcast".to_owned(),
         nemesis: nemesis.iter().map(|name| (*name).to_owned()).collect(),
@@ -89,19 +89,19 @@ fn plans(setting: Setting, nemesis: &[&str]) -> impl Iterator<Item = Plan> {
 
 /// The plans of all [`SEEDS`] seeds, for a test that counts them.
 fn plans_in_any_tier(setting: Setting, nemesis: &[&str]) -> impl Iterator<Item = Plan> {
-    let wishes = wishes(nemesis);
-    (0..SEEDS).map(move |seed| draw(&setting, &wishes, seed).unwrap())
+    let options = options(nemesis);
+    (0..SEEDS).map(move |seed| draw(&setting, &options, seed).unwrap())
 }
 
 /// For each system the plans of a share of the seeds.
 fn plans_of_all(nemesis: &[&str]) -> impl Iterator<Item = (Setting, Plan)> {
-    let (settings, wishes) = (settings(), wishes(nemesis));
+    let (settings, options) = (settings(), options(nemesis));
     (0..quick_tier::cases(SEEDS)).map(move |seed| {
         let setting = settings[seed as usize % settings.len()].clone();
         // Every system meets every workload: their numbers have no common divisor.
         let broadcasts: Vec<_> = workloads::of(Ask::Broadcast).collect();
         let workload = broadcasts[seed as usize % broadcasts.len()].name.to_owned();
-        let plan = draw(&setting, &Wishes { workload, ..wishes.clone() }, seed).unwrap();
+        let plan = draw(&setting, &Wishes { workload, ..options.clone() }, seed).unwrap();
         (setting, plan)
     })
 }
@@ -144,7 +144,7 @@ fn is_paused(plan: &Plan, node: &str, at_us: u64) -> bool {
     pauses.filter_map(|pause| lasts(plan, pause)).any(|(begin, end)| (begin..end).contains(&at_us))
 }
 
-/// Whether somebody who is alive and going broadcasts over a disturbed link to somebody who is alive.
+/// Whether a running node broadcasts over a disturbed link to a live node.
 fn is_met(plan: &Plan, fault: &Fault) -> bool {
     let Some((begin, end)) = lasts(plan, fault) else { return false };
     let due = plan.operations.iter().filter(|op| (begin..end).contains(&due_us(&op.when)));
@@ -167,9 +167,9 @@ fn is_shadowed(plan: &Plan, fault: &Fault) -> bool {
 
 #[test]
 fn the_plan_of_a_seed_is_always_the_same() {
-    let wishes = wishes(&["all"]);
+    let options = options(&["all"]);
     for seed in 0..100 {
-        let of = |setting| draw(&setting, &wishes, seed).unwrap().to_json();
+        let of = |setting| draw(&setting, &options, seed).unwrap().to_json();
         assert_eq!(of(setting(5)), of(setting(5)));
         assert_ne!(of(setting(5)), of(setting(4)));
     }
@@ -177,7 +177,7 @@ fn the_plan_of_a_seed_is_always_the_same() {
 
 #[test]
 fn a_drawn_plan_never_changes() {
-    let small = Wishes { length_us: 400_000, rate: 15, ..wishes(&["kill", "partition"]) };
+    let small = Wishes { length_us: 400_000, rate: 15, ..options(&["kill", "partition"]) };
     let plan = draw(&setting(3), &small, 7).unwrap();
     expect![[r#"
         {
@@ -244,7 +244,7 @@ fn nearly_every_partition_of_live_nodes_is_met_by_a_broadcast() {
     let (mut met, mut all) = (0, 0);
     for plan in plans(setting(5), &["partition"]) {
         let timed = plan.faults.iter().filter(|fault| matches!(fault.when, When::AtUs(_)));
-        // Two stories aim at what is sent back or passed on.
+        // Two templates aim at what is sent back or passed on.
         let aims_elsewhere = |shape: &str| ["lost-ack", "slow-path"].contains(&shape);
         for fault in timed.filter(|f| !matches!(&f.fault, Kind::Partition { shape, .. } if aims_elsewhere(shape))) {
             all += 1;
@@ -283,7 +283,7 @@ fn every_fault_shape_template_and_kind_of_anchor_is_drawn_by_some_seed() {
     let mut seen = BTreeSet::new();
     let led = Setting { leader: true, ..setting(5) };
     let damaged = ["torn-write", "truncate-tail", "bitflip", "wipe"];
-    let beyond = Wishes { beyond_model: true, ..wishes(&damaged) };
+    let beyond = Wishes { beyond_model: true, ..options(&damaged) };
     let outside = (0..200).map(|seed| draw(&durable(), &beyond, seed).unwrap());
     let within = plans(setting(5), &["all"]).chain(plans(led, &["all"])).chain(plans(durable(), &["all"]));
     for plan in within.chain(outside) {
@@ -323,8 +323,9 @@ fn kind_of_anchor(seen: &Seen) -> &'static str {
 #[test]
 fn about_half_of_the_runs_without_scenes_follow_templates() {
     let follows = |plan: &Plan| {
-        let is_story = |fault: &Fault| matches!(&fault.fault, Kind::Partition { shape, .. } if TEMPLATES.iter().any(|t| t.name == shape));
-        plan.faults.iter().any(is_story)
+        let is_template = |shape: &str| TEMPLATES.iter().any(|template| template.name == shape);
+        let is_scripted = |fault: &Fault| matches!(&fault.fault, Kind::Partition { shape, .. } if is_template(shape));
+        plan.faults.iter().any(is_scripted)
     };
     let stories = plans(setting(5), &["all"]).filter(follows).count();
     // Fewer plans vary more.
@@ -375,8 +376,8 @@ fn lengths_are_spread_over_all_octaves() {
             octaves[(fault.for_us.unwrap() / 1_000).ilog2().min(6) as usize] += 1;
         }
     }
-    let (least, most) = (octaves[..6].iter().min().unwrap(), octaves[..6].iter().max().unwrap());
-    assert!(*least > 100 && most < &(least * 2), "{octaves:?}");
+    let (min, max) = (octaves[..6].iter().min().unwrap(), octaves[..6].iter().max().unwrap());
+    assert!(*min > 100 && max < &(min * 2), "{octaves:?}");
 }
 
 #[test]
@@ -439,35 +440,35 @@ fn none_is_none() {
 #[test]
 fn a_fault_outside_the_model_is_refused_with_a_hint() {
     let reliable = Setting { links: Links::Reliable, ..setting(5) };
-    let error = draw(&reliable, &wishes(&["loss"]), 7).unwrap_err();
+    let error = draw(&reliable, &options(&["loss"]), 7).unwrap_err();
     assert!(error.0.contains("--beyond-model"), "{error}");
-    let beyond = Wishes { beyond_model: true, ..wishes(&["partition", "kill"]) };
+    let beyond = Wishes { beyond_model: true, ..options(&["partition", "kill"]) };
     let plan = draw(&Setting { crashes: Crashes::None, faulty_max: 0, ..reliable }, &beyond, 7).unwrap();
     assert!(victims(&plan).len() < 5);
 }
 
 #[test]
 fn what_is_unknown_is_refused_with_what_was_meant() {
-    let refused = |wishes: Wishes| draw(&setting(5), &wishes, 7).unwrap_err().0;
+    let refused = |options: Wishes| draw(&setting(5), &options, 7).unwrap_err().0;
     expect!["unknown fault partitions; did you mean partition? (known: all, bitflip, call, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io, crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, downgrade, duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error, reorder, reset-connections, restart, rolling-restart, silent-drop, stall-at-io, stutter, torn-write, truncate-tail, upgrade, version, wipe)"]
-        .assert_eq(&refused(wishes(&["partitions"])));
+        .assert_eq(&refused(options(&["partitions"])));
     expect!["unknown fault meteor (known: all, bitflip, call, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io, crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, downgrade, duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error, reorder, reset-connections, restart, rolling-restart, silent-drop, stall-at-io, stutter, torn-write, truncate-tail, upgrade, version, wipe)"]
-        .assert_eq(&refused(wishes(&["meteor"])));
+        .assert_eq(&refused(options(&["meteor"])));
     expect!["unknown workload brodcast; did you mean broadcast? (known: broadcast, burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter, kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches, appends)"]
-        .assert_eq(&refused(Wishes { workload: "brodcast".to_owned(), ..wishes(&[]) }));
+        .assert_eq(&refused(Wishes { workload: "brodcast".to_owned(), ..options(&[]) }));
     assert!(
-        refused(Wishes { rate: 100_000, length_us: 3_600_000_000, ..wishes(&[]) })
+        refused(Wishes { rate: 100_000, length_us: 3_600_000_000, ..options(&[]) })
             .contains(&OPERATIONS_MAX.to_string())
     );
 }
 
 #[test]
 fn a_single_node_can_be_paused_and_nothing_else() {
-    let alone = draw(&setting(1), &wishes(&["all"]), 7).unwrap();
+    let alone = draw(&setting(1), &options(&["all"]), 7).unwrap();
     assert!(alone.faults.iter().all(|fault| class_of(&fault.fault) == "pause"));
-    assert!(draw(&setting(1), &wishes(&["kill"]), 7).unwrap_err().0.contains("two nodes"));
+    assert!(draw(&setting(1), &options(&["kill"]), 7).unwrap_err().0.contains("two nodes"));
     let nobody = Setting { nodes: Vec::new(), ..setting(1) };
-    assert!(draw(&nobody, &wishes(&["none"]), 7).is_err());
+    assert!(draw(&nobody, &options(&["none"]), 7).is_err());
 }
 
 #[test]
@@ -475,9 +476,9 @@ fn very_short_very_slow_and_very_long_runs_can_be_drawn() {
     let lengths = [(0, 50), (1, 50), (3, 50), (1_000, 1), (100_000, 0), (600_000_000, 2), (3_000_000, 2_000)];
     for (length_us, rate) in lengths {
         for nemesis in [["all"].as_slice(), &["kill", "pause", "partition", "link"]] {
-            let wishes = Wishes { length_us, rate, ..wishes(nemesis) };
+            let options = Wishes { length_us, rate, ..options(nemesis) };
             for seed in 0..10 {
-                let plan = draw(&setting(5), &wishes, seed).unwrap();
+                let plan = draw(&setting(5), &options, seed).unwrap();
                 check(&plan).unwrap();
             }
         }
@@ -487,7 +488,7 @@ fn very_short_very_slow_and_very_long_runs_can_be_drawn() {
 #[test]
 fn the_only_request_of_a_plan_changes_something() {
     let counter = Setting { asks: Ask::Change, algorithm: "pn-counter".to_owned(), ..setting(1) };
-    let little = Wishes { workload: "pn-counter".to_owned(), length_us: 1_000_000, rate: 1, ..wishes(&["none"]) };
+    let little = Wishes { workload: "pn-counter".to_owned(), length_us: 1_000_000, rate: 1, ..options(&["none"]) };
     let first = (0..100).map(|seed| draw(&counter, &little, seed).unwrap().operations[0].ask);
     assert!(first.into_iter().all(|ask| ask == Ask::Change));
 }

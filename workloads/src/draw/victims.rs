@@ -1,67 +1,68 @@
-//! The nodes that a plan kills for good: how many it may, and who gets their requests.
+//! The nodes that a plan has crashed or damaged so far. The model limits both for each role.
 
-use std::collections::BTreeMap;
+/// The victims of a plan, or of one role in it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Victims {
+    /// The crashes that count towards the model's limit.
+    crashed: Vec<CrashedNode>,
+    /// The nodes of a real system whose files the plan damages.
+    pub damaged: Vec<String>,
+}
 
-use super::{Draft, REQUESTS_FEW, due_us};
-use crate::plan::{Operation, Rule, When};
+#[derive(Clone, Debug)]
+struct CrashedNode {
+    node: String,
+    /// The earliest time at which the node is killed for good, us; `u64::MAX` if it restarts.
+    death_us: u64,
+}
 
-impl Draft<'_> {
-    /// Most requests to a node that is dead by then go to somebody else; of many an eighth stays, to see that they are refused.
-    pub(super) fn redirect_from_dead_nodes(&mut self) {
-        let few = self.asks_little();
-        for at in 0..self.plan.operations.len() {
-            let Operation { when, node, .. } = &self.plan.operations[at];
-            let dead = matches!(when, When::AtUs(at_us) if self.death_us(node) <= *at_us);
-            if dead && (few || !self.one_in(8)) {
-                self.plan.operations[at].node = self.survivor();
-            }
-        }
-        self.redirect_chains_from_dead_nodes();
-    }
-
-    /// Whether there are so few requests, or bursts of them, that all may meet nodes that are down.
-    pub(super) fn asks_little(&self) -> bool {
-        (self.plan.operations.len() as u64) < REQUESTS_FEW * self.unit
-    }
-
-    /// A chain that begins when one of its nodes is dead by then goes on with somebody else.
-    fn redirect_chains_from_dead_nodes(&mut self) {
-        let mut begins: BTreeMap<u64, u64> =
-            self.plan.operations.iter().map(|operation| (operation.number, due_us(&operation.when))).collect();
-        for at in 0..self.plan.rules.len() {
-            let Rule { on_deliver, node, broadcast } = &self.plan.rules[at];
-            let begin = begins.get(on_deliver).copied().unwrap_or(0);
-            begins.insert(*broadcast, begin);
-            if self.death_us(node) <= begin && !self.one_in(8) {
-                self.plan.rules[at].node = self.survivor();
-            }
+impl Victims {
+    /// The victims of all roles together.
+    pub fn of_all(roles: &[Self]) -> Self {
+        Self {
+            crashed: roles.iter().flat_map(|role| role.crashed.clone()).collect(),
+            damaged: roles.iter().flat_map(|role| role.damaged.clone()).collect(),
         }
     }
 
-    /// A node that this plan does not kill.
-    pub(super) fn survivor(&mut self) -> String {
-        self.alive_at(u64::MAX - 1)
+    /// Records that `node` crashes and restarts, unless it is a victim already.
+    pub fn record_restart(&mut self, node: &str) {
+        if !self.has_crashed(node) {
+            self.record_death(node, u64::MAX);
+        }
     }
 
-    /// A node that is alive at this time. There is one: not all are killed.
-    pub(super) fn alive_at(&mut self, at_us: u64) -> String {
-        let alive: Vec<&String> = self.plan.nodes.iter().filter(|node| self.death_us(node) > at_us).collect();
-        assert!(!alive.is_empty(), "the plan kills every node");
-        alive[self.chance.random_range(0..alive.len())].clone()
+    /// Records that `node` is killed for good, at `death_us` or later.
+    pub fn record_death(&mut self, node: &str, death_us: u64) {
+        self.crashed.push(CrashedNode { node: node.to_owned(), death_us });
     }
 
-    /// When the plan kills this node at the earliest, us; `u64::MAX` if it never does.
-    pub(super) fn death_us(&self, node: &str) -> u64 {
-        let deaths = self.victims.iter().filter(|(victim, _)| victim == node);
-        deaths.map(|(_, since)| *since).min().unwrap_or(u64::MAX)
+    pub fn has_crashed(&self, node: &str) -> bool {
+        self.crashed.iter().any(|crashed| crashed.node == node)
     }
 
-    /// How many more nodes may be killed: within the model, and two stay alive where there are more.
-    pub(super) fn kills_left(&self) -> usize {
-        let within = if self.options.beyond_model { usize::MAX } else { self.setting.faulty_max as usize };
-        // Where nodes come back, those that a plan leaves down until the heal leave a majority.
-        let majority = if self.recovers() { self.plan.nodes.len() / 2 + 1 } else { 1 };
-        let alive_min = if self.plan.nodes.len() > 2 { majority.max(2) } else { 1 };
-        within.min(self.plan.nodes.len().saturating_sub(alive_min)).saturating_sub(self.victims.len())
+    /// How much of the model's limit on crashes is used.
+    pub fn crash_count(&self) -> usize {
+        self.crashed.len()
+    }
+
+    pub fn first_crashed(&self) -> Option<&str> {
+        Some(&self.crashed.first()?.node)
+    }
+
+    /// When the plan kills `node` for good at the earliest, us; `u64::MAX` if it never does.
+    pub fn death_us(&self, node: &str) -> u64 {
+        let crashes = self.crashed.iter().filter(|crashed| crashed.node == node);
+        crashes.map(|crashed| crashed.death_us).min().unwrap_or(u64::MAX)
+    }
+
+    /// The earliest [`Self::death_us`] of any victim. `None` if there are no victims.
+    pub fn first_death_us(&self) -> Option<u64> {
+        self.crashed.iter().map(|crashed| crashed.death_us).min()
+    }
+
+    /// Whether the plan never kills `node` for good.
+    pub fn survives(&self, node: &str) -> bool {
+        self.death_us(node) == u64::MAX
     }
 }

@@ -1,4 +1,5 @@
-//! The faults that have no variant of [`Kind`], which is closed. Each is a file in `added/` with a [`Definition`].
+//! The faults that were added after [`Kind`] was released, which can't get new variants. Each is a file in `added/`
+//! with a [`Definition`].
 
 mod call;
 mod silent_drop;
@@ -15,42 +16,42 @@ use crate::plan::{Kind, Link, Number, PartitionMode};
 pub use call::{Call, Delivery, Hold, Response};
 pub use silent_drop::SilentDrop;
 
-/// What a [`Kind`] stands for. Match on this wherever the kind may be any fault.
+/// The fault that a [`Kind`] stands for. Match on this wherever the kind may be any fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum View<'a> {
-    /// The fault that its variant names.
+    /// A fault with its own variant of [`Kind`].
     Released(&'a Kind),
     /// A fault without a variant.
     #[non_exhaustive]
     Added {
-        /// What it does.
+        /// The fault and its parameters.
         effect: Effect,
-        /// Where, each link from the caller to the node that is called.
+        /// The fault's links, each from the caller to the node that is called.
         links: &'a [Link],
     },
 }
 
 /// All that plans need to know of an added fault. The type's fields are its parameters in a file, beside `links`.
 pub(super) trait Definition {
-    /// Its line in [`super::FAULTS`].
+    /// The fault's row in [`super::FAULTS`].
     const ENTRY: FaultEntry;
     const TRAITS: Traits;
-    /// Its odds as the main fault of a scene, among replicas and on a single node.
+    /// The fault's odds as the main fault of a scene, among replicas and on a single node.
     const ODDS: [u32; 2];
 
-    /// One with numbers from `choose`.
+    /// Builds the fault with parameters from `choose`.
     fn generate(choose: &mut dyn FnMut(Number) -> u64) -> Self;
 
-    /// How it blocks the packets on its links, if it does.
+    /// How the fault blocks the packets on its links, if it does.
     fn blocks(&self) -> Option<PartitionMode>;
 
-    /// Says what is wrong with its parameters.
+    /// Validates the fault's parameters.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Gives its parameters their simplest form, for `shrink`.
+    /// Gives the fault's parameters their simplest form, for `shrink`.
     fn simplify(&mut self) {}
 }
 
@@ -67,7 +68,7 @@ macro_rules! effects {
         const ROWS: &[Row] = &[$(Row { name: $fault::ENTRY.name, odds: $fault::ODDS, traits: $fault::TRAITS }),*];
 
         impl Effect {
-            /// The one with this name, if it is an added fault.
+            /// Builds the fault with this name, if it is an added one.
             fn generate(name: &str, choose: &mut dyn FnMut(Number) -> u64) -> Option<Self> {
                 $(if name == $fault::ENTRY.name {
                     return Some(Self::$fault($fault::generate(choose)));
@@ -97,15 +98,15 @@ macro_rules! effects {
 effects!(SilentDrop, Call);
 
 impl Kind {
-    /// Its parameters, if it is the fault of a remote call.
+    /// The fault's parameters, if it is the fault of a remote call.
     pub fn remote_call(&self) -> Option<Call> {
         if let View::Added { effect: Effect::Call(call), .. } = self.view() { Some(call) } else { None }
     }
 
-    /// The disturbance with this name in the table of faults. `choose` gives it its numbers.
+    /// Builds the link fault with this name, with parameters from `choose`.
     ///
     /// # Panics
-    /// It is not a link fault.
+    /// If `name` is not a link fault.
     pub fn disturbance(name: &str, links: Vec<Link>, mut choose: impl FnMut(Number) -> u64) -> Kind {
         match Effect::generate(name, &mut choose) {
             Some(effect) => Kind::added(&effect, links),
@@ -113,10 +114,10 @@ impl Kind {
         }
     }
 
-    /// Checks the numbers of a fault of links, disks or clocks, or of a stutter.
+    /// Checks the numeric parameters of a fault of links, disks or clocks, or of a stutter.
     ///
     /// # Errors
-    /// What is wrong with them, in words.
+    /// A sentence about the invalid parameter.
     pub fn check_numbers(&self) -> Result<(), String> {
         match self.view() {
             View::Added { effect, .. } => effect.check(),
@@ -124,7 +125,8 @@ impl Kind {
         }
     }
 
-    /// Gives the fault its simplest form: drop instead of hold, always instead of sometimes, round numbers, and no shape.
+    /// Gives the fault its simplest form: drop instead of hold, always instead of sometimes, round numbers, and no
+    /// shape.
     pub fn simplify(&mut self) {
         let View::Added { mut effect, links } = self.view() else { return self.simplify_released() };
         effect.simplify();

@@ -1,46 +1,52 @@
-//! What a kind of fault does to nodes: whom it hits, and what becomes of their processes and files.
+//! What each kind of fault does: which nodes it hits, and what becomes of their processes and files.
 
 use super::traits::{CRASHES, DAMAGES, LASTS, NEEDS_DISK, NEEDS_PACKETS, ON_CLOCK, ON_MEMBERS, ON_VERSION};
 use super::{class_of, name_of};
 use crate::plan::{Aim, Crash, Fault, Kind};
 
 impl Fault {
-    /// Whether it is one of the faults that a requested name stands for, such as `disk` or `kill:db`.
+    /// Whether this is one of the faults that a requested name stands for, such as `disk` or `kill:db`.
     pub fn is_meant_by(&self, requested: &str) -> bool {
-        let ((name, aim), kind) = (Aim::split(requested), &self.fault);
+        let (name, aim) = Aim::split(requested);
+        let kind = &self.fault;
         let is_action = matches!(kind, Kind::Action { name: action, .. } if action == name);
         let is_aimed = |aim: Aim| {
-            let has = |part: &Option<String>, its: &Option<String>| part.is_none() || part == its;
-            self.on
-                .as_ref()
-                .is_some_and(|on| on.role == aim.role && has(&aim.process, &on.process) && has(&aim.peer, &on.peer))
+            let matches = |wanted: &Option<String>, actual: &Option<String>| wanted.is_none() || wanted == actual;
+            self.on.as_ref().is_some_and(|on| {
+                on.role == aim.role && matches(&aim.process, &on.process) && matches(&aim.peer, &on.peer)
+            })
         };
         (name == name_of(kind) || name == class_of(kind) && !kind.is_added() || is_action) && aim.is_none_or(is_aimed)
     }
 }
 
 impl Kind {
-    /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
+    /// Whether the fault ends by itself, so that there is nothing to heal. This includes a kill if nodes never restart.
     pub fn is_instant(&self) -> bool {
-        self.ends_lives() || !self.has(LASTS)
+        self.is_crash() || !self.has(LASTS)
     }
 
-    /// Whether it adds or removes a member.
+    /// Whether the fault adds or removes a member.
     pub fn changes_members(&self) -> bool {
         self.has(ON_MEMBERS)
     }
 
-    /// Whether it restarts a node with another version. That is no crash.
+    /// Whether the fault restarts a node with another version. That does not count as a crash.
     pub fn changes_version(&self) -> bool {
         self.has(ON_VERSION)
     }
 
-    /// Whether it kills nodes.
+    /// Whether the fault crashes nodes.
     pub fn ends_lives(&self) -> bool {
+        self.is_crash()
+    }
+
+    /// Whether the fault crashes nodes. This is the crate's own name for the released method above.
+    pub(crate) fn is_crash(&self) -> bool {
         self.has(CRASHES) || matches!(self, Kind::StallAtIo { crash: Some(_), .. })
     }
 
-    /// The single node that it kills, or `leader`.
+    /// The single node that the fault kills, or `leader`.
     pub fn victim(&self) -> Option<&str> {
         match self {
             Kind::Kill { node }
@@ -60,7 +66,7 @@ impl Kind {
         }
     }
 
-    /// The nodes that it kills by name. Empty if it kills none, or all.
+    /// The nodes that the fault kills by name. Empty if it kills none, or all.
     pub fn victims(&self) -> Vec<&str> {
         match self {
             Kind::PowerFailure { nodes, .. } => nodes.iter().map(String::as_str).collect(),
@@ -68,7 +74,7 @@ impl Kind {
         }
     }
 
-    /// The single node that it affects, or `leader`.
+    /// The single node that the fault affects, or `leader`.
     pub fn target(&self) -> Option<&str> {
         match self {
             Kind::Pause { node }
@@ -91,13 +97,13 @@ impl Kind {
         }
     }
 
-    /// Whether its nodes stay down until it is lifted, after `for_us` or at the heal. Other faults restart their nodes
-    /// themselves.
+    /// Whether the fault is a crash whose nodes stay down until it is healed, after `for_us` or at the end. Other
+    /// crashes restart their nodes themselves.
     pub fn leaves_down(&self) -> bool {
-        self.ends_lives() && self.has(LASTS)
+        self.is_crash() && self.has(LASTS)
     }
 
-    /// How much of its nodes' unsynced data survives, in millionths; `None` if it takes none.
+    /// How much of the nodes' unsynced data survives, in millionths. `None` if the fault loses none.
     pub fn keep_ppm(&self) -> Option<u32> {
         match self {
             Kind::LoseUnsynced { keep_ppm, .. }
@@ -108,27 +114,27 @@ impl Kind {
         }
     }
 
-    /// Whether it damages data that was synced.
+    /// Whether the fault damages data that was synced.
     pub fn damages(&self) -> bool {
         self.has(DAMAGES)
     }
 
-    /// Whether it needs a disk that temblor serves, whatever the nodes report.
+    /// Whether the fault needs a served disk, whatever the nodes report.
     pub fn needs_disk(&self) -> bool {
         self.has(NEEDS_DISK)
     }
 
-    /// Whether it needs the router between machines.
+    /// Whether the fault needs the router between machines.
     pub fn needs_packets(&self) -> bool {
         self.has(NEEDS_PACKETS)
     }
 
-    /// Whether it does anything to files.
+    /// Whether the fault does anything to files.
     pub fn is_of_disk(&self) -> bool {
         self.needs_disk() || self.damages() || self.keep_ppm().is_some()
     }
 
-    /// Whether it changes a wall clock.
+    /// Whether the fault changes a wall clock.
     pub fn is_of_clock(&self) -> bool {
         self.has(ON_CLOCK)
     }

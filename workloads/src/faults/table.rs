@@ -148,7 +148,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGKILL, then an immediate restart",
         parameters: "node",
         evidence: "the wait status; the node is ready again",
-        within: recovers,
+        within: may_restart,
     },
     FaultEntry {
         name: "rolling-restart",
@@ -164,7 +164,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "the node is killed several times, each time soon after its restart",
         parameters: "node, kills, down_us, up_us",
         evidence: "each wait status, and how often the node died before it was ready",
-        within: recovers,
+        within: may_restart,
     },
     FaultEntry {
         name: "crash-during-recovery",
@@ -172,7 +172,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "the node is killed, restarted, and killed again before it can recover",
         parameters: "node, down_us, up_us",
         evidence: "each wait status, and how often the node died before it was ready",
-        within: recovers,
+        within: may_restart,
     },
     FaultEntry {
         name: "pause",
@@ -296,7 +296,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGTERM to the daemons of a real system; the node restarts once they have exited",
         parameters: "node",
         evidence: "how the daemons exited, and how long that took; the node is ready again",
-        within: |setting| setting.is_real() && recovers(setting),
+        within: |setting| setting.is_real() && may_restart(setting),
     },
     FaultEntry {
         name: "leave",
@@ -320,7 +320,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "a member and its disk are lost, and an empty node replaces it",
         parameters: "node",
         evidence: "same as leave and join",
-        // The others have to be a majority, or nobody can remove it.
+        // The other nodes have to be a majority, or they can't remove the lost one.
         within: |setting| setting.min_members().is_some() && setting.nodes.len() > 2,
     },
     FaultEntry {
@@ -341,13 +341,13 @@ pub const FAULTS: &[FaultEntry] = &[
     },
 ];
 
-fn recovers(setting: &Setting) -> bool {
+fn may_restart(setting: &Setting) -> bool {
     setting.crashes == Crashes::Recover && setting.faulty_max > 0
 }
 
-/// Without data on disk, none can be lost.
+/// Whether nodes restart and have data on disk that a crash could lose.
 pub(super) fn recovers_from_disk(setting: &Setting) -> bool {
-    recovers(setting) && setting.stores()
+    may_restart(setting) && setting.stores()
 }
 
 pub(super) fn fair_loss(setting: &Setting) -> bool {

@@ -1,8 +1,9 @@
-//! The table of *traits*: flags that describe what each kind of fault does, such as crashing a node or acting on links.
+//! The table of [`Traits`]: flags that describe what each kind of fault does, such as crashing a node or acting on
+//! links.
 //!
-//! The plan generator and the harness ask for traits instead of names, so a new fault is used wherever its traits fit.
-//! The table also has each fault's weight as the main fault of a *scene*, a group of overlapping faults in a random
-//! plan. Faults that were added after [`Kind`] was released have their rows in [`added`].
+//! The planner and the harness ask for traits instead of names, so a new fault is used wherever its traits fit. The
+//! table also has each fault's weight as the main fault of a scene. Faults that were added after [`Kind`] was released
+//! have their rows in [`added`].
 
 use super::added::{self, View};
 use crate::plan::Kind;
@@ -14,20 +15,20 @@ pub(crate) struct Traits(u32);
 /// The fault ends the processes of its nodes.
 pub(crate) const CRASHES: Traits = Traits(1);
 /// The fault's nodes lose data that was not synced.
-pub(crate) const FORGETS: Traits = Traits(1 << 1);
+pub(crate) const LOSES_UNSYNCED: Traits = Traits(1 << 1);
 /// The fault damages data that was synced.
 pub(crate) const DAMAGES: Traits = Traits(1 << 2);
 /// The fault's node stands still or is slow, and then goes on with all that it knew.
-pub(crate) const HOLDS_UP: Traits = Traits(1 << 3);
+pub(crate) const STALLS: Traits = Traits(1 << 3);
 /// The fault acts between nodes.
 pub(crate) const ON_LINKS: Traits = Traits(1 << 4);
 /// While the fault lasts, no messages from its node arrive. A replica lags, and a leader is replaced.
 pub(crate) const ISOLATES: Traits = Traits(1 << 5);
 /// Messages from the fault's node arrive late or not always.
 pub(crate) const SLOWS: Traits = Traits(1 << 6);
-/// The fault needs temblor's simulated disk.
+/// The fault needs a served disk.
 pub(crate) const NEEDS_DISK: Traits = Traits(1 << 7);
-/// The fault waits for a file system call on the simulated disk.
+/// The fault waits for a file system call on a served disk.
 pub(crate) const AT_CALL: Traits = Traits(1 << 8);
 /// The fault changes a wall clock.
 pub(crate) const ON_CLOCK: Traits = Traits(1 << 9);
@@ -43,7 +44,7 @@ pub(crate) const LASTS: Traits = Traits(1 << 13);
 pub(crate) const ON_MEMBERS: Traits = Traits(1 << 14);
 /// The fault starts a node with another version.
 pub(crate) const ON_VERSION: Traits = Traits(1 << 15);
-/// The fault is an operator's command from the system's description file.
+/// The fault is an action.
 pub(crate) const IS_ACTION: Traits = Traits(1 << 16);
 /// The fault takes the power of any number of nodes at once.
 pub(crate) const ON_POWER: Traits = Traits(1 << 17);
@@ -98,18 +99,18 @@ macro_rules! table {
 }
 
 table! {
-    PowerFailure        "power-failure"         [10, 24] CRASHES FORGETS ISOLATES LASTS ON_POWER;
-    LoseUnsynced        "lose-unsynced"         [10, 12] CRASHES FORGETS ISOLATES LASTS;
+    PowerFailure        "power-failure"         [10, 24] CRASHES LOSES_UNSYNCED ISOLATES LASTS ON_POWER;
+    LoseUnsynced        "lose-unsynced"         [10, 12] CRASHES LOSES_UNSYNCED ISOLATES LASTS;
     TornWrite           "torn-write"            [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
     TruncateTail        "truncate-tail"         [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
     Bitflip             "bitflip"               [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
     Wipe                "wipe"                  [6, 2]   CRASHES DAMAGES LASTS;
     DiskFull            "disk-full"             [2, 10]  NEEDS_DISK LASTS;
-    DiskSlow            "disk-slow"             [2, 3]   NEEDS_DISK HOLDS_UP SLOWS LASTS;
+    DiskSlow            "disk-slow"             [2, 3]   NEEDS_DISK STALLS SLOWS LASTS;
     FsyncError          "fsync-error"           [2, 10]  NEEDS_DISK AT_FILE LASTS;
     ReadError           "read-error"            [2, 6]   NEEDS_DISK AT_FILE LASTS;
     CrashAtIo           "crash-at-io"           [5, 24]  NEEDS_DISK CRASHES AT_CALL AT_FILE LASTS;
-    StallAtIo           "stall-at-io"           [5, 16]  NEEDS_DISK HOLDS_UP AT_CALL AT_FILE LASTS;
+    StallAtIo           "stall-at-io"           [5, 16]  NEEDS_DISK STALLS AT_CALL AT_FILE LASTS;
     ClockJump           "clock-jump"            [2, 4]   ON_CLOCK LASTS;
     ClockDrift          "clock-drift"           [2, 2]   ON_CLOCK LASTS;
     ClockStrobe         "clock-strobe"          [2, 2]   ON_CLOCK LASTS;
@@ -119,8 +120,8 @@ table! {
     RollingRestart      "rolling-restart"       [2, 1]   CRASHES ON_ALL;
     CrashLoop           "crash-loop"            [2, 4]   CRASHES;
     CrashDuringRecovery "crash-during-recovery" [2, 4]   CRASHES;
-    Pause               "pause"                 [32, 3]  HOLDS_UP ISOLATES AT_PROCESS LASTS;
-    Stutter             "stutter"               [1, 1]   HOLDS_UP SLOWS LASTS;
+    Pause               "pause"                 [32, 3]  STALLS ISOLATES AT_PROCESS LASTS;
+    Stutter             "stutter"               [1, 1]   STALLS SLOWS LASTS;
     Partition           "partition"             [28, 28] ON_LINKS ISOLATES LASTS;
     ResetConnections    "reset-connections"     [1, 1]   ON_LINKS;
     HalfOpen            "half-open"             [1, 1]   ON_LINKS ISOLATES LASTS;

@@ -1,15 +1,15 @@
-//! The lectures' topics, in order: for each its scenes and its algorithms, or why there are none.
+//! The lectures' topics in order, each with its examples and algorithms, or the reason why it has none.
 
-/// A topic.
+/// A topic of the lectures.
 #[derive(Debug)]
 pub struct Topic {
-    /// Its name, with the other words by which people look for it.
+    /// The topic's name, with the other words by which people look for it.
     pub name: &'static str,
-    /// Its scenes.
+    /// The names of the topic's examples.
     pub scenes: &'static [&'static str],
-    /// The algorithms that are about it.
+    /// The algorithms that illustrate the topic.
     pub algorithms: &'static [&'static str],
-    /// A remark; usually empty.
+    /// A note, which is usually empty.
     pub remark: &'static str,
 }
 
@@ -22,7 +22,7 @@ const fn topic(
     Topic { name, scenes, algorithms, remark }
 }
 
-/// All of them.
+/// All topics.
 pub const TOPICS: &[Topic] = &[
     topic(
         "Remote procedure calls (RPC), retries, idempotence",

@@ -171,7 +171,7 @@ fn another_fault_seed_or_link_is_another_chance() {
 }
 
 #[test]
-fn lifting_a_cut_does_not_change_what_a_loss_decides() {
+fn healing_a_cut_does_not_change_what_a_loss_decides() {
     let fates = |mut active: Vec<ActiveFault>| -> Vec<bool> {
         let mut fate = |_| {
             let decision = decide(7, &mut active, frame(b"a"));

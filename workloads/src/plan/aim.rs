@@ -1,4 +1,5 @@
-//! The part of a cluster that a fault is for: `db`, `db.patroni` or `db/dcs`; and within it, a file, a call or some ports.
+//! The part of a cluster that a fault targets: `db`, `db.patroni` or `db/dcs`. Within that, it may target a file, a
+//! disk call or some ports.
 
 use std::fmt;
 
@@ -12,7 +13,8 @@ use super::IoPoint;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Aim {
-    /// The role. `leader` means its leader, and a fault of all nodes hits only its nodes. Empty if only a file or ports are named.
+    /// The role. `leader` means its leader, and a fault of all nodes hits only its nodes. Empty if only a file or ports
+    /// are named.
     pub role: String,
     /// The only process that is hit. The rest of its node goes on.
     pub process: Option<String>,
@@ -20,13 +22,13 @@ pub struct Aim {
     pub peer: Option<String>,
     /// A pattern for the file that is damaged, as in an [`super::IoPoint`].
     pub file: Option<String>,
-    /// The only ports on which a fault of links acts, at either end of a connection. Empty: all.
+    /// The only ports on which a link fault acts, at either end of a connection. Empty: all.
     pub ports: Vec<u16>,
     /// The only call that gets the error of a disk.
     pub at: Option<IoPoint>,
 }
 
-/// An aim with a file or ports, as it is written.
+/// The form in which a plan stores an aim with a file, ports or a call.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Detailed {
@@ -79,7 +81,7 @@ impl<'de> Visitor<'de> for AimVisitor {
 }
 
 impl Aim {
-    /// A whole role.
+    /// The aim for a whole role.
     pub(crate) fn at(role: &str) -> Self {
         Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new(), at: None }
     }

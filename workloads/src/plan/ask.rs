@@ -1,22 +1,23 @@
-//! The requests in a plan: their names, and how often they are drawn.
+//! The types of request in a plan: their names, and how often they are drawn.
 //!
-//! Every request has a unique number, and writes, adds or sends this number. So every value in a later read shows which request
-//! it came from. Some requests also have a key, which selects one of many objects.
+//! Every request has a unique number, and writes, adds or sends this number. So every value in a later read shows which
+//! request it came from. Some requests also have a key, which selects one of many objects.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, When};
 
-/// One prime per node. With more nodes, some share a prime: nodes that count in 32 bits must have room for 30,000 requests.
+/// One prime per node. With more nodes, some share a prime: nodes that count in 32 bits must have room for 30,000
+/// requests.
 const PRIMES: [i64; 5] = [2, 3, 5, 7, 11];
 /// How many different amounts one node adds.
 const FACTORS: u64 = 61;
 
-/// Builds the enum and an operation's text from one list. Each request has one line: its name in a plan, the principal request of
-/// its kind of system, whether it has a key, and how often it is drawn among the requests to such a system, in parts.
+/// Builds the enum and an operation's text from one list. Each type of request has one line: its name in a plan, the
+/// main request of its workload, whether it has a key, and its weight among that workload's requests.
 macro_rules! requests {
     ($($(#[doc = $doc:literal])* $ask:ident: $name:ident, $of:ident, $keyed:literal, $parts:literal;)*) => {
-        /// A kind of request.
+        /// A type of request in a plan. `Asked` is a concrete request, as a client sends it.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Ask {
             #[default]
@@ -27,22 +28,24 @@ macro_rules! requests {
             /// Every request.
             pub const ALL: &[Ask] = &[$(Ask::$ask),*];
 
-            /// Its name in a plan.
+            /// The request's name in a plan.
             pub fn name(self) -> &'static str {
                 match self { $(Ask::$ask => stringify!($name)),* }
             }
 
-            /// The request that represents all requests to the same kind of system.
+            /// The main request of this request's workload, which is usually its write. It stands for the whole
+            /// workload.
             pub fn principal(self) -> Ask {
                 match self { $(Ask::$ask => Ask::$of),* }
             }
 
-            /// Whether it has a key, which selects one of many objects.
+            /// Whether the request has a key, which selects one of many objects.
             pub fn is_keyed(self) -> bool {
                 match self { $(Ask::$ask => $keyed),* }
             }
 
-            /// How often it is drawn, in parts; 0 if it is the only request, or not drawn at the steady rate.
+            /// The request's weight in the workload's mix. 0 if it is the only request, or not drawn at the steady
+            /// rate.
             pub fn parts(self) -> u32 {
                 match self { $(Ask::$ask => $parts),* }
             }
@@ -116,9 +119,9 @@ requests! {
     Update: update, Acquire, true, 4;
     /// Set a key to its number, in a store that clients watch.
     Put: put, Put, true, 12;
-    /// Remove such a key.
+    /// Remove a key from the watched store.
     Remove: remove, Put, true, 7;
-    /// Read all such keys, with the store's revision.
+    /// Read all keys of the watched store, with its revision.
     List: list, Put, false, 1;
     /// Begin a watcher that keeps one stream on its node.
     Watch: watch, Put, false, 0;
@@ -130,7 +133,7 @@ requests! {
     Replay: replay, Put, false, 0;
     /// Run the transaction in its body.
     Txn: txn, Txn, false, 15;
-    /// The same, drawn as one that only reads.
+    /// Run the read-only transaction in its body.
     Query: query, Txn, false, 1;
     /// Move money between the accounts in its body.
     Transfer: transfer, Transfer, false, 1;
@@ -145,7 +148,12 @@ requests! {
 }
 
 impl Ask {
-    /// Whether clients of a system with this principal request send it.
+    /// The request's weight in the workload's mix. This is the crate's own name for the released [`Self::parts`].
+    pub(crate) fn weight(self) -> u32 {
+        self.parts()
+    }
+
+    /// Whether clients send this request in a workload with the main request `principal`.
     pub fn belongs_to(self, principal: Ask) -> bool {
         match self {
             Ask::Look => matches!(principal, Ask::Broadcast | Ask::Add | Ask::Increment | Ask::Change),
@@ -153,25 +161,25 @@ impl Ask {
         }
     }
 
-    /// Whether it causes many other requests, until the end of the run.
+    /// Whether the request causes many others, until the end of the run.
     pub(crate) fn begins_task(self) -> bool {
         matches!(self, Ask::Watch | Ask::Roam | Ask::Lag | Ask::Replay)
     }
 
-    /// Whether its number is a value that the system stores, and that may be large.
+    /// Whether the request's number is a value that the system stores, and that may be large.
     pub(crate) fn has_value(self) -> bool {
         matches!(self, Ask::Write | Ask::Cas | Ask::Add | Ask::Send | Ask::Put | Ask::Broadcast)
     }
 
     /// How much the request with this number adds to a counter, if this node receives it.
     ///
-    /// The amounts that a node adds are multiples of the primes of all other nodes, but not of its own. So a wrong sum shows
-    /// which adds are missing, even if the outcome of requests to a crashed node is unknown.
+    /// The amounts that a node adds are multiples of the primes of all other nodes, but not of its own. So a wrong sum
+    /// shows which adds are missing, even if the outcome of requests to a crashed node is unknown.
     pub fn delta(self, number: u64, node: usize, nodes: usize) -> i64 {
         let primes = &PRIMES[..nodes.clamp(1, PRIMES.len())];
-        let own = node % primes.len();
-        let others = primes.iter().enumerate().filter(|(of, _)| *of != own).map(|(_, prime)| prime);
-        let size = others.product::<i64>() * (1 + primes[own] * i64::try_from(number % FACTORS).unwrap_or(0));
+        let own_index = node % primes.len();
+        let others = primes.iter().enumerate().filter(|(index, _)| *index != own_index).map(|(_, prime)| prime);
+        let size = others.product::<i64>() * (1 + primes[own_index] * i64::try_from(number % FACTORS).unwrap_or(0));
         if self == Ask::Change && number.is_multiple_of(3) { -size } else { size }
     }
 }
@@ -180,13 +188,14 @@ impl TryFrom<OperationText> for Operation {
     type Error = String;
 
     fn try_from(text: OperationText) -> Result<Self, String> {
-        let found = text.asks().next();
-        let Some((ask, number)) = found else {
+        let first = text.asks().next();
+        let Some((ask, number)) = first else {
             let names: Vec<String> = Ask::ALL.iter().map(|ask| format!("`{}`", ask.name())).collect();
             return Err(format!("missing the request: expected one of {}", names.join(", ")));
         };
         if let Some((other, _)) = text.asks().nth(1) {
-            let (one, other) = (ask.name(), other.name());
+            let one = ask.name();
+            let other = other.name();
             return Err(format!("an operation can have only one request, but this one has `{one}` and `{other}`"));
         }
         match (ask.is_keyed(), text.key) {

@@ -1,4 +1,4 @@
-//! Behaviours: what a real system shows of itself without any instrumentation. A fault can wait for one as for an event.
+//! The behaviours that a real system shows without any instrumentation. A fault can wait for one as for an event.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub const OPERATIONS_DONE: &str = "operations:done";
 pub enum Behaviour<'a> {
     /// `log:saved snapshot *`: a line that has this text, in which `*` stands for anything.
     Logs(&'a str),
-    /// `disk:rename snap/*.tmp`: such a call on a file with this pattern.
+    /// `disk:rename snap/*.tmp`: this kind of call on a file with this pattern.
     Calls(Call, &'a str),
     /// `packets:3`: the third burst of packets that a node sends or gets.
     Burst(u32),
@@ -38,7 +38,7 @@ const CALLS: [(Call, &str); 13] = [
 ];
 
 impl Call {
-    /// Its name in plans and histories.
+    /// The call's name in plans and histories.
     pub fn name(self) -> &'static str {
         CALLS.iter().find(|(call, _)| *call == self).expect("every call has a name").1
     }
@@ -55,7 +55,7 @@ impl<'a> Behaviour<'a> {
         }
         let rest = event.strip_prefix("disk:")?;
         let (name, file) = rest.split_once(' ').unwrap_or((rest, "*"));
-        let (call, _) = CALLS.iter().find(|(_, its)| *its == name)?;
+        let (call, _) = CALLS.iter().find(|(_, listed)| *listed == name)?;
         super::disk::check_pattern(Some(file)).ok().map(|()| Self::Calls(*call, file))
     }
 }

@@ -1,4 +1,4 @@
-//! The disks that temblor serves, and the calls on them at which a fault can strike.
+//! Served disks, and the calls on them at which a fault can strike.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use super::Plan;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Disk {
-    /// What a power failure may take.
+    /// The file system's guarantees, which decide what a power failure may lose.
     pub profile: Profile,
     /// How long a sync takes, us. In memory it would take no time, and hide the gap between a write and its sync.
     pub sync_us: u64,
@@ -23,13 +23,15 @@ pub struct Disk {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Profile {
-    /// Those of ext4 before Linux 5.6, or with `dioread_lock`: names change in the order of one journal, whose commits wait for
-    /// appended data, and Linux writes old data back by itself. A plan that names no profile has this one.
+    /// The guarantees of ext4 before Linux 5.6, or with `dioread_lock`: names change in the order of one journal, whose
+    /// commits wait for appended data, and Linux writes old data back by itself. A plan that names no profile has this
+    /// one.
     #[default]
     Ext4,
-    /// Only those of POSIX: a name is durable once its directory is synced.
+    /// Only the guarantees of POSIX: a name is durable once its directory is synced.
     Posix,
-    /// Those of ext4 since Linux 5.6. A commit no longer waits for data, so unsynced data can come back as zeros.
+    /// The guarantees of ext4 since Linux 5.6. A commit no longer waits for data, so unsynced data can come back as
+    /// zeros.
     Ext4DioreadNolock,
 }
 
@@ -38,22 +40,23 @@ pub enum Profile {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct IoPoint {
-    /// Its kind.
+    /// The kind of call.
     pub call: Call,
-    /// A pattern for its file, with `*` and `?`. One without a slash is for the file's name, any other for its path.
+    /// A pattern for the file, with `*` and `?`. One without a slash matches the file's name, and any other its path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// Only the n-th file to get such a call counts; files whose paths differ only in numbers are one. So a plan that knows no
-    /// names can pass over the busy log, and hit the rare snapshot.
+    /// Only the n-th file to get such a call counts. Files whose paths differ only in numbers count as one. So a plan
+    /// that knows no names can skip the busy log, and hit the rare snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nth_file: Option<u32>,
-    /// Which of these calls, from 1.
+    /// Which of the matching calls is hit, from 1.
     #[serde(default = "first")]
     pub nth: u32,
-    /// Whether the call takes effect first. Its caller does not learn that.
+    /// Whether the call takes effect before the fault. Its caller does not learn that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after: bool,
-    /// For a power failure: waits from the n-th call on until unsynced data can be torn, and tears it. The number chooses how.
+    /// For a power failure: waits from the n-th call on until unsynced data can be torn, and tears it. The number
+    /// chooses how.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tear: Option<u32>,
 }
@@ -96,10 +99,10 @@ pub enum Call {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Crash {
-    /// SIGKILL; all that it has written stays.
+    /// SIGKILL. All data that the node has written stays.
     #[default]
     Kill,
-    /// It loses its power.
+    /// The node loses power.
     PowerFailure {
         /// How much of its unsynced data survives, in millionths.
         #[serde(default)]
@@ -114,15 +117,15 @@ impl Default for Disk {
 }
 
 impl Profile {
-    /// The first two.
+    /// The two profiles of the first releases.
     #[deprecated(since = "0.6.0", note = "use `Profile::KNOWN`")]
     pub const ALL: [Self; 2] = [Self::Ext4, Self::Posix];
-    /// All of them.
+    /// All profiles.
     pub const KNOWN: &[Self] = &[Self::Ext4DioreadNolock, Self::Ext4, Self::Posix];
     /// The profile of new plans, unless the user chooses another.
     pub const USUAL: Self = Self::Ext4DioreadNolock;
 
-    /// Its name in plans.
+    /// The profile's name in plans.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ext4 => "ext4",
@@ -131,7 +134,8 @@ impl Profile {
         }
     }
 
-    /// Its name in options, descriptions and results. There `ext4` means today's ext4, whereas plans have to keep their meaning.
+    /// The profile's name in options, descriptions and results. There `ext4` means today's ext4, whereas plans have to
+    /// keep their meaning.
     pub fn option_name(self) -> &'static str {
         match self {
             Self::Ext4 => "ext4-dioread-lock",
@@ -140,19 +144,19 @@ impl Profile {
         }
     }
 
-    /// Whether it is one of the profiles of ext4.
+    /// Whether this is one of the profiles of ext4.
     pub fn is_ext4(self) -> bool {
         matches!(self, Self::Ext4 | Self::Ext4DioreadNolock)
     }
 }
 
 impl IoPoint {
-    /// Just after the next such call, on any file.
+    /// The point just after the next call of this kind, on any file.
     pub fn after(call: Call) -> Self {
         Self { call, file: None, nth_file: None, nth: 1, after: true, tear: None }
     }
 
-    /// Checks the point of this crash.
+    /// Validates this point as that of `crash`. Only a power failure before its call may tear a write.
     pub(crate) fn check_for(&self, crash: Crash) -> Result<(), String> {
         let may_tear = crash != Crash::Kill && !self.after;
         Self { tear: self.tear.filter(|_| !may_tear), ..self.clone() }.check()
@@ -170,7 +174,7 @@ impl IoPoint {
 }
 
 impl Plan {
-    /// Whether its machines need clocks of their own.
+    /// Whether the plan's machines need clocks of their own.
     pub fn has_clock_faults(&self) -> bool {
         self.faults.iter().any(|fault| fault.fault.is_of_clock())
     }

@@ -37,20 +37,20 @@ pub enum Kind {
     CrashLoop {
         /// A node's name, or `leader`.
         node: String,
-        /// How often it is killed, from 1.
+        /// How often the node is killed, from 1.
         kills: u32,
-        /// How long it is down each time, us.
+        /// How long the node is down each time, us.
         down_us: u64,
-        /// How long it is up in between, us.
+        /// How long the node is up in between, us.
         up_us: u64,
     },
     /// The node is killed, restarted, and killed again before it can have recovered.
     CrashDuringRecovery {
         /// A node's name, or `leader`.
         node: String,
-        /// How long it is down each time, us.
+        /// How long the node is down each time, us.
         down_us: u64,
-        /// How long it is up in between, us.
+        /// How long the node is up in between, us.
         up_us: u64,
     },
     /// SIGKILL; only a part of the node's unsynced data survives:
@@ -60,7 +60,8 @@ pub enum Kind {
         node: String,
         /// How much survives, in millionths of its bytes. The cut may be within a record.
         keep_ppm: u32,
-        /// The longest wait for a write of the node, us. A node that syncs every write has nothing to lose at other times.
+        /// The longest wait for a write of the node, us. A node that syncs every write has nothing to lose at other
+        /// times.
         #[serde(default, skip_serializing_if = "is_zero")]
         wait_us: u64,
         /// Whether to wait for a new file instead of any write.
@@ -100,7 +101,7 @@ pub enum Kind {
     },
     /// Directed link cuts: `{"partition":{"shape":"isolate-one","mode":"drop","cut":[["n1","n2"]]}}`.
     Partition {
-        /// The shape of the cut, for people.
+        /// A label for the shape of the cut.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         shape: String,
         /// What happens to blocked frames.
@@ -162,9 +163,9 @@ pub enum Kind {
     },
     /// The links are cut and restored in turns, beginning with a cut. A cut drops frames.
     Flap {
-        /// How long they work, us, from 1.
+        /// How long the links work, us, from 1.
         up_us: u64,
-        /// How long they are cut, us, from 1.
+        /// How long the links are cut, us, from 1.
         down_us: u64,
         /// The links.
         links: Vec<Link>,
@@ -174,15 +175,15 @@ pub enum Kind {
         /// The links.
         links: Vec<Link>,
     },
-    /// The receiver's end of each connection closes. The sender's end stays open, but its data is lost. When the fault is
-    /// lifted, the sender's end is reset.
+    /// The receiver's end of each connection closes. The sender's end stays open, but its data is lost. When the fault
+    /// is healed, the sender's end is reset.
     HalfOpen {
         /// The links.
         links: Vec<Link>,
     },
     /// Single frames are lost, duplicated or delayed. This describes the effects of faults frame by frame.
     Bites {
-        /// The frames and their fates.
+        /// The frames and their outcomes.
         frames: Vec<Bite>,
         /// Nodes whose other frames are lost, because the node had not sent them when it was killed.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -192,9 +193,9 @@ pub enum Kind {
     Stutter {
         /// A node's name, or `leader`.
         node: String,
-        /// How long it is stopped, us, from 1.
+        /// How long the node is stopped, us, from 1.
         stopped_us: u64,
-        /// How long it runs in between, us, from 1.
+        /// How long the node runs in between, us, from 1.
         running_us: u64,
     },
     /// SIGTERM to the daemons of a real system: `{"shutdown":{"node":"n2"}}`. The node restarts as after a kill.
@@ -202,9 +203,10 @@ pub enum Kind {
         /// A node's name, or `leader`.
         node: String,
     },
-    /// A command of the description runs on a node's machine, for at most `for_us`: `{"action":{"name":"compact","node":"n2"}}`.
+    /// A command of the description runs on a node's machine, for at most `for_us`:
+    /// `{"action":{"name":"compact","node":"n2"}}`.
     Action {
-        /// Its name in the description.
+        /// The action's name in the description.
         name: String,
         /// A node's name, or `leader`.
         node: String,
@@ -214,7 +216,7 @@ pub enum Kind {
     },
     /// Nodes lose their power at once: `{"power-failure":{"nodes":["n1","n2"]}}`. They restart as after a kill.
     PowerFailure {
-        /// Their names, or `leader`. Absent: all.
+        /// The nodes' names, or `leader`. Absent: all.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         nodes: Vec<String>,
         /// How much of their unsynced data survives, in millionths.
@@ -236,9 +238,9 @@ pub enum Kind {
     DiskSlow {
         /// A node's name, or `leader`.
         node: String,
-        /// How much, us.
+        /// The extra time, us.
         delay_us: u64,
-        /// Whether each write does too.
+        /// Whether each write is delayed too.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         writes: bool,
     },
@@ -264,13 +266,14 @@ pub enum Kind {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         file: Option<String>,
     },
-    /// The node crashes at a call on its disk: `{"crash-at-io":{"node":"n2","at":{"call":"rename"}}}`. It restarts as after a kill.
+    /// The node crashes at a call on its disk: `{"crash-at-io":{"node":"n2","at":{"call":"rename"}}}`. It restarts as
+    /// after a kill.
     CrashAtIo {
         /// A node's name, or `leader`.
         node: String,
-        /// The call. The fault waits for it until it is lifted.
+        /// The call. The fault waits for it until the fault is healed.
         at: IoPoint,
-        /// How it crashes.
+        /// How the node crashes.
         #[serde(default)]
         crash: Crash,
     },
@@ -278,45 +281,46 @@ pub enum Kind {
     StallAtIo {
         /// A node's name, or `leader`.
         node: String,
-        /// The call. The fault waits for it until it is lifted.
+        /// The call. The fault waits for it until the fault is healed.
         at: IoPoint,
-        /// How long it is held at most, us.
+        /// The longest time for which the call is held, us.
         stall_us: u64,
         /// How the node crashes at the end of that time, if it does.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         crash: Option<Crash>,
     },
-    /// The node's wall clock is ahead until the fault is lifted: `{"clock-jump":{"node":"n2","offset_us":5000000}}`.
+    /// The node's wall clock is ahead until the fault is healed: `{"clock-jump":{"node":"n2","offset_us":5000000}}`.
     ClockJump {
         /// A node's name, or `leader`.
         node: String,
         /// How far, us; negative if it is behind.
         offset_us: i64,
     },
-    /// The node's wall clock runs too fast until the fault is lifted.
+    /// The node's wall clock runs too fast until the fault is healed.
     ClockDrift {
         /// A node's name, or `leader`.
         node: String,
-        /// How many millionths it gains; negative if it is too slow.
+        /// How many millionths the clock gains; negative if it is too slow.
         rate_ppm: i64,
     },
-    /// The node's wall clock is ahead and right in turns.
+    /// The node's wall clock alternates between being ahead and being right.
     ClockStrobe {
         /// A node's name, or `leader`.
         node: String,
-        /// How far it is ahead, us; negative if it is behind.
+        /// How far the clock is ahead, us; negative if it is behind.
         offset_us: i64,
         /// How long each turn lasts, us, from 1.
         period_us: u64,
     },
-    /// A member is removed, and its disk erased: `{"leave":{"node":"n2"}}`. It joins again after `for_us`, or else stays out.
+    /// A member is removed, and its disk erased: `{"leave":{"node":"n2"}}`. It joins again after `for_us`, or else
+    /// stays out.
     Leave {
         /// A node's name, or `leader`.
         node: String,
     },
     /// A node that was not started with the others becomes a member.
     Join {
-        /// Its name, whatever the scene.
+        /// The node's name, which scenes never reassign.
         node: String,
     },
     /// A member is lost with its disk. It is removed, and an empty node joins under its name.
@@ -329,27 +333,29 @@ pub enum Kind {
         /// A node's name, or `leader`. If it has that version, the next node of its role that lacks it is meant.
         node: String,
     },
-    /// The same with the old version.
+    /// A node is stopped, and started with the old version.
     Downgrade {
-        /// As for an upgrade.
+        /// A node's name, or `leader`. If it has the old version, the next node of its role that has the new one is
+        /// meant.
         node: String,
     },
 }
 
-/// A number that a random disturbance of links needs.
+/// A parameter that a generated link fault needs. The planner draws it, or takes a fixed value if the fault must hit.
 #[derive(Clone, Copy, Debug)]
 pub enum Number {
-    /// Any from the first to the second, mostly a small one; the third, if the fault is sure to bite.
+    /// The minimum, the maximum and the fixed value. Small values are drawn more often.
     Between(u64, u64, u64),
     /// A delay, us.
     Delay,
     /// A delay during which later frames overtake, us.
     Overtaken,
-    /// How long a state lasts that takes turns with another, us; this part of a fault that is sure to bite.
+    /// The length of one phase of an alternating fault, us. The fixed value is the fault's length divided by this
+    /// number.
     Turn(u64),
 }
 
-/// Chances in millionths.
+/// The range of a fault's probability, in millionths.
 const CHANCE: Number = Number::Between(100_000, 900_000, 800_000);
 
 /// The links of a fault that names some, shared or mutable like `kind`.
@@ -391,8 +397,8 @@ impl Kind {
         }
     }
 
-    /// The affected links. Empty for a fault of processes, if the links are only known when the fault is due, and for a fault
-    /// that names frames ([`Kind::links_of_frames`]).
+    /// The affected links. Empty for a fault of processes, if the links are only known when the fault is due, and for a
+    /// fault that names frames ([`Kind::links_of_frames`]).
     pub fn links(&self) -> &[Link] {
         links_of!(self).map_or(&[][..], Vec::as_slice)
     }
@@ -406,13 +412,14 @@ impl Kind {
     pub fn links_of_frames(&self, nodes: &[String]) -> Vec<Link> {
         let Kind::Bites { frames, silent } = self else { return Vec::new() };
         let of_silent = silent.iter().flat_map(|from| nodes.iter().map(move |to| (from.clone(), to.clone())));
-        let links = frames.iter().map(|bite| bite.link.clone()).chain(of_silent.filter(|(from, to)| from != to));
+        let links = frames.iter().map(|listed| listed.link.clone()).chain(of_silent.filter(|(from, to)| from != to));
         links.collect::<BTreeSet<Link>>().into_iter().collect()
     }
 
     /// Whether this needs virtual time, because it sets the arrival times of frames.
     pub fn needs_virtual_time(&self) -> bool {
-        matches!(self, Kind::Bites { frames, .. } if frames.iter().any(|bite| matches!(bite.fate, PlannedFate::AtUs(_))))
+        let Kind::Bites { frames, .. } = self else { return false };
+        frames.iter().any(|frame| matches!(frame.fate, PlannedFate::AtUs(_)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The numbers of faults: which ones make sense, and their simplest forms.
+//! The numeric parameters of faults: which values are valid, and their simplest forms.
 
 use std::ops::RangeInclusive;
 
@@ -17,13 +17,13 @@ impl Kind {
                 check_chance(*chance_ppm)?;
                 check_time(*delay_us)
             }
-            Kind::Delay { delay_us: most, .. } | Kind::Jitter { delay_max_us: most, .. } => check_time(*most),
+            Kind::Delay { delay_us, .. } | Kind::Jitter { delay_max_us: delay_us, .. } => check_time(*delay_us),
             Kind::Rate { bytes_per_second: 0, .. } => {
                 Err("a rate of 0 bytes per second blocks everything; cut the links instead".to_owned())
             }
-            Kind::Flap { up_us, down_us, .. } => check_turns([("up_us", *up_us), ("down_us", *down_us)]),
+            Kind::Flap { up_us, down_us, .. } => check_phases([("up_us", *up_us), ("down_us", *down_us)]),
             Kind::Stutter { stopped_us, running_us, .. } => {
-                check_turns([("stopped_us", *stopped_us), ("running_us", *running_us)])
+                check_phases([("stopped_us", *stopped_us), ("running_us", *running_us)])
             }
             Kind::DiskSlow { delay_us: 0, .. } => Err("a delay of 0 has no effect".to_owned()),
             Kind::DiskSlow { delay_us: time_us, .. } | Kind::PowerFailure { wait_us: time_us, .. } => {
@@ -43,13 +43,13 @@ impl Kind {
                 Err(format!("rate_ppm must be from {} to {}, and not 0", DRIFT_PPM.start(), DRIFT_PPM.end()))
             }
             Kind::ClockStrobe { offset_us, period_us, .. } => {
-                check_offset(*offset_us).and(check_turns([("period_us", *period_us)]))
+                check_offset(*offset_us).and(check_phases([("period_us", *period_us)]))
             }
             _ => Ok(()),
         }
     }
 
-    /// [`Kind::simplify`] for them.
+    /// [`Kind::simplify`] for the faults that have a variant.
     pub(crate) fn simplify_released(&mut self) {
         match self {
             Kind::Partition { mode, shape, .. } => {
@@ -69,13 +69,18 @@ impl Kind {
             | Kind::RollingRestart { down_us: first_us, up_us: second_us }
             | Kind::CrashLoop { down_us: first_us, up_us: second_us, .. }
             | Kind::CrashDuringRecovery { down_us: first_us, up_us: second_us, .. } => {
-                (*first_us, *second_us) = (round(*first_us), round(*second_us));
+                *first_us = round(*first_us);
+                *second_us = round(*second_us);
             }
             Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } => {
-                (*keep_ppm, *new_file) = (0, false);
+                *keep_ppm = 0;
+                *new_file = false;
                 *wait_us = round(*wait_us);
             }
-            Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, round(*wait_us)),
+            Kind::PowerFailure { keep_ppm, wait_us, .. } => {
+                *keep_ppm = 0;
+                *wait_us = round(*wait_us);
+            }
             Kind::DiskFull { free_bytes, .. } => *free_bytes = 0,
             Kind::DiskSlow { delay_us: time_us, .. } | Kind::StallAtIo { stall_us: time_us, .. } => {
                 *time_us = round(*time_us);
@@ -90,7 +95,7 @@ impl Kind {
     }
 }
 
-/// Checks that a probability is one.
+/// Checks that a probability is at most 100 %.
 fn check_chance(chance_ppm: u32) -> Result<(), String> {
     if chance_ppm <= 1_000_000 {
         return Ok(());
@@ -103,7 +108,7 @@ fn check_offset(offset_us: i64) -> Result<(), String> {
 }
 
 /// Checks that each of the alternating states lasts some time.
-fn check_turns<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> {
+fn check_phases<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> {
     for (name, lasts_us) in states {
         if lasts_us == 0 {
             return Err(format!("{name} must be greater than 0"));
@@ -116,7 +121,7 @@ fn check_turns<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> {
 /// Checks a time in a plan.
 ///
 /// # Errors
-/// It is longer than a year, in words.
+/// A sentence, if the time is longer than a year.
 pub fn check_time(time_us: u64) -> Result<(), String> {
     if time_us > TIME_MAX_US { Err(format!("{time_us} us is longer than a year")) } else { Ok(()) }
 }

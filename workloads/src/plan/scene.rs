@@ -1,4 +1,4 @@
-//! Scenes: the parts of a plan that each begin with a working system.
+//! The scenes of a plan, and the conditions that they wait for.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -7,29 +7,31 @@ use serde::{Deserialize, Serialize};
 
 use super::{Plan, When};
 
-/// The beginning of a scene, which lasts until the next one. The plan's clock stops here until all nodes are ready and a write has
-/// succeeded.
+/// The beginning of a scene, which lasts until the next one. The plan's clock stops here until all nodes are ready and
+/// a write has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Scene {
-    /// When it begins, us.
+    /// When the scene begins, us.
     pub at_us: u64,
     /// The longest wait, us.
     pub wait_us: u64,
-    /// From now on, this name in the plan and that of the current leader of its role change places. Absent: names keep their meaning.
+    /// From now on, this name in the plan and the name of its role's current leader are swapped. Absent: names keep
+    /// their meaning.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The wait ends as soon as one of these holds. Absent: it ends when the system works.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Vec<Condition>>,
-    /// The ids of the faults that end when it begins. Those that have not begun by then are dropped.
+    /// The ids of the faults that are healed when the scene begins. Those that have not begun by then are dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lifts: Vec<u32>,
     /// The ids of later faults that are dropped if a condition in `until` holds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skips: Vec<u32>,
-    /// The check of the replicas after the wait. If it fails, the rest of the plan is skipped, and the end of the run judges them.
+    /// The check of the replicas after the wait. If it fails, the rest of the plan is skipped, and the end of the run
+    /// judges them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<SceneCheck>,
 }
@@ -41,7 +43,8 @@ pub struct Scene {
 pub enum SceneCheck {
     /// No two replicas keep different states at the same position. They may lag.
     NoDivergence,
-    /// The system works, all replicas agree, and the latest registers can be written again. Such a scene begins a new *episode*.
+    /// The system works, all replicas agree, and the latest registers can be written again. Such a scene begins a new
+    /// episode.
     Recovered,
 }
 
@@ -60,7 +63,8 @@ pub enum Condition {
     Fault(u32),
     /// Every test of the load has ended once.
     Tested,
-    /// Since the latest fault of links began, the node has opened a TCP connection, or resumed one that had lost packets.
+    /// Since the latest fault of links began, the node has opened a TCP connection, or resumed one that had lost
+    /// packets.
     Connected {
         /// The node's name.
         node: String,
@@ -68,17 +72,17 @@ pub enum Condition {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         port: Option<u16>,
     },
-    /// Of the nodes of its role, this one has claimed last to lead.
+    /// This node is the latest of its role to have claimed the leadership.
     Leads(String),
 }
 
 impl Scene {
-    /// One that waits until the system works.
+    /// A scene that waits until the system works.
     pub(crate) fn new(at_us: u64, wait_us: u64, leader: Option<String>) -> Self {
         Self { at_us, wait_us, leader, until: None, lifts: Vec::new(), skips: Vec::new(), check: None }
     }
 
-    /// The nodes that it names.
+    /// The nodes that the scene names.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         let named = self.until.iter().flatten().flat_map(|condition| match condition {
             Condition::Served(nodes) | Condition::Answered(nodes) => &nodes[..],
@@ -88,7 +92,7 @@ impl Scene {
         named.chain(&self.leader)
     }
 
-    /// Forgets all other nodes and faults. If nothing is left to wait for, it begins at once.
+    /// Removes the references to all other nodes and faults. If nothing is left to wait for, the scene begins at once.
     pub(crate) fn retain(&mut self, nodes: &BTreeSet<String>, faults: &BTreeSet<u32>) {
         self.lifts.retain(|id| faults.contains(id));
         self.skips.retain(|id| faults.contains(id));
@@ -109,7 +113,7 @@ impl Scene {
 }
 
 impl Plan {
-    /// The times of its episodes, in us. A plan without [`SceneCheck::Recovered`] is one episode.
+    /// The times of the plan's episodes, in us. A plan without [`SceneCheck::Recovered`] is one episode.
     pub fn episodes(&self) -> Vec<Range<u64>> {
         let checks = self.scenes.iter().filter(|scene| scene.check == Some(SceneCheck::Recovered));
         let begins = checks.map(|scene| scene.at_us).filter(|at_us| (1..self.length_us).contains(at_us));

@@ -17,7 +17,8 @@ impl Selection {
     /// Separates the variant and the choices.
     pub const SEPARATOR: char = '+';
 
-    /// Parses a text as a plan stores it. Only the description knows whether a text such as `a=1` is the name of a variant instead.
+    /// Parses a text as a plan stores it. Only the description knows whether a text such as `a=1` is the name of a
+    /// variant instead.
     pub fn parse(text: Option<&str>) -> Self {
         let parts = text.into_iter().flat_map(|text| text.split(Self::SEPARATOR));
         let (choices, base): (Vec<&str>, Vec<&str>) = parts.partition(|part| part.contains('='));

@@ -1,4 +1,4 @@
-//! The surroundings of the nodes: how clients and services treat them, and their disks.
+//! The settings of a run besides its entries: how clients and services treat the nodes, and which disks they have.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +9,20 @@ use super::{Disk, Kind, Link, Profile};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Surroundings {
-    /// Whether they demand as much as Maelstrom's. PLAN.md has the list.
+    /// Whether clients and services demand as much as Maelstrom's. PLAN.md has the list.
     pub strict: bool,
     /// The mean time of a message to or from a service until the heal, us.
     pub latency_us: u64,
-    /// How that varies.
+    /// How that latency varies.
     pub latency: Latency,
     /// A request that has waited for a client for longer is not sent, us. Absent: it waits until the heal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued_max_us: Option<u64>,
-    /// The disks of the nodes, if temblor serves them. Absent: it serves the usual ones if a fault needs them.
+    /// The nodes' served disks. Absent: temblor serves default ones if a fault needs them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
-    /// Their profile if `disk` is absent. Absent: that of the description, with the rule of the first releases for ext4.
+    /// The disks' profile if `disk` is absent. Absent: that of the description, with the rule of the first releases for
+    /// ext4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_profile: Option<Profile>,
     /// The lease that clients ask for with a lock, ms. Absent: that of the system's description, or else a second.
@@ -30,11 +31,11 @@ pub struct Surroundings {
     /// Whether the main phase begins with the first start of the nodes, and not when all are ready.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub from_first_start: bool,
-    /// For how long the main phase may go on, to repeat requested faults that have had no effect, us.
+    /// The longest extension of the main phase, to repeat requested faults that have had no effect, us.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overtime_us: Option<u64>,
-    /// Whether the operations follow each other as fast as their nodes serve them, whatever their times. Then a crashed node restarts
-    /// at once, and the main phase ends with the last operation and fault.
+    /// Whether the operations follow each other as fast as their nodes serve them, whatever their times. Then a crashed
+    /// node restarts at once, and the main phase ends with the last operation and fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub closed_loop: bool,
     /// How `shutdown` closes a store that lives in its adapter. Absent: the adapter is killed.
@@ -43,7 +44,7 @@ pub struct Surroundings {
     /// Whether all TCP connections between machines pass through the proxy for `call`, even without such a fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy_calls: bool,
-    /// What the seeds of a description's tests follow from. Absent: the plan's seed.
+    /// The seed from which those of a description's tests are derived. Absent: the plan's seed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test_seed: Option<u64>,
     /// Whether each node gets a machine of its own in real time, as with `--machines`.
@@ -58,35 +59,37 @@ pub struct Surroundings {
     /// Whether some adds of `g-set` repeat an earlier element.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub repeats_elements: bool,
-    /// Whether the plan's `faulty` nodes of a real system return once the others have been checked, and are then checked too.
+    /// Whether the plan's `faulty` nodes of a real system return once the others have been checked, and are then
+    /// checked too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub faulty_return: bool,
-    /// Whether the drain ends as soon as the system has owed nothing for a moment, and not for a tenth of its time to settle.
+    /// Whether the drain ends as soon as the system has owed nothing for a moment, and not for a tenth of its time to
+    /// settle.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub short_drain: bool,
 }
 
-/// What tells an adapter to close its store.
+/// How an adapter is asked to close its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum CloseBy {
-    /// The end of its input.
+    /// The adapter's input ends.
     Stdin,
-    /// The signal.
+    /// The adapter gets SIGTERM.
     Sigterm,
 }
 
-/// How the time varies that a frame takes.
+/// How the latency of frames varies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Latency {
-    /// Every frame takes as long.
+    /// Every frame takes the mean latency.
     #[default]
     Constant,
-    /// From nothing to twice as long.
+    /// Frames take from nothing to twice the mean.
     Uniform,
-    /// Mostly less, and now and then much longer.
+    /// Most frames take less than the mean, and a few take much longer.
     Exponential,
 }
 

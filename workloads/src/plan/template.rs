@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::chance::mix;
 
-/// In a text, it stands for the number of the request.
+/// In a string, this stands for the number of the request.
 const NUMBER: &str = "{number}";
 /// The only key of an object that stands for one of a list of values.
 const CHOICE: &str = "one_of";
@@ -19,35 +19,35 @@ const DEPTH_MAX: usize = 16;
 
 /// A type of request, with the values that its fields can have.
 ///
-/// The text `"1..5"` becomes one of these five numbers, `"{number}"` the unique number of the request (also within a longer text), and
-/// `{"one_of":[...]}` one of these values, unchanged. Other lists and objects are drawn item by item.
+/// The text `"1..5"` becomes one of these five numbers, `"{number}"` the unique number of the request (also within a
+/// longer text), and `{"one_of":[...]}` one of these values, unchanged. Other lists and objects are drawn item by item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RequestTemplate {
     /// The `type` of the request, and the `f` of its ops.
     #[serde(rename = "type")]
     pub name: String,
-    /// How often it is drawn, in parts. Absent: 1, or 0 if it is final.
+    /// The template's weight in the mix of requests. Absent: 1, or 0 if it is final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
-    /// Whether it only reads. Then its success does not show that the system has recovered.
+    /// Whether the request only reads. Then its success does not show that the system has recovered.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub reads: bool,
-    /// Whether every node gets it at the end of a run, once for each combination of its fields' values.
+    /// Whether every node gets the request at the end of a run, once for each combination of its fields' values.
     #[serde(default, rename = "final", skip_serializing_if = "Not::not")]
     pub is_final: bool,
-    /// Its other fields.
+    /// The request's other fields.
     #[serde(flatten)]
     pub fields: Map<String, Value>,
 }
 
 impl RequestTemplate {
-    /// How often it is drawn, in parts.
+    /// The template's weight in the mix of requests.
     pub fn weight(&self) -> u32 {
         self.weight.unwrap_or(u32::from(!self.is_final))
     }
 
-    /// Checks that requests can be drawn from it.
+    /// Checks that requests can be drawn from the template.
     pub fn check(&self) -> Result<(), String> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         if !(1..=64).contains(&self.name.len()) || !self.name.chars().all(is_plain) {
@@ -74,10 +74,10 @@ impl RequestTemplate {
         }
     }
 
-    /// How many different requests its ranges and lists of values allow.
+    /// How many different requests the template's ranges and lists of values allow.
     pub fn combinations(&self) -> u64 {
         let mut count = 1_u64;
-        self.filled(0, &mut |choices| {
+        self.fill(0, &mut |choices| {
             count = count.saturating_mul(choices.map_or(1, |choices| u64::try_from(choices).unwrap_or(u64::MAX)));
             0
         });
@@ -86,29 +86,30 @@ impl RequestTemplate {
 
     /// The body of the request with this number, with its `type`, as a function of the seed.
     pub(crate) fn instance(&self, number: u64, mut seed: u64) -> Value {
-        self.filled(number, &mut |choices| {
+        self.fill(number, &mut |choices| {
             seed = mix(seed, &[number]);
             (u128::from(seed) % choices.unwrap_or(1)) as u64
         })
     }
 
-    /// The same for the combination at this position.
+    /// The body of the request with this number, with the `nth` combination of values.
     pub(crate) fn combination(&self, number: u64, nth: u64) -> Value {
         let mut rest = u128::from(nth);
-        self.filled(number, &mut |choices| {
+        self.fill(number, &mut |choices| {
             let choice = rest % choices.unwrap_or(1);
             rest /= choices.unwrap_or(1);
             choice as u64
         })
     }
 
-    fn filled(&self, number: u64, choose: &mut Chooser<'_>) -> Value {
-        let fields = self.fields.iter().map(|(name, value)| (name.clone(), drawn(value, number, choose)));
+    fn fill(&self, number: u64, choose: &mut Chooser<'_>) -> Value {
+        let fields = self.fields.iter().map(|(name, value)| (name.clone(), draw_value(value, number, choose)));
         std::iter::once(("type".to_owned(), self.name.clone().into())).chain(fields).collect()
     }
 }
 
-/// It is called for each value of a template, with the number of its choices if it has any, and returns the position of one.
+/// A callback for each value of a template. It gets the number of choices if there are any, and returns the index of
+/// one.
 type Chooser<'a> = dyn FnMut(Option<u128>) -> u64 + 'a;
 
 fn range(text: &str) -> Option<RangeInclusive<i64>> {
@@ -132,7 +133,7 @@ fn check(value: &Value, depth: usize) -> Result<(), String> {
     }
 }
 
-fn drawn(value: &Value, number: u64, choose: &mut Chooser<'_>) -> Value {
+fn draw_value(value: &Value, number: u64, choose: &mut Chooser<'_>) -> Value {
     if let Some(range) = value.as_str().and_then(range) {
         let offset = choose(Some(u128::from(range.end().abs_diff(*range.start())) + 1));
         return range.start().wrapping_add_unsigned(offset).into();
@@ -144,9 +145,9 @@ fn drawn(value: &Value, number: u64, choose: &mut Chooser<'_>) -> Value {
     match value {
         Value::String(text) if text == NUMBER => number.into(),
         Value::String(text) => text.replace(NUMBER, &number.to_string()).into(),
-        Value::Array(items) => items.iter().map(|item| drawn(item, number, choose)).collect(),
+        Value::Array(items) => items.iter().map(|item| draw_value(item, number, choose)).collect(),
         Value::Object(fields) => {
-            fields.iter().map(|(name, field)| (name.clone(), drawn(field, number, choose))).collect()
+            fields.iter().map(|(name, field)| (name.clone(), draw_value(field, number, choose))).collect()
         }
         constant => constant.clone(),
     }

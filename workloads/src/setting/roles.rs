@@ -1,45 +1,47 @@
-//! The roles of a described system. Each has a setting of its own, in which faults are drawn and checked as for a whole system.
+//! The roles of a real system. Each has a setting of its own, in which faults are drawn and checked as for a whole
+//! system.
 
 use super::{Action, Crashes, Setting};
 use crate::plan::{Aim, Fault, LEADER};
 use crate::spelling::nearest;
 
-/// The nodes of one kind.
+/// What the planner knows about one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RoleSetting {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Its nodes.
+    /// The role's nodes.
     pub nodes: Vec<String>,
-    /// The names of its daemons. A role of clients has none.
+    /// The names of the role's daemons. A role of clients has none.
     pub processes: Vec<String>,
-    /// Whether its nodes take requests.
+    /// Whether the role's nodes take requests.
     pub serves: bool,
-    /// Whether they report leadership.
+    /// Whether the role's nodes report leadership.
     pub leader: bool,
-    /// How many of them may be faulty.
+    /// How many of the role's nodes may be faulty.
     pub faulty_max: u32,
-    /// The names of its actions.
+    /// The names of the role's actions.
     pub actions: Vec<String>,
-    /// These actions, since another role may have one of the same name. If it is empty, the names decide.
+    /// The role's actions in full, since another role may have one of the same name. If this is empty, the names
+    /// decide.
     pub own_actions: Vec<Action>,
-    /// The names of the events that its logs show.
+    /// The names of the events that the role's logs show.
     pub events: Vec<String>,
-    /// The fewest members that it needs, if its members can change.
+    /// The fewest members that the role needs, if its members can change.
     pub min_members: Option<usize>,
-    /// Whether its nodes only call others. A role without daemons is a client in any case.
+    /// Whether the role's nodes only call others. A role without daemons is a client in any case.
     pub is_client: bool,
-    /// Whether a suite starts its servers. A fault of such a server is always one of its whole node.
+    /// Whether a suite starts the role's servers. A fault of such a server always hits its whole node.
     pub is_of_suite: bool,
-    /// Whether a promise is about what its nodes report.
+    /// Whether a promise is about what the role's nodes report.
     pub is_checked: bool,
-    /// The names of the roles that its nodes probably call, including its own if they are peers.
+    /// The names of the roles that this role's nodes probably call, including its own if they are peers.
     pub calls: Vec<String>,
 }
 
 impl Setting {
-    /// The settings of its roles, the main one first; itself if all nodes are alike.
+    /// The setting of each role, the main one first. If all nodes are alike, that is just this setting.
     pub fn by_role(&self) -> Vec<Setting> {
         match self.features.roles.len() {
             0 | 1 => vec![self.clone()],
@@ -76,16 +78,16 @@ impl Setting {
         self.nodes.iter().any(|node| node == name)
     }
 
-    /// Whether its nodes differ.
+    /// Whether the system has more than one role.
     pub(crate) fn has_roles(&self) -> bool {
         self.features.roles.len() > 1
     }
 
     /// The nodes that take requests.
-    pub(crate) fn serving(&self) -> Vec<String> {
-        let is_spared =
+    pub(crate) fn serving_nodes(&self) -> Vec<String> {
+        let takes_no_requests =
             |node: &String| self.features.roles.iter().any(|role| !role.serves && role.nodes.contains(node));
-        self.nodes.iter().filter(|node| !is_spared(node)).cloned().collect()
+        self.nodes.iter().filter(|node| !takes_no_requests(node)).cloned().collect()
     }
 
     /// The role with this name, or an error that lists the others.
@@ -107,19 +109,19 @@ impl Setting {
         }
     }
 
-    /// The fewest members that it needs, if its members can change.
+    /// The fewest members that the system needs, if its members can change.
     pub(crate) fn min_members(&self) -> Option<usize> {
         self.features.roles.iter().find_map(|role| role.min_members)
     }
 
-    /// Whether it can do without one of its nodes.
+    /// Whether the system can do without one of its members.
     pub(crate) fn can_spare_member(&self) -> bool {
-        self.crashes == Crashes::Recover && self.min_members().is_some_and(|least| self.nodes.len() > least)
+        self.crashes == Crashes::Recover && self.min_members().is_some_and(|members_min| self.nodes.len() > members_min)
     }
 }
 
-fn unknown(whose: &str, what: &str, name: &str, known: Vec<&str>) -> String {
-    let meant = nearest(name, known.iter().copied()).map_or(String::new(), |meant| format!("; did you mean {meant}?"));
+fn unknown(owner: &str, what: &str, name: &str, known: Vec<&str>) -> String {
+    let hint = nearest(name, known.iter().copied()).map_or(String::new(), |hint| format!("; did you mean {hint}?"));
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-    format!("{whose} has no {what} {name}{meant} (it has {known})")
+    format!("{owner} has no {what} {name}{hint} (it has {known})")
 }

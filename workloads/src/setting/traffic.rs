@@ -1,4 +1,4 @@
-//! Who talks to whom: servers, their clients, and the kinds of connection between them.
+//! Which roles talk to each other: servers, their clients, and the kinds of connection between them.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,9 +11,9 @@ const PORTS_MAX: usize = 4;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConnectionKind {
-    /// The role that opens them.
+    /// The role that opens the connections.
     pub client: String,
-    /// The role that accepts them.
+    /// The role that accepts the connections.
     pub server: String,
     /// The server's TCP port. Absent for datagrams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -36,12 +36,12 @@ impl ConnectionKind {
 }
 
 impl RoleSetting {
-    /// Whether other nodes may call its nodes.
+    /// Whether other nodes may call the role's nodes.
     pub(crate) fn is_server(&self) -> bool {
         !self.is_client && !self.processes.is_empty()
     }
 
-    /// Whether its nodes run a program under test, and not only an adapter that passes requests on.
+    /// Whether the role's nodes run a program under test, and not only an adapter that passes requests on.
     pub(crate) fn is_under_test(&self) -> bool {
         self.is_checked || !self.processes.is_empty()
     }
@@ -54,7 +54,7 @@ impl Setting {
     }
 
     /// Whether the nodes of two roles are known to talk. The peers of a cluster count, however rarely they do.
-    pub(crate) fn talk(&self, one: &RoleSetting, other: &RoleSetting) -> bool {
+    pub(crate) fn roles_communicate(&self, one: &RoleSetting, other: &RoleSetting) -> bool {
         let observed = &self.features.connections;
         if one.name == other.name {
             let are_peers = one.is_server() || one.calls.contains(&one.name) || !self.has_roles();
@@ -72,13 +72,13 @@ impl Setting {
     /// The roles from which a node has to be cut off to be alone. A client may learn of any server at run time.
     pub(crate) fn reachable_from(&self, role: &RoleSetting) -> Vec<&RoleSetting> {
         let may_talk = |other: &&RoleSetting| {
-            self.talk(role, other) || other.name != role.name && (role.is_server() || other.is_server())
+            self.roles_communicate(role, other) || other.name != role.name && (role.is_server() || other.is_server())
         };
         self.features.roles.iter().filter(may_talk).collect()
     }
 
-    /// The kinds of TCP connection that earlier runs had. If a server seems to pick its ports at random, they count as one
-    /// kind without a port.
+    /// The kinds of TCP connection that earlier runs had. If a server seems to pick its ports at random, they count as
+    /// one kind without a port.
     pub(crate) fn observed_connections(&self) -> Vec<ConnectionKind> {
         let is_known = |kind: &&ConnectionKind| self.role(&kind.client).is_ok() && self.role(&kind.server).is_ok();
         let mut observed = Vec::from_iter(self.features.connections.iter().filter(is_known).cloned());
@@ -106,7 +106,7 @@ impl Setting {
     }
 
     /// Whether the two roles of a kind of connection also have another kind.
-    pub(crate) fn has_sibling(&self, kind: &ConnectionKind) -> bool {
+    pub(crate) fn has_other_connection_kind(&self, kind: &ConnectionKind) -> bool {
         self.features.connections.iter().any(|other| other.joins(&kind.client, &kind.server) && other != kind)
     }
 }

@@ -1,7 +1,8 @@
-//! Re-aims crashes within a step after operations were removed.
+//! Re-aims the crashes that count a node's inputs, after operations were removed.
 //!
-//! A crash within a node's 224th input is defined by counting inputs. Without half of the operations it hits another step or
-//! none, so no operation seems removable. Therefore, if few operations are left, we try the crash at each of the first inputs.
+//! A crash within a node's 224th input is defined by counting inputs. Without half of the operations it hits another
+//! input or none, so no operation seems removable. Therefore, if few operations are left, we try the crash at each of
+//! the first inputs.
 
 use super::Shrinker;
 use super::removal::consistent;
@@ -12,7 +13,7 @@ const INPUTS_MAX: u64 = 32;
 /// Plans with more operations are not re-aimed after each removal.
 const OPERATIONS_MAX: usize = 8;
 
-/// Keeps a single operation and re-aims the counted moments, if that still fails.
+/// Keeps a single operation and re-aims the crashes that count inputs, if that still fails.
 pub fn aim(shrinker: &mut Shrinker<'_>) {
     let messages: Vec<u64> = shrinker.best.operations.iter().map(|operation| operation.number).collect();
     for message in messages.into_iter().rev() {
@@ -21,37 +22,37 @@ pub fn aim(shrinker: &mut Shrinker<'_>) {
         }
         let mut alone = shrinker.best.clone();
         alone.operations.retain(|operation| operation.number == message);
-        aim_lower(shrinker, &consistent(alone));
+        try_earlier_inputs(shrinker, &consistent(alone));
     }
 }
 
-/// Tries a candidate as it is and, if it is small, with an earlier counted moment. Returns whether one was accepted.
+/// Tries a candidate as it is and, if it is small, with a crash at an earlier input. Returns whether one was accepted.
 pub fn attempt_aimed(shrinker: &mut Shrinker<'_>, candidate: Plan) -> bool {
     let is_small = candidate.operations.len() + candidate.rules.len() <= OPERATIONS_MAX;
-    shrinker.attempt(candidate.clone()) || is_small && aim_lower(shrinker, &candidate)
+    shrinker.attempt(candidate.clone()) || is_small && try_earlier_inputs(shrinker, &candidate)
 }
 
-/// Tries a candidate with one counted moment at an earlier input. Returns whether one was accepted.
-fn aim_lower(shrinker: &mut Shrinker<'_>, candidate: &Plan) -> bool {
+/// Tries a candidate with one of its crashes at an earlier input. Returns whether one was accepted.
+fn try_earlier_inputs(shrinker: &mut Shrinker<'_>, candidate: &Plan) -> bool {
     (0..candidate.faults.len()).any(|at| {
-        let counted = count(&candidate.faults[at].when).unwrap_or(0);
+        let counted = input_count(&candidate.faults[at].when).unwrap_or(0);
         (1..counted.min(INPUTS_MAX)).any(|lower| {
             let mut candidate = candidate.clone();
-            set_count(&mut candidate.faults[at].when, lower);
+            set_input_count(&mut candidate.faults[at].when, lower);
             shrinker.attempt_once(candidate)
         })
     })
 }
 
-/// The input number, if the moment counts inputs.
-fn count(when: &When) -> Option<u64> {
+/// The input's number, if `when` counts inputs.
+fn input_count(when: &When) -> Option<u64> {
     match when {
         When::After(Anchor { seen: Seen::Input { count, .. }, .. }) => Some(*count),
         _ => None,
     }
 }
 
-fn set_count(when: &mut When, lower: u64) {
+fn set_input_count(when: &mut When, lower: u64) {
     if let When::After(Anchor { seen: Seen::Input { count, .. }, .. }) = when {
         *count = lower;
     }

@@ -1,10 +1,8 @@
-//! Builds the *candidates* for shrinking a failing plan on real processes: smaller plans that may still fail, each with
-//! a few words for the progress display.
+//! Builds the [`Candidate`]s for shrinking a failing plan on real processes.
 //!
-//! As in delta debugging, the caller divides the plan's scenes (sections that begin with a wait for the system), faults
-//! or requests into `parts`, which are ranges of indices. Candidates keep only one part, or omit one. [`consistent`]
-//! then drops whatever depended on the removed entries. A *body* holds the further fields of a request, such as the
-//! operations of a transaction.
+//! As in delta debugging, the caller divides the plan's scenes, faults or requests into `parts`, which are ranges of
+//! indices. Candidates keep only one part, or omit one. [`consistent`] then drops whatever depended on the removed
+//! entries.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -17,11 +15,11 @@ use crate::plan::{Ask, Fault, Kind, Operation, Plan};
 use crate::workloads;
 
 /// The most faults that the description of a candidate names.
-const NAMED: usize = 3;
+const NAMED_MAX: usize = 3;
 /// The most bodies of a plan in which single ones are made smaller.
 const BODIES_MAX: usize = 12;
 
-/// One run of a smaller plan.
+/// A smaller plan that may still fail, with a few words for the progress display.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Candidate {
@@ -42,7 +40,7 @@ impl Candidate {
 
     /// A candidate that is described by the faults that it has left.
     pub(super) fn with_faults(plan: Plan) -> Self {
-        Self::new(format!("only {}", named(&plan.faults)), plan)
+        Self::new(format!("only {}", describe_faults(&plan.faults)), plan)
     }
 }
 
@@ -77,13 +75,13 @@ pub(super) fn fewer_faults(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candidate
     for part in parts {
         let mut smaller = plan.clone();
         let removed: Vec<Fault> = smaller.faults.drain(part.clone()).collect();
-        candidates.push(Candidate::new(format!("without {}", named(&removed)), consistent(smaller)));
+        candidates.push(Candidate::new(format!("without {}", describe_faults(&removed)), consistent(smaller)));
     }
     candidates
 }
 
 /// The plan with a tenth of the requests, if it has many.
-pub(super) fn a_tenth(plan: &Plan) -> Option<Candidate> {
+pub(super) fn with_tenth_of_requests(plan: &Plan) -> Option<Candidate> {
     (plan.operations.len() >= 50).then(|| one_in(plan, 10))
 }
 
@@ -97,7 +95,7 @@ fn one_in(plan: &Plan, step: usize) -> Candidate {
 }
 
 /// The plan with a lower rate, or without one kind of request.
-pub(super) fn sparser(plan: &Plan) -> Vec<Candidate> {
+pub(super) fn with_fewer_requests(plan: &Plan) -> Vec<Candidate> {
     let steps = [64, 16, 4].into_iter().filter(|step| plan.operations.len() > 2 * step);
     let mut candidates = Vec::from_iter(steps.map(|step| one_in(plan, step)));
 
@@ -158,9 +156,9 @@ pub(super) fn retaining(plan: &Plan, stays: impl Fn(usize, &Operation) -> bool) 
 }
 
 /// `pause #3, kill #4`, or the number of many faults.
-pub(super) fn named(faults: &[Fault]) -> String {
+pub(super) fn describe_faults(faults: &[Fault]) -> String {
     match faults {
-        [first, .., last] if faults.len() > NAMED => {
+        [first, .., last] if faults.len() > NAMED_MAX => {
             format!("{} faults from #{} to #{}", faults.len(), first.id, last.id)
         }
         _ => faults.iter().map(fault_label).collect::<Vec<_>>().join(", "),

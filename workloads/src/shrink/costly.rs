@@ -1,14 +1,16 @@
 //! Shrinking on real processes, where each run takes seconds and a failure need not come back.
 //!
-//! Few runs have to do. So each step offers several candidates, which the oracle may run side by side, and the violation says what
-//! to try first. If a failure stays away by chance, the plan only stays a little larger.
+//! There is time for only a few runs. So each step offers several candidates, which the oracle may run side by side,
+//! and the violation suggests what to try first. If a failure does not occur by chance, the plan only stays a little
+//! larger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::Oracle;
 use super::candidates::{
-    Candidate, a_tenth, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, sparser,
+    Candidate, fewer_faults, fewer_operations, fewer_scenes, retaining, smaller_bodies, with_fewer_requests,
+    with_tenth_of_requests,
 };
 use super::episodes::{fewer_episodes, shorter_chains};
 use super::moments::without_waits;
@@ -17,20 +19,21 @@ use crate::chance::of_bytes;
 use crate::plan::{Ask, Operation, Plan};
 use crate::{validity, workloads};
 
-/// How often a candidate with fewer faults or scenes may run at first, and in the second pass.
+/// How often a candidate with fewer faults or scenes may run in the first pass.
 const RUNS: u64 = 2;
-const RUNS_AT_LAST: u64 = 4;
+/// How often such a candidate may run in the second pass.
+const RUNS_IN_SECOND_PASS: u64 = 4;
 /// The most parts into which a list is split. Finer ones cost more runs than they save the reader.
 const PARTS_MAX: usize = 8;
 
-/// The subjects of a violation.
+/// The keys and requests that a violation mentions.
 #[derive(Clone, Debug, Default)]
 pub struct Mentioned {
-    /// The objects.
+    /// The keys of the objects.
     pub keys: BTreeSet<u64>,
-    /// The requests.
+    /// The numbers of the requests.
     pub numbers: BTreeSet<u64>,
-    /// When it was complete, in us since the main phase began.
+    /// When the violation was complete, in us since the main phase began.
     pub end_us: u64,
 }
 
@@ -67,34 +70,34 @@ pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
 
 /// Takes one step of [`shrink_costly`].
 pub fn shrink_step(plan: Plan, step: Step, oracle: &mut dyn Oracle) -> Plan {
-    let mut search = Search { best: plan, oracle, held: BTreeMap::new() };
+    let mut shrinker = CostlyShrinker { best: plan, oracle, passes: BTreeMap::new() };
     match step {
-        Step::Episodes => search.remove_episodes(),
-        Step::Suspects => search.isolate(),
+        Step::Episodes => shrinker.remove_episodes(),
+        Step::Suspects => shrinker.isolate(),
         Step::Faults => {
-            search.remove_faults(RUNS);
-            if search.best.faults.len() > 1 {
-                search.remove_faults(RUNS_AT_LAST);
+            shrinker.remove_faults(RUNS);
+            if shrinker.best.faults.len() > 1 {
+                shrinker.remove_faults(RUNS_IN_SECOND_PASS);
             }
         }
         Step::Load => {
-            while search.attempt(a_tenth(&search.best).into_iter().collect(), 1) {}
-            search.simplify();
+            while shrinker.attempt(with_tenth_of_requests(&shrinker.best).into_iter().collect(), 1) {}
+            shrinker.simplify();
         }
-        Step::Requests => search.remove_operations(),
+        Step::Requests => shrinker.remove_operations(),
     }
-    search.best
+    shrinker.best
 }
 
-/// A plan while it is being shrunk.
-struct Search<'a> {
+/// The state of [`shrink_step`].
+struct CostlyShrinker<'a> {
     best: Plan,
     oracle: &'a mut dyn Oracle,
     /// How often a plan has run without failing, by its hash.
-    held: BTreeMap<u64, u64>,
+    passes: BTreeMap<u64, u64>,
 }
 
-impl Search<'_> {
+impl CostlyShrinker<'_> {
     fn remove_episodes(&mut self) {
         let episode = self.oracle.suspects().and_then(|suspects| suspects.episode(&self.best));
         let Some([alone, beginning]) = episode.and_then(|episode| shorter_chains(&self.best, episode)) else { return };
@@ -137,8 +140,10 @@ impl Search<'_> {
         if let Some(stride) = workloads::evidence::stride(&self.best, workloads::of_plan(&self.best)) {
             mentioned.keys = mentioned.keys.iter().map(|key| key % u64::from(stride)).collect();
         }
-        // The events of a watch are in one order for all keys, so a violation there is not about the keys that it mentions.
+        // The events of a watch are in one order for all keys, so a violation there is not about the keys that it
+        // mentions.
         let is_watched = self.best.operations.iter().any(|operation| operation.ask.principal() == Ask::Put);
+
         let alone = retaining(&self.best, |_, operation| mentioned.has(&self.best, operation));
         if !is_watched && !alone.operations.is_empty() {
             self.attempt(vec![Candidate::new("only the requests of the violation", alone)], RUNS);
@@ -147,7 +152,8 @@ impl Search<'_> {
     }
 
     fn simpler(&self) -> Vec<Candidate> {
-        let (plan, moments) = (&self.best, self.oracle.suspects().unwrap_or_default().moments);
+        let plan = &self.best;
+        let moments = self.oracle.suspects().unwrap_or_default().moments;
         vec![
             Candidate::new("no large values", Plan { sizes: BTreeMap::new(), ..plan.clone() }),
             Candidate::new("times instead of waits", without_waits(plan, &moments)),
@@ -156,12 +162,13 @@ impl Search<'_> {
     }
 
     fn remove_operations(&mut self) {
-        while self.attempt(sparser(&self.best), 1) {}
+        while self.attempt(with_fewer_requests(&self.best), 1) {}
         self.thin_out(|plan| plan.operations.len(), fewer_operations, 1);
         while self.attempt(smaller_bodies(&self.best), 1) {}
     }
 
-    /// Delta debugging on a list: `candidates` gets its parts, which become finer as long as none of the candidates fails.
+    /// Delta debugging on a list: `candidates` gets its parts, which become finer as long as none of the candidates
+    /// fails.
     fn thin_out(
         &mut self,
         length: fn(&Plan) -> usize,
@@ -182,38 +189,45 @@ impl Search<'_> {
         }
     }
 
-    /// Continues with one of these candidates that fails in one of so many runs. Returns whether there is one.
+    /// Runs each candidate up to `runs` times, and continues with one that fails. Returns whether there is one.
     fn attempt(&mut self, candidates: Vec<Candidate>, runs: u64) -> bool {
         if !self.oracle.goes_on() {
             return false;
         }
-        let (hashes, mut all): (Vec<u64>, Vec<Candidate>) = self.in_turns(candidates, runs).into_iter().unzip();
-        let found = self.oracle.first_failing(&all);
-        // Preferred runs that began earlier have held.
-        let has_held = |at: &usize| found.is_none_or(|found| *at < found && all[*at].rank < all[found].rank);
-        (0..all.len()).filter(has_held).for_each(|at| *self.held.entry(hashes[at]).or_default() += 1);
-        let Some(at) = found else { return false };
+        let (hashes, mut all): (Vec<u64>, Vec<Candidate>) = self.interleaved_runs(candidates, runs).into_iter().unzip();
+
+        let failing = self.oracle.first_failing(&all);
+        // The preferred runs that began earlier have passed.
+        let has_passed = |at: &usize| failing.is_none_or(|failing| *at < failing && all[*at].rank < all[failing].rank);
+        (0..all.len()).filter(has_passed).for_each(|at| *self.passes.entry(hashes[at]).or_default() += 1);
+        let Some(at) = failing else { return false };
+
         self.best = all.swap_remove(at).plan;
         self.oracle.best(&self.best);
         true
     }
 
-    /// The runs that these candidates still get, with their hashes: the first of each, then the second of each, and so on.
-    fn in_turns(&self, mut candidates: Vec<Candidate>, runs: u64) -> Vec<(u64, Candidate)> {
+    /// The runs that these candidates still get, with their hashes: the first of each, then the second of each, and so
+    /// on.
+    fn interleaved_runs(&self, mut candidates: Vec<Candidate>, runs: u64) -> Vec<(u64, Candidate)> {
         candidates.retain(|candidate| candidate.plan != self.best && validity::check(&candidate.plan).is_ok());
-        let (mut hashes, mut all, count) = (BTreeSet::new(), Vec::new(), candidates.len());
+        let mut hashes = BTreeSet::new();
+        let mut all = Vec::new();
+        let count = candidates.len();
+
         for (at, mut candidate) in candidates.into_iter().enumerate() {
-            // A run that lacks a requested fault would be inconclusive.
+            // A run that lacks a requested fault would be hardly tested.
             candidate.plan.requested.clear();
             candidate.rank = candidate.plan.faults.len() * count + at;
             let seed = std::mem::take(&mut candidate.plan.seed);
             let hash = of_bytes(candidate.plan.to_json().as_bytes());
-            let first = if hashes.insert(hash) { self.held.get(&hash).copied().unwrap_or(0) } else { runs };
+            let first = if hashes.insert(hash) { self.passes.get(&hash).copied().unwrap_or(0) } else { runs };
             for nth in first..runs {
                 candidate.plan.seed = seed.wrapping_add(nth) & validity::MESSAGE_MAX;
                 all.push((nth, (hash, candidate.clone())));
             }
         }
+
         all.sort_by_key(|(nth, _)| *nth);
         all.into_iter().map(|(_, run)| run).collect()
     }

@@ -29,7 +29,7 @@ pub(super) fn fewer_episodes(plan: &Plan, parts: &[Range<usize>]) -> Vec<Candida
 }
 
 impl Suspects {
-    /// The position of the episode in which the violation showed; `None` if the plan is no chain.
+    /// The position of the episode in which the violation showed. `None` if the plan is not a chain.
     pub(super) fn episode(&self, plan: &Plan) -> Option<usize> {
         let times = plan.episodes();
         let suspects = plan.faults.iter().filter(|fault| self.ranking.iter().any(|ranked| ranked.id == fault.id));

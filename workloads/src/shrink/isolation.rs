@@ -1,9 +1,9 @@
-//! Short plans with one or two suspects, as they happened in the failing run. Most failures need no more.
+//! Builds short plans with one or two suspects, as they happened in the failing run. Most failures need no more.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::candidates::{Candidate, named};
+use super::candidates::{Candidate, describe_faults};
 use super::removal::consistent;
 use super::suspects::Suspects;
 use super::time::{ending_at, within, without};
@@ -11,23 +11,23 @@ use crate::faults::class_of;
 use crate::plan::{Anchor, Fault, LEADER, Plan, READY, Scene, Seen, When};
 
 /// How many suspects are tried alone and in pairs.
-const TRIED: usize = 4;
+const SUSPECTS_TRIED: usize = 4;
 /// How many single suspects run before a plan without faults. Two cores make four runs at once.
 const BEFORE_NO_FAULT: usize = 3;
 /// The time of the requests that stay before and after a fault, in us.
 const MARGIN_US: u64 = 700_000;
-/// The most further time that a plan gets for the harm to show, in us.
+/// The most extra time that a plan gets for the violation to show, in us.
 const LATENCY_MAX_US: u64 = 2_000_000;
 
 /// A fault of the failing run. Its times are those of the plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RankedFault {
-    /// Its id in the plan.
+    /// The fault's id in the plan.
     pub id: u32,
-    /// When it had ended and its nodes were ready again, in us.
+    /// When the fault had ended and its nodes were ready again, in us.
     pub end_us: u64,
-    /// The plan's name for the node that led when it began.
+    /// The plan's name for the node that led when the fault began.
     pub leader: Option<String>,
 }
 
@@ -41,7 +41,7 @@ impl RankedFault {
 impl Suspects {
     /// The first round: each of the best suspects alone, no fault at all, and then the suspects in pairs.
     pub(super) fn first_round(&self, plan: &Plan) -> Vec<Candidate> {
-        let best = &self.ranking[..self.ranking.len().min(TRIED)];
+        let best = &self.ranking[..self.ranking.len().min(SUSPECTS_TRIED)];
         let mut candidates = Vec::from_iter(best.iter().filter_map(|fault| self.isolated(plan, &[fault])));
 
         // A bug that needs no fault shows in every other candidate too, and would cost two more rounds to unmask.
@@ -58,44 +58,47 @@ impl Suspects {
         candidates
     }
 
-    /// The requests around the first step of the witness, without any fault. It takes about as long as a single suspect.
+    /// The requests around the first step of the witness, without any fault. It takes about as long as a single
+    /// suspect.
     fn briefly_without_faults(&self, plan: &Plan) -> Candidate {
         let step_us = self.steps_us.iter().copied().fold(self.first_bad_us, u64::min);
         let latest_us = plan.length_us.saturating_sub(2 * LATENCY_MAX_US);
         let begin_us = step_us.saturating_sub(LATENCY_MAX_US).min(latest_us);
         let time = begin_us..plan.length_us.min(begin_us + 2 * LATENCY_MAX_US);
-        Candidate::new("no faults", within(&healed(self.keeping(plan, |_| false)), time))
+        Candidate::new("no faults", within(&with_all_nodes_healed(self.with_only_faults(plan, |_| false)), time))
     }
 
-    /// The plan without any fault, until shortly after the harm showed.
+    /// The plan without any fault, until shortly after the violation showed.
     pub fn without_faults(&self, plan: &Plan) -> Candidate {
         let end_us = self.first_bad_us.saturating_add(LATENCY_MAX_US).min(plan.length_us);
-        Candidate::new("no faults", ending_at(&healed(self.keeping(plan, |_| false)), end_us))
+        Candidate::new("no faults", ending_at(&with_all_nodes_healed(self.with_only_faults(plan, |_| false)), end_us))
     }
 
     /// The plan without one fault. A fault that waited for it stays.
     pub fn without_fault(&self, plan: &Plan, fault: &Fault) -> Candidate {
-        let what = format!("without {}", named(std::slice::from_ref(fault)));
-        Candidate::new(what, self.keeping(plan, |id| id != fault.id))
+        let what = format!("without {}", describe_faults(std::slice::from_ref(fault)));
+        Candidate::new(what, self.with_only_faults(plan, |id| id != fault.id))
     }
 
     /// The plan without the faults of these classes, and without a node that the heal leaves out.
     pub fn without_classes(&self, plan: &Plan, classes: &[String]) -> Candidate {
         let others = plan.faults.iter().filter(|fault| classes.iter().all(|class| class != class_of(&fault.fault)));
         let ids = BTreeSet::from_iter(others.map(|fault| fault.id));
-        Candidate::with_faults(healed(self.keeping(&self.as_happened(plan), |id| ids.contains(&id))))
+        Candidate::with_faults(with_all_nodes_healed(
+            self.with_only_faults(&self.with_observed_times(plan), |id| ids.contains(&id)),
+        ))
     }
 
     /// The plan with only some faults. An entry that waited for another fault gets the time at which that ended.
-    fn keeping(&self, whole: &Plan, stays: impl Fn(u32) -> bool) -> Plan {
-        // A run that lacks a requested fault would be inconclusive.
-        let mut plan = Plan { requested: Vec::new(), ..whole.clone() };
+    fn with_only_faults(&self, original: &Plan, stays: impl Fn(u32) -> bool) -> Plan {
+        // A run that lacks a requested fault would be hardly tested.
+        let mut plan = Plan { requested: Vec::new(), ..original.clone() };
         plan.faults.retain(|fault| stays(fault.id));
 
         let of_faults = plan.faults.iter_mut().map(|fault| &mut fault.when);
         for when in of_faults.chain(plan.operations.iter_mut().map(|operation| &mut operation.when)) {
             if let When::After(Anchor { seen: Seen::Fault { id }, delay_us }) = *when
-                && let Some(removed) = whole.faults.iter().find(|fault| fault.id == id && !stays(id))
+                && let Some(removed) = original.faults.iter().find(|fault| fault.id == id && !stays(id))
                 && let Some(begin_us) = self.begin_us(removed)
             {
                 *when = When::AtUs(begin_us.saturating_add(removed.for_us.unwrap_or(0)).saturating_add(delay_us));
@@ -104,8 +107,9 @@ impl Suspects {
         consistent(plan)
     }
 
-    /// The plan in which a fault that waited for something that other faults bring about has the time at which it began.
-    fn as_happened(&self, plan: &Plan) -> Plan {
+    /// A copy of the plan in which each fault that waited for the effect of another has the fixed time at which it
+    /// began.
+    fn with_observed_times(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         for fault in &mut plan.faults {
             let is_dependent = match &fault.when {
@@ -122,7 +126,9 @@ impl Suspects {
 
     /// A plan with only these faults and the requests around them.
     fn isolated(&self, plan: &Plan, faults: &[&RankedFault]) -> Option<Candidate> {
-        let mut plan = healed(self.keeping(&self.as_happened(plan), |id| faults.iter().any(|fault| fault.id == id)));
+        let mut plan = with_all_nodes_healed(
+            self.with_only_faults(&self.with_observed_times(plan), |id| faults.iter().any(|fault| fault.id == id)),
+        );
         let mut periods: Vec<(Range<u64>, &RankedFault)> = Vec::new();
         for fault in faults {
             let begin_us = self.begin_us(plan.faults.iter().find(|planned| planned.id == fault.id)?)?;
@@ -144,9 +150,9 @@ impl Suspects {
         let latency_us = self.first_bad_us.saturating_sub(end_us).min(LATENCY_MAX_US);
         plan = ending_at(&plan, end_us.saturating_add(MARGIN_US + latency_us).min(plan.length_us));
 
-        let idle = first.end.saturating_add(MARGIN_US)..last.start.saturating_sub(MARGIN_US);
-        if !idle.is_empty() {
-            plan = without(&plan, idle);
+        let gap = first.end.saturating_add(MARGIN_US)..last.start.saturating_sub(MARGIN_US);
+        if !gap.is_empty() {
+            plan = without(&plan, gap);
         }
         let plan = within(&plan, first.start.saturating_sub(MARGIN_US)..plan.length_us);
         (plan.faults.len() == faults.len()).then(|| Candidate::with_faults(plan))
@@ -154,6 +160,6 @@ impl Suspects {
 }
 
 /// The plan without a node that the heal leaves out. That is a fault too, although it has no entry.
-fn healed(plan: Plan) -> Plan {
+fn with_all_nodes_healed(plan: Plan) -> Plan {
     Plan { faulty: Vec::new(), unprobed: Vec::new(), ..plan }
 }

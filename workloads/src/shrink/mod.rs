@@ -1,28 +1,29 @@
 //! Shrinking: turns a failing plan into a small one that fails in the same way.
 //!
-//! This is delta debugging (Zeller and Hildebrandt 2002). An oracle runs each candidate and says whether it still fails;
-//! everything else is here, and pure.
+//! This is delta debugging (Zeller and Hildebrandt 2002). An oracle runs each candidate and reports whether it still
+//! fails. Everything else is here, and pure.
 //!
-//! 1. Leap: try much smaller random plans.
+//! 1. Try small random subsets of the entries.
 //! 2. Cut the end of the run. This takes few tries and makes all later ones cheaper.
-//! 3. Remove scenes, operations, rules, faults, nodes and links: in halves, quarters, and one by one. Re-aim crashes within a
-//!    step. Remove pairs that can only go together.
+//! 3. Remove scenes, operations, rules, faults, nodes and links: in halves, quarters, and one by one. Re-aim the
+//! crashes that count inputs. Remove pairs that can only go together.
 //! 4. Simplify the rest.
 //! 5. Repeat from 2 until no single step keeps the plan failing.
-//! 6. Try other forms of the plan: with times instead of events, and frame by frame. If many entries are left, leap again.
+//! 6. Try other forms of the plan: with times instead of events, and frame by frame. If many entries are left, try more
+//!    random subsets.
 
 mod aim;
 mod candidates;
 mod costly;
 mod episodes;
 mod isolation;
-mod leaps;
 mod list;
 mod moments;
 mod neighbours;
 mod pairs;
 mod removal;
 mod simplify;
+mod subsets;
 mod suspects;
 mod time;
 
@@ -38,15 +39,16 @@ pub use suspects::Suspects;
 
 /// How many other seeds to try before rejecting a candidate, because a failure may depend on how long frames take.
 const OTHER_SEEDS: u64 = 3;
-/// The same for the last attempts on a small plan, where an entry may only affect the order of arrival.
+/// Replaces [`OTHER_SEEDS`] in the last attempts on a small plan, where an entry may only affect the order of arrival.
 const OTHER_SEEDS_AT_LAST: u64 = 60;
-/// Plans up to this many entries are small.
+/// The number of entries of a small plan.
 const ENTRIES_SMALL: std::ops::RangeInclusive<usize> = 4..=16;
 
-/// How many much smaller plans to try at first ...
-const LEAPS: u64 = 60;
-/// ... and how many smaller ones at the end, if this many entries are left. People can take in fewer at a glance.
-const HOPS: u64 = 1_500;
+/// How many small random subsets to try at first.
+const SMALL_SUBSETS: u64 = 60;
+/// How many large random subsets to try at the end.
+const LARGE_SUBSETS: u64 = 1_500;
+/// Large subsets are tried if at least this many entries are left. People can take in fewer at a glance.
 const ENTRIES_MANY: usize = 5;
 
 /// Runs plans for the shrinker.
@@ -57,8 +59,8 @@ pub trait Oracle {
     /// Receives the smallest plan so far.
     fn best(&mut self, plan: &Plan);
 
-    /// The plan with the effects of link faults written frame by frame, as they happened in a run of this plan. `None` if there
-    /// are none, or if they are unknown.
+    /// The plan with the effects of link faults written frame by frame, as they happened in a run of this plan. `None`
+    /// if there are none, or if they are unknown.
     fn concrete(&mut self, _plan: &Plan) -> Option<Plan> {
         None
     }
@@ -68,7 +70,7 @@ pub trait Oracle {
         None
     }
 
-    /// The subjects of the latest failing plan's violation, if known.
+    /// What the latest failing plan's violation mentions, if known.
     fn mentioned(&self) -> Option<Mentioned> {
         None
     }
@@ -78,8 +80,8 @@ pub trait Oracle {
         None
     }
 
-    /// The position of a candidate that fails in the same way, if there is one. They begin in this order, and several may run at
-    /// once. If several have failed, the lowest rank counts.
+    /// The position of a candidate that fails in the same way, if there is one. They begin in this order, and several
+    /// may run at once. If several have failed, the lowest rank counts.
     fn first_failing(&mut self, candidates: &[Candidate]) -> Option<usize> {
         candidates.iter().position(|candidate| self.goes_on() && self.fails(&candidate.plan))
     }
@@ -92,21 +94,21 @@ pub trait Oracle {
 pub fn shrink(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
     let mut shrinker = Shrinker { best: plan, other_seeds: OTHER_SEEDS, oracle };
     // Many failures need no fault at all, and one run shows that.
-    let calm = Plan { faults: Vec::new(), ..shrinker.best.clone() };
-    shrinker.attempt_once(calm);
-    leaps::leap(&mut shrinker, LEAPS);
-    shrinker.take_away();
+    let fault_free = Plan { faults: Vec::new(), ..shrinker.best.clone() };
+    shrinker.attempt_once(fault_free);
+    subsets::try_small_subsets(&mut shrinker, SMALL_SUBSETS);
+    shrinker.minimize();
     shrinker.try_fixed_times();
     shrinker.try_single_frames();
     shrinker.try_more_seeds();
-    while pairs::entries(&shrinker.best) >= ENTRIES_MANY && leaps::hop(&mut shrinker, HOPS) {
-        shrinker.take_away();
+    while pairs::entries(&shrinker.best) >= ENTRIES_MANY && subsets::try_large_subsets(&mut shrinker, LARGE_SUBSETS) {
+        shrinker.minimize();
         shrinker.try_more_seeds();
     }
     shrinker.best
 }
 
-/// A plan while it is being shrunk.
+/// The state of [`shrink`].
 pub(crate) struct Shrinker<'a> {
     /// The smallest failing plan so far.
     pub best: Plan,
@@ -147,7 +149,7 @@ impl Shrinker<'_> {
     }
 
     /// Removes and simplifies entries until nothing more is possible.
-    fn take_away(&mut self) {
+    fn minimize(&mut self) {
         loop {
             let before = self.best.clone();
             self.cut_the_end();
@@ -172,46 +174,46 @@ impl Shrinker<'_> {
             if pairs::entries(&self.best) == before {
                 return;
             }
-            self.take_away();
+            self.minimize();
         }
     }
 
-    /// Replaces reactions and events by times. An event tells the reader more than a time, so we keep this form only if it is
-    /// smaller.
+    /// Replaces reactions and events by times. An event tells the reader more than a time, so we keep this form only if
+    /// it is smaller.
     fn try_fixed_times(&mut self) {
         let Some(moments) = self.oracle.moments(&self.best) else { return };
         // A wait that can go only hides when its entry is due.
         if self.attempt(moments::without_waits(&self.best, &moments)) {
-            self.take_away();
+            self.minimize();
             return self.try_fixed_times();
         }
         for timed in moments::timed(&self.best, &moments) {
-            if self.prefer(timed) {
+            if self.try_other_form(timed) {
                 return;
             }
         }
     }
 
-    /// Replaces link faults by their effects on single frames, most of which turn out not to matter. We keep this form only if
-    /// it is smaller: one cut tells the reader more than the ten frames that it blocked.
+    /// Replaces link faults by their effects on single frames, most of which turn out not to matter. We keep this form
+    /// only if it is smaller: one cut tells the reader more than the ten frames that it blocked.
     fn try_single_frames(&mut self) {
         if let Some(concrete) = self.oracle.concrete(&self.best) {
-            self.prefer(concrete);
+            self.try_other_form(concrete);
         }
     }
 
     /// Shrinks another form of the plan, and keeps the result if it is smaller. Returns whether it is.
-    fn prefer(&mut self, form: Plan) -> bool {
+    fn try_other_form(&mut self, form: Plan) -> bool {
         let before = self.best.clone();
         // Each form is tried only once, so a small one can use many seeds.
         let is_small = ENTRIES_SMALL.contains(&pairs::entries(&form));
         self.other_seeds = if is_small { OTHER_SEEDS_AT_LAST } else { OTHER_SEEDS };
-        let taken = self.attempt(form);
+        let is_accepted = self.attempt(form);
         self.other_seeds = OTHER_SEEDS;
-        if taken {
-            self.take_away();
+        if is_accepted {
+            self.minimize();
         }
-        let is_smaller = burden(&self.best) < burden(&before);
+        let is_smaller = complexity(&self.best) < complexity(&before);
         if !is_smaller && self.best != before {
             self.oracle.best(&before);
             self.best = before;
@@ -221,18 +223,18 @@ impl Shrinker<'_> {
 
     /// Ends the main phase as early as possible while the plan still fails.
     fn cut_the_end(&mut self) {
-        let mut passes = 0_u64;
-        while self.best.length_us - passes > 1_000 {
-            let middle = passes + (self.best.length_us - passes) / 2;
+        let mut passing_us = 0_u64;
+        while self.best.length_us - passing_us > 1_000 {
+            let middle = passing_us + (self.best.length_us - passing_us) / 2;
             if !self.attempt(time::ending_at(&self.best, middle)) {
-                passes = middle;
+                passing_us = middle;
             }
         }
     }
 }
 
-/// How much a reader of the plan must keep in mind.
-fn burden(plan: &Plan) -> usize {
+/// A measure of how much a reader of the plan must keep in mind.
+fn complexity(plan: &Plan) -> usize {
     let frames = plan.faults.iter().map(|fault| match &fault.fault {
         Kind::Bites { frames, .. } => frames.len(),
         _ => 0,

@@ -1,4 +1,5 @@
-//! The neighbours of a plan whose failure does not return. It may have needed a fault to hit the node that happened to lead.
+//! Builds plans close to one whose failure does not recur. That failure may have needed a fault to hit the node that
+//! happened to lead.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +9,20 @@ use super::time::{name, within};
 use crate::plan::{Plan, Scene};
 use crate::validity;
 
-/// The most different neighbours, and how often each runs.
+/// The most different plans to try.
 const NEIGHBOURS_MAX: usize = 3;
+/// How often each plan runs.
 const RUNS: u64 = 6;
 
 impl Suspects {
-    /// The runs to try, in turns: the scene of each blamed fault alone, with the leader that this fault met. `leaders` has that
-    /// leader's name in the plan, by the fault's id. A plan without scenes waits at most `wait_us` for one.
+    /// The runs to try, in turns: the scene of each blamed fault alone, with the leader that this fault met. `leaders`
+    /// has that leader's name in the plan, by the fault's id. A plan without scenes waits at most `wait_us` for one.
     pub fn neighbours(&self, plan: &Plan, leaders: &BTreeMap<u32, String>, wait_us: u64) -> Vec<Candidate> {
         let blamed = plan.faults.iter().filter(|fault| self.faults.contains(&fault.id));
         let mut moments =
             Vec::from_iter(blamed.filter_map(|fault| Some((self.begin_us(fault)?, leaders.get(&fault.id)))));
         moments.sort_unstable();
+
         // The other scenes are only the steps within these.
         let begins = || plan.scenes.iter().filter(|scene| scene.until.is_none()).map(|scene| scene.at_us);
         let mut all: Vec<Candidate> = Vec::new();

@@ -1,7 +1,7 @@
-//! Pairs: two entries that can only go together.
+//! Removes pairs of entries that can only be removed together.
 //!
-//! We can't remove a link from a chain of reactions, because the next link would wait for ever; but the next link can take its
-//! place. Also, an operation may be needed only because of some fault, and the fault only because of the operation.
+//! We can't remove a rule from a chain of rules, because the next one would wait for ever. But the next one can take
+//! its place. Also, an operation may be needed only because of some fault, and the fault only because of the operation.
 
 use super::Shrinker;
 use super::aim::attempt_aimed;
@@ -18,17 +18,17 @@ pub fn remove_pairs(shrinker: &mut Shrinker<'_>) {
     while second > 0 && entries(&shrinker.best) <= ENTRIES_MAX {
         second -= 1;
         // After a removal, the next round checks the remaining pairs again.
-        let taken = (0..=second).any(|first| {
+        let is_accepted = (0..=second).any(|first| {
             let candidate = without(&shrinker.best, (first, second));
             attempt_aimed(shrinker, candidate)
         });
-        if taken {
+        if is_accepted {
             second = second.min(entries(&shrinker.best));
         }
     }
 }
 
-/// Removes single entries, and links of chains.
+/// Removes single entries, and single rules from chains.
 pub fn remove_singles(shrinker: &mut Shrinker<'_>) {
     shorten_chains(shrinker);
     let mut at = entries(&shrinker.best);
@@ -40,27 +40,29 @@ pub fn remove_singles(shrinker: &mut Shrinker<'_>) {
     }
 }
 
-/// Replaces links of chains by their successors.
+/// Replaces rules of chains by their successors.
 fn shorten_chains(shrinker: &mut Shrinker<'_>) {
     let mut at = 0;
     while at < shrinker.best.rules.len() {
         let shorter = shortened(&shrinker.best, at);
-        at += usize::from(!attempt_aimed(shrinker, shorter));
+        if !attempt_aimed(shrinker, shorter) {
+            at += 1;
+        }
     }
 }
 
 /// The plan without the entry that this rule reacts to, with the rule in its place.
 fn shortened(plan: &Plan, at: usize) -> Plan {
     let mut plan = plan.clone();
-    let Rule { on_deliver: gone, node, broadcast } = plan.rules[at].clone();
-    if let Some(earlier) = plan.rules.iter().position(|rule| rule.broadcast == gone) {
+    let Rule { on_deliver: trigger, node, broadcast } = plan.rules[at].clone();
+    if let Some(earlier) = plan.rules.iter().position(|rule| rule.broadcast == trigger) {
         plan.rules[at].on_deliver = plan.rules[earlier].on_deliver;
         plan.rules.remove(earlier);
-    } else if let Some(root) = plan.operations.iter().position(|operation| operation.number == gone) {
+    } else if let Some(root) = plan.operations.iter().position(|operation| operation.number == trigger) {
         plan.operations[root] = Operation::broadcast(plan.operations[root].when.clone(), node, broadcast);
         plan.rules.remove(at);
     }
-    plan.rules.iter_mut().filter(|rule| rule.on_deliver == gone).for_each(|rule| rule.on_deliver = broadcast);
+    plan.rules.iter_mut().filter(|rule| rule.on_deliver == trigger).for_each(|rule| rule.on_deliver = broadcast);
     consistent(plan)
 }
 

@@ -22,8 +22,8 @@ pub fn remove(shrinker: &mut Shrinker<'_>) {
         shrinker.best.nodes.len()
     });
     (0..shrinker.best.faults.len()).for_each(|at| {
-        narrow(shrinker, at);
-        leave_frames_out(shrinker, at);
+        remove_links(shrinker, at);
+        remove_frames(shrinker, at);
     });
 }
 
@@ -49,20 +49,22 @@ fn remove_faults(shrinker: &mut Shrinker<'_>) {
 
 /// The plan with only these faults, and those that they wait for.
 pub fn only(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
-    let (mut kept, mut open): (BTreeSet<u32>, Vec<u32>) = (BTreeSet::new(), faults.iter().copied().collect());
+    let mut needed = BTreeSet::new();
+    let mut open = Vec::from_iter(faults.iter().copied());
     while let Some(id) = open.pop() {
         let when = plan.faults.iter().find(|fault| fault.id == id).map(|fault| &fault.when);
-        if let (true, Some(When::After(Anchor { seen: Seen::Fault { id }, .. }))) = (kept.insert(id), when) {
+        let is_new = needed.insert(id);
+        if is_new && let Some(When::After(Anchor { seen: Seen::Fault { id }, .. })) = when {
             open.push(*id);
         }
     }
     let mut plan = plan.clone();
-    plan.faults.retain(|fault| kept.contains(&fault.id));
+    plan.faults.retain(|fault| needed.contains(&fault.id));
     consistent(plan)
 }
 
 /// Removes links from a link fault.
-fn narrow(shrinker: &mut Shrinker<'_>, at: usize) {
+fn remove_links(shrinker: &mut Shrinker<'_>, at: usize) {
     let count = shrinker.best.faults[at].fault.links().len();
     thin_out(count, |range| {
         let mut plan = shrinker.best.clone();
@@ -75,7 +77,7 @@ fn narrow(shrinker: &mut Shrinker<'_>, at: usize) {
 }
 
 /// Removes frames from a fault that names frames.
-fn leave_frames_out(shrinker: &mut Shrinker<'_>, at: usize) {
+fn remove_frames(shrinker: &mut Shrinker<'_>, at: usize) {
     let count = |plan: &Plan| match &plan.faults[at].fault {
         Kind::Bites { frames, .. } => frames.len(),
         _ => 0,
@@ -93,40 +95,40 @@ fn leave_frames_out(shrinker: &mut Shrinker<'_>, at: usize) {
 /// The plan without these nodes and everything that names them.
 fn without_nodes(plan: &Plan, range: std::ops::Range<usize>) -> Plan {
     let mut plan = plan.clone();
-    let gone: BTreeSet<String> = plan.nodes.drain(range).collect();
-    plan.operations.retain(|operation| !gone.contains(&operation.node));
-    plan.rules.retain(|rule| !gone.contains(&rule.node));
-    plan.faults.retain_mut(|fault| keep_off(fault, &gone));
+    let removed: BTreeSet<String> = plan.nodes.drain(range).collect();
+    plan.operations.retain(|operation| !removed.contains(&operation.node));
+    plan.rules.retain(|rule| !removed.contains(&rule.node));
+    plan.faults.retain_mut(|fault| remove_nodes_from(fault, &removed));
     for scene in &mut plan.scenes {
-        scene.leader.take_if(|node| gone.contains(node));
+        scene.leader.take_if(|node| removed.contains(node));
     }
-    plan.faulty.retain(|node| !gone.contains(node));
-    plan.unprobed.retain(|node| !gone.contains(node));
+    plan.faulty.retain(|node| !removed.contains(node));
+    plan.unprobed.retain(|node| !removed.contains(node));
     consistent(plan)
 }
 
 /// Removes nodes from a fault. Returns whether anything of it is left.
-fn keep_off(fault: &mut Fault, gone: &BTreeSet<String>) -> bool {
+fn remove_nodes_from(fault: &mut Fault, removed: &BTreeSet<String>) -> bool {
     if let Some(links) = fault.fault.links_mut() {
         let had_links = !links.is_empty();
-        links.retain(|(from, to)| !gone.contains(from) && !gone.contains(to));
+        links.retain(|(from, to)| !removed.contains(from) && !removed.contains(to));
         return !had_links || !links.is_empty();
     }
     match &mut fault.fault {
         Kind::Bites { frames, silent } => {
-            frames.retain(|bite| !gone.contains(&bite.link.0) && !gone.contains(&bite.link.1));
-            silent.retain(|node| !gone.contains(node));
+            frames.retain(|listed| !removed.contains(&listed.link.0) && !removed.contains(&listed.link.1));
+            silent.retain(|node| !removed.contains(node));
             !frames.is_empty() || !silent.is_empty()
         }
         Kind::Action { node, peer, .. } => {
-            peer.take_if(|peer| gone.contains(peer));
-            !gone.contains(node)
+            peer.take_if(|peer| removed.contains(peer));
+            !removed.contains(node)
         }
         Kind::PowerFailure { nodes, .. } if !nodes.is_empty() => {
-            nodes.retain(|node| !gone.contains(node));
+            nodes.retain(|node| !removed.contains(node));
             !nodes.is_empty()
         }
-        kind => kind.target().is_none_or(|node| !gone.contains(node)),
+        kind => kind.target().is_none_or(|node| !removed.contains(node)),
     }
 }
 
@@ -134,27 +136,27 @@ fn keep_off(fault: &mut Fault, gone: &BTreeSet<String>) -> bool {
 pub fn consistent(mut plan: Plan) -> Plan {
     loop {
         let entries = (plan.operations.len(), plan.rules.len(), plan.faults.len());
-        let world = Known::of(&plan);
-        plan.operations.retain(|operation| world.can_come(&operation.when));
-        plan.rules.retain(|rule| world.messages.contains(&rule.on_deliver));
-        plan.faults.retain(|fault| world.can_come(&fault.when));
+        let defined = DefinedNames::of(&plan);
+        plan.operations.retain(|operation| defined.can_occur(&operation.when));
+        plan.rules.retain(|rule| defined.messages.contains(&rule.on_deliver));
+        plan.faults.retain(|fault| defined.can_occur(&fault.when));
         if entries == (plan.operations.len(), plan.rules.len(), plan.faults.len()) {
-            plan.scenes.iter_mut().for_each(|scene| scene.retain(&world.nodes, &world.faults));
-            plan.sizes.retain(|number, _| world.messages.contains(number));
-            plan.bodies.retain(|number, _| world.messages.contains(number));
+            plan.scenes.iter_mut().for_each(|scene| scene.retain(&defined.nodes, &defined.faults));
+            plan.sizes.retain(|number, _| defined.messages.contains(number));
+            plan.bodies.retain(|number, _| defined.messages.contains(number));
             return plan;
         }
     }
 }
 
 /// The entries of a plan that others may wait for.
-struct Known {
+struct DefinedNames {
     nodes: BTreeSet<String>,
     messages: BTreeSet<u64>,
     faults: BTreeSet<u32>,
 }
 
-impl Known {
+impl DefinedNames {
     fn of(plan: &Plan) -> Self {
         let operations = plan.operations.iter().map(|operation| operation.number);
         Self {
@@ -164,7 +166,7 @@ impl Known {
         }
     }
 
-    fn can_come(&self, when: &When) -> bool {
+    fn can_occur(&self, when: &When) -> bool {
         match when {
             When::AtUs(_) => true,
             When::After(Anchor { seen, .. }) => self.can_be_seen(seen),

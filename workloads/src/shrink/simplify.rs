@@ -12,29 +12,29 @@ const ROUND_US: &[u64] = &[1_000_000, 100_000, 10_000, 1_000];
 pub fn simplify(shrinker: &mut Shrinker<'_>) {
     for at in 0..shrinker.best.faults.len() {
         shorten(shrinker, at);
-        plain_kind(shrinker, at);
+        simplify_fault(shrinker, at);
         round_fault(shrinker, at);
     }
     (0..shrinker.best.operations.len()).for_each(|at| round_operation(shrinker, at));
     let mut plan = shrinker.best.clone();
     plan.requested.clear();
     shrinker.attempt(plan);
-    plain_end(shrinker);
-    plain_values(shrinker);
+    heal_all_nodes(shrinker);
+    remove_large_values(shrinker);
     smaller_bodies(shrinker);
 }
 
 /// Drops single operations from transactions.
 fn smaller_bodies(shrinker: &mut Shrinker<'_>) {
     for number in shrinker.best.bodies.keys().copied().collect::<Vec<_>>() {
-        while shrinker.goes_on() && with_smaller_body(&shrinker.best, number).into_iter().any(|it| shrinker.attempt(it))
-        {
-        }
+        while shrinker.goes_on()
+            && with_smaller_body(&shrinker.best, number).into_iter().any(|smaller| shrinker.attempt(smaller))
+        {}
     }
 }
 
 /// Makes large values small again.
-fn plain_values(shrinker: &mut Shrinker<'_>) {
+fn remove_large_values(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.sizes.len(), |range| {
         let mut plan = shrinker.best.clone();
         for number in shrinker.best.sizes.keys().take(range.end).skip(range.start) {
@@ -46,7 +46,7 @@ fn plain_values(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Lets the heal reach all nodes, and lets all nodes get requests after it.
-fn plain_end(shrinker: &mut Shrinker<'_>) {
+fn heal_all_nodes(shrinker: &mut Shrinker<'_>) {
     let mut plan = shrinker.best.clone();
     plan.faulty.clear();
     shrinker.attempt(plan);
@@ -77,7 +77,7 @@ fn shorten(shrinker: &mut Shrinker<'_>, at: usize) {
     }
 }
 
-fn plain_kind(shrinker: &mut Shrinker<'_>, at: usize) {
+fn simplify_fault(shrinker: &mut Shrinker<'_>, at: usize) {
     let mut plan = shrinker.best.clone();
     plan.faults[at].fault.simplify();
     shrinker.attempt(plan);
@@ -103,7 +103,7 @@ fn round_operation(shrinker: &mut Shrinker<'_>, at: usize) {
     }
 }
 
-/// Rounder moments, the roundest first.
+/// Rounder forms of a trigger, the roundest first.
 fn rounder(when: &When) -> Vec<When> {
     let rounded = |time_us: u64| ROUND_US.iter().map(move |unit| time_us / unit * unit).filter(move |r| *r < time_us);
     match when {

@@ -1,4 +1,4 @@
-//! The first candidates on real processes: what a violation points to, in a short run.
+//! Builds the first candidates on real processes: short runs of what a violation points to.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,13 +19,13 @@ const MARGIN_US: u64 = 1_000_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Suspects {
-    /// The ids of the faults that its explanation shows.
+    /// The ids of the faults that the violation's explanation shows.
     pub faults: BTreeSet<u32>,
-    /// When clients and nodes made the steps of its witness, us. Steps after the heal are at the end of the plan.
+    /// When clients and nodes made the steps of the witness, us. Steps after the heal are at the end of the plan.
     pub steps_us: Vec<u64>,
     /// When the entries of the plan happened.
     pub moments: Moments,
-    /// The faults that may have caused it, with the likeliest first.
+    /// The faults that may have caused the violation, with the likeliest first.
     pub ranking: Vec<RankedFault>,
     /// When something was first seen to be wrong, us.
     pub first_bad_us: u64,
@@ -36,18 +36,21 @@ pub struct Suspects {
 impl Suspects {
     /// The plans to try, the most promising one first.
     pub(super) fn candidates(&self, plan: &Plan) -> Vec<Candidate> {
-        let (mut all, parts) = (Vec::new(), self.parts(plan));
+        let parts = self.parts(plan);
         let blamed = only(plan, &self.faults);
+        let mut all = Vec::new();
         for time in parts.iter().take(PARTS_MAX) {
             all.extend(self.faults_alone(&blamed, time.clone()));
             all.push(Candidate::new(format!("only {}", name(plan, time)), within(plan, time.clone())));
         }
+
         // A stale read may need a write in one part, and a fault in the next.
         let near = parts.iter().take(PARTS_MAX);
         if let Some(time) = near.cloned().reduce(|all, one| all.start.min(one.start)..all.end.max(one.end)) {
             all.extend(self.faults_alone(&blamed, time.clone()));
             all.push(Candidate::new(format!("only {}", name(plan, &time)), within(plan, time)));
         }
+
         if let Some(last_us) = self.steps_us.iter().max() {
             let end_us = last_us.saturating_add(margin_us(plan)).min(plan.length_us);
             all.push(Candidate::new("only until the violation", ending_at(plan, end_us)));
@@ -67,6 +70,7 @@ impl Suspects {
     fn parts(&self, plan: &Plan) -> Vec<Range<u64>> {
         let steps: Vec<u64> = self.steps_us.iter().copied().filter(|at_us| *at_us < plan.length_us).collect();
         let blamed = plan.faults.iter().filter(|fault| self.faults.contains(&fault.id));
+
         let mut parts: Vec<Range<u64>> = match plan.scenes.is_empty() {
             true => self.around(plan, blamed, &steps),
             false => {
@@ -79,23 +83,27 @@ impl Suspects {
                 begun.into_iter().map(scene).collect()
             }
         };
+
         let distance = |time: &Range<u64>, at_us: u64| at_us.abs_diff(at_us.clamp(time.start, time.end));
         parts.retain(|time| time.start < time.end);
         parts.sort_by_key(|time| steps.iter().map(|at_us| distance(time, *at_us)).min());
         parts
     }
 
-    /// The times of faults and steps with a margin; those that overlap are one.
+    /// The times of faults and steps, each with a margin. Those that overlap are merged.
     fn around<'a>(&self, plan: &Plan, faults: impl Iterator<Item = &'a Fault>, steps: &[u64]) -> Vec<Range<u64>> {
         let lasts = |fault: &Fault| {
             let begin_us = self.begin_us(fault)?;
-            // Such a fault lasts until the heal, and so at least until the next step.
+            // A fault without a length lasts until the heal, and so at least until the next step.
             let next_us = steps.iter().copied().filter(|at_us| *at_us >= begin_us).min().unwrap_or(begin_us);
             Some(begin_us..fault.for_us.map_or(next_us, |for_us| begin_us.saturating_add(for_us)))
         };
+
         let mut times: Vec<Range<u64>> = faults.filter_map(lasts).chain(steps.iter().map(|us| *us..*us)).collect();
         times.sort_by_key(|time| time.start);
-        let (mut parts, margin_us): (Vec<Range<u64>>, _) = (Vec::new(), margin_us(plan));
+
+        let margin_us = margin_us(plan);
+        let mut parts: Vec<Range<u64>> = Vec::new();
         for time in times {
             let time = time.start.saturating_sub(margin_us)..time.end.saturating_add(margin_us).min(plan.length_us);
             match parts.last_mut().filter(|last| time.start <= last.end) {

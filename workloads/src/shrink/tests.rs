@@ -140,9 +140,9 @@ fn a_crash_within_a_step_is_aimed_again_when_operations_go() {
     // Each operation causes three inputs, and the crash must hit the very last input.
     let holds = |plan: &Plan| !plan.operations.is_empty() && hits(plan) == Some(3 * plan.operations.len() as u64);
     let mut oracle = Needs { holds, asked: 0, best: None };
-    let whole = plan();
-    let operations = whole.operations[..40].to_vec();
-    let smallest = shrink(Plan { operations, rules: vec![], faults: vec![kill(120)], ..whole }, &mut oracle);
+    let original = plan();
+    let operations = original.operations[..40].to_vec();
+    let smallest = shrink(Plan { operations, rules: vec![], faults: vec![kill(120)], ..original }, &mut oracle);
     assert_eq!((smallest.operations.len(), hits(&smallest)), (1, Some(3)));
 }
 
@@ -150,13 +150,13 @@ fn a_crash_within_a_step_is_aimed_again_when_operations_go() {
 fn a_link_of_a_chain_goes_and_the_next_takes_its_place() {
     // Messages 1, 1001 and so on form a chain of reactions, and the failure needs only the last one.
     let holds = |plan: &Plan| plan.rules.iter().any(|rule| rule.broadcast == 1_010);
-    let whole = plan();
-    let operations = whole.operations[..1].to_vec();
+    let original = plan();
+    let operations = original.operations[..1].to_vec();
     let rule =
         |n: u64| Rule { on_deliver: if n == 1 { 1 } else { 999 + n }, node: "n1".to_owned(), broadcast: 1_000 + n };
     let mut oracle = Needs { holds, asked: 0, best: None };
     let smallest =
-        shrink(Plan { operations, rules: (1..=10).map(rule).collect(), faults: vec![], ..whole }, &mut oracle);
+        shrink(Plan { operations, rules: (1..=10).map(rule).collect(), faults: vec![], ..original }, &mut oracle);
     assert_eq!((smallest.operations.len(), smallest.rules.len()), (1, 1));
 }
 
@@ -167,11 +167,11 @@ fn an_operation_and_a_fault_go_together_where_neither_goes_alone() {
         let asks = |message: u64| plan.operations.iter().any(|operation| operation.number == message);
         has(2) && asks(1) && has(5) == asks(2)
     };
-    let whole = plan();
-    let operations = whole.operations[..2].to_vec();
-    let faults = whole.faults.iter().filter(|fault| [2, 5].contains(&fault.id)).cloned().collect();
+    let original = plan();
+    let operations = original.operations[..2].to_vec();
+    let faults = original.faults.iter().filter(|fault| [2, 5].contains(&fault.id)).cloned().collect();
     let mut oracle = Needs { holds, asked: 0, best: None };
-    let smallest = shrink(Plan { operations, rules: vec![], faults, ..whole }, &mut oracle);
+    let smallest = shrink(Plan { operations, rules: vec![], faults, ..original }, &mut oracle);
     assert_eq!((smallest.operations.len(), smallest.faults.len()), (1, 1));
 }
 
@@ -207,38 +207,38 @@ fn scenes(times_us: &[u64]) -> Vec<Scene> {
 
 #[test]
 fn a_wait_moves_with_its_scene_and_is_cut_with_it() {
-    let mut whole = Plan { scenes: scenes(&[0, 400_000, 600_000]), ..plan() };
-    (whole.faults[1].when, whole.faults[2].when) = (next(450_000, 7), next(650_000, 7));
-    whole.sizes = [(1, 900), (30, 900), (40, 900)].into();
-    let cut = time::without(&whole, time::of_scenes(&whole, 1..2));
+    let mut original = Plan { scenes: scenes(&[0, 400_000, 600_000]), ..plan() };
+    (original.faults[1].when, original.faults[2].when) = (next(450_000, 7), next(650_000, 7));
+    original.sizes = [(1, 900), (30, 900), (40, 900)].into();
+    let cut = time::without(&original, time::of_scenes(&original, 1..2));
     assert_eq!((cut.length_us, &cut.scenes), (4_800_000, &scenes(&[0, 400_000])));
     assert_eq!((cut.faults[1].id, &cut.faults[1].when), (3, &next(450_000, 7)));
     assert_eq!(cut.sizes, [(1, 900), (40, 900)].into());
-    let alone = time::within(&whole, time::of_scenes(&whole, 1..2));
+    let alone = time::within(&original, time::of_scenes(&original, 1..2));
     assert_eq!((alone.faults.len(), &alone.faults[0].when, alone.scenes), (1, &next(50_000, 7), scenes(&[0])));
 }
 
 #[test]
 fn entries_with_the_same_wait_get_times_after_the_same_event() {
-    let mut whole = plan();
-    (whole.faults[0].when, whole.operations[0].when) = (next(100, 7), next(100, 20));
-    whole.operations[1].when = next(300, 1);
-    let timed = without_waits(&whole, &Moments { faults: [(1, 157)].into(), ..Moments::default() });
+    let mut original = plan();
+    (original.faults[0].when, original.operations[0].when) = (next(100, 7), next(100, 20));
+    original.operations[1].when = next(300, 1);
+    let timed = without_waits(&original, &Moments { faults: [(1, 157)].into(), ..Moments::default() });
     let times = [&timed.faults[0].when, &timed.operations[0].when, &timed.operations[1].when];
     assert_eq!(times, [157, 170, 301].map(When::AtUs).each_ref());
 }
 
 #[test]
 fn scenes_sizes_and_the_nodes_of_actions_go_unless_they_are_needed() {
-    let mut whole = Plan { scenes: scenes(&[0, 400_000, 600_000, 2_000_000]), rules: vec![], ..plan() };
-    whole.faults[3].fault =
+    let mut original = Plan { scenes: scenes(&[0, 400_000, 600_000, 2_000_000]), rules: vec![], ..plan() };
+    original.faults[3].fault =
         Kind::Action { name: "compact".to_owned(), node: "n1".to_owned(), peer: Some("n4".to_owned()) };
-    whole.sizes = (1..=200).map(|number| (number, 900)).collect();
+    original.sizes = (1..=200).map(|number| (number, 900)).collect();
     let holds = |plan: &Plan| {
         let asks = plan.operations.iter().any(|operation| operation.number == 45);
         asks && plan.sizes.contains_key(&40) && plan.faults.iter().any(|fault| fault.id == 4)
     };
-    let small = shrink(whole, &mut Needs { holds, asked: 0, best: None });
+    let small = shrink(original, &mut Needs { holds, asked: 0, best: None });
     assert_eq!((small.scenes.len(), small.nodes, small.sizes), (0, vec!["n1".to_owned()], [(40, 900)].into()));
 }
 

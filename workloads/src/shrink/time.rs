@@ -38,7 +38,7 @@ pub fn ending_at(plan: &Plan, length_us: u64) -> Plan {
     consistent(plan)
 }
 
-/// Only this time of the plan.
+/// The part of the plan within `time`.
 pub fn within(plan: &Plan, time: Range<u64>) -> Plan {
     without(&ending_at(plan, time.end), 0..time.start)
 }
@@ -52,27 +52,30 @@ pub fn without(plan: &Plan, time: Range<u64>) -> Plan {
         }
         when.earliest_us_mut().is_none_or(|at_us| !time.contains(&std::mem::replace(at_us, moved(*at_us))))
     };
+
     let mut cut = Plan { length_us: moved(plan.length_us), scenes: Vec::new(), ..plan.clone() };
     cut.operations.retain_mut(|operation| stays(&mut operation.when));
     cut.faults.retain_mut(|fault| stays(&mut fault.when));
+
     for scene in &plan.scenes {
         // A scene of which nothing is left now begins together with the next one.
-        let gone = cut.scenes.pop_if(|before| before.at_us == moved(scene.at_us));
+        let emptied = cut.scenes.pop_if(|before| before.at_us == moved(scene.at_us));
         let mut scene = Scene { at_us: moved(scene.at_us), ..scene.clone() };
-        if let Some(gone) = gone.filter(|_| scene.until.is_some()) {
-            scene.lifts.extend(gone.lifts);
-            // The names in such a scene rest on the one that found the leader.
-            if gone.until.is_none() {
-                scene = Scene { lifts: scene.lifts, ..gone };
+        if let Some(emptied) = emptied.filter(|_| scene.until.is_some()) {
+            scene.lifts.extend(emptied.lifts);
+            // The node names in a scene with conditions depend on the earlier scene that found the leader.
+            if emptied.until.is_none() {
+                scene = Scene { lifts: scene.lifts, ..emptied };
             }
         }
         cut.scenes.push(scene);
     }
+
     cut.scenes.retain(|scene| scene.at_us < cut.length_us);
     consistent(cut)
 }
 
-/// `scene 2`, `scenes 2 to 4`, or `1.5 to 4.0 s`.
+/// Describes a period: `scene 2`, `scenes 2 to 4`, or `1.5 to 4.0 s`.
 pub fn name(plan: &Plan, time: &Range<u64>) -> String {
     match (plan.scenes_until(time.start), plan.scenes_until(time.end.saturating_sub(1))) {
         (0, _) => format!("{:.1} to {:.1} s", time.start as f64 / 1e6, time.end as f64 / 1e6),

@@ -1,4 +1,4 @@
-//! The bodies of requests: each workload says which it needs.
+//! Checks the bodies of requests. Each workload defines which it needs.
 
 use std::collections::BTreeSet;
 
@@ -27,6 +27,7 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
             Place::Operation(at).flaw(format!("`{}` {} {what}", operation.ask.name(), operation.number))
         })?;
     }
+
     if plan.bodies.is_empty() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Checks that a plan names only actions and events that its system has. No model lets it do more.
+//! Checks that a plan names only actions and events that its system has. `beyond_model` does not relax this.
 
 use super::{Flaw, Place};
 use crate::faults::Hold;
@@ -31,11 +31,10 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String> {
     let Some(event) = when.event().filter(|event| *event != STARTS) else { return Ok(()) };
     if event == OPERATIONS_DONE {
-        return plan
-            .surroundings
-            .closed_loop
-            .then_some(())
-            .ok_or(format!("{event} needs closed_loop in `surroundings`"));
+        if plan.surroundings.closed_loop {
+            return Ok(());
+        }
+        return Err(format!("{event} needs closed_loop in `surroundings`"));
     }
     if ["log:", "disk:", "packets:"].iter().any(|kind| event.starts_with(kind)) {
         let forms = "write log:TEXT, packets:N, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate, allocate, link, symlink, mknod, chmod or punch";

@@ -1,8 +1,7 @@
 //! Checks the single entries of a plan: the nodes, messages and faults that they refer to must exist, and their
 //! parameters must be in range. Each check gets the entry's [`Place`] in the file, for its error.
 //!
-//! An entry is due at a time or at an *anchor*, an event of the run such as a delivery or a *frame* (a message between
-//! nodes). A fault lasts for `for_us`, or else until the *heal*, which ends all faults.
+//! An entry is due at a time or at an [`Anchor`]. A fault lasts for `for_us`, or else until the heal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,7 +120,7 @@ impl<'a> Names<'a> {
             Kind::ResetConnections { .. } if fault.for_us.is_some() => {
                 Err(place.flaw("reset-connections can't have for_us, because it is instantaneous"))
             }
-            kind if kind.ends_lives() => self.check_crash(fault, place),
+            kind if kind.is_crash() => self.check_crash(fault, place),
             kind @ (Kind::Join { .. } | Kind::Replace { .. } | Kind::Upgrade { .. } | Kind::Downgrade { .. })
                 if fault.for_us.is_some() =>
             {
@@ -137,7 +136,7 @@ impl<'a> Names<'a> {
             }
             Kind::Bites { frames, silent } => self.check_listed_frames(frames, silent, place),
 
-            // An "added" fault has no variant of its own. It is encoded as a `Partition`, but belongs to the last arm.
+            // A fault without a variant of its own is encoded as a `Partition`, but belongs to the last arm.
             Kind::Partition { cut, around_leader, .. } if !fault.fault.is_added() => {
                 self.check_partition(cut, around_leader.as_ref(), place)
             }
@@ -222,8 +221,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Collects the message numbers, which must be unique over operations and rules. A *rule* has a node broadcast a new
-/// message as soon as it has delivered a given one.
+/// Collects the message numbers, which must be unique over operations and rules.
 fn messages(plan: &Plan) -> Result<BTreeSet<u64>, Flaw> {
     let of_operations = plan.operations.iter().enumerate().map(|(at, op)| (Place::Operation(at), op.number));
     let of_rules = plan.rules.iter().enumerate().map(|(at, rule)| (Place::Rule(at), rule.broadcast));

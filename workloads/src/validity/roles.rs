@@ -1,9 +1,6 @@
-//! Checks that a plan fits the *roles* (kinds of node, such as `db` and `dcs`) of its system.
+//! Checks that a plan fits the roles of its system.
 //!
-//! Requests must go to nodes with an *adapter*, the program that acts as their client. A fault must match its *aim*,
-//! the plan's key `on`, which narrows it to a role, a process, the links with a peer role, a file, ports or one disk
-//! call. The *setting* describes the system and its fault model; a *real* system is one that a description file
-//! defines.
+//! Requests must go to nodes with an adapter. A fault must match its [`Aim`], which is the plan's key `on`.
 
 use super::{Flaw, Place};
 use crate::faults::traits::{AT_FILE, ON_LINKS};
@@ -15,7 +12,7 @@ use crate::setting::{Crashes, RoleSetting, Setting};
 pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     if setting.has_roles() {
         check_nodes(plan, setting).map_err(|what| Place::Whole("nodes").flaw(what))?;
-        let serving = setting.serving();
+        let serving = setting.serving_nodes();
         if let Some(at) = plan.operations.iter().position(|operation| !serving.contains(&operation.node)) {
             let node = &plan.operations[at].node;
             let serving = serving.join(", ");
@@ -154,7 +151,7 @@ fn check_killed_callers(kind: &Kind, setting: &Setting) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the role of a fault's node supports its operator command or membership change.
+/// Checks that the role of a fault's node supports its action or membership change.
 fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
     let kind = &fault.fault;
     let roles = &setting.features.roles;

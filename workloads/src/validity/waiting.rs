@@ -1,7 +1,7 @@
 //! Dependencies between entries: no entry of a plan may wait for itself, directly or indirectly.
 //!
-//! Each entry waits for at most one other: an operation or a fault for its anchor, a rule for the delivery that it reacts to. So
-//! the dependencies form chains, and a circular chain would never begin. We visit every entry once.
+//! Each entry waits for at most one other: an operation or a fault for its anchor, a rule for the delivery that it
+//! reacts to. So the dependencies form chains, and a circular chain would never begin. We visit every entry once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,29 +25,29 @@ impl fmt::Display for Entry {
     }
 }
 
-/// How many entries of a circle to name.
-const NAMED: usize = 6;
+/// How many entries of a cycle to name.
+const NAMED_MAX: usize = 6;
 
 /// Checks that no entry waits for itself.
 pub(crate) fn check(plan: &Plan) -> Result<(), Flaw> {
     let entries = entries(plan);
     let waits_for: BTreeMap<Entry, Entry> =
-        entries.iter().filter_map(|(entry, _, for_)| Some((*entry, (*for_)?))).collect();
-    let mut settled = BTreeSet::new();
+        entries.iter().filter_map(|(entry, _, awaited)| Some((*entry, (*awaited)?))).collect();
+    let mut visited = BTreeSet::new();
     for (entry, place, _) in entries {
-        if let Some(circle) = circle(entry, &waits_for, &mut settled) {
-            return Err(place.flaw(describe(entry, &circle)));
+        if let Some(cycle) = cycle(entry, &waits_for, &mut visited) {
+            return Err(place.flaw(describe(entry, &cycle)));
         }
     }
     Ok(())
 }
 
-/// The circle that the chain from `entry` leads into, if any. Marks all visited entries as settled.
-fn circle(entry: Entry, waits_for: &BTreeMap<Entry, Entry>, settled: &mut BTreeSet<Entry>) -> Option<Vec<Entry>> {
+/// The cycle that the chain from `entry` leads into, if any. Adds the entries that it passes to `visited`.
+fn cycle(entry: Entry, waits_for: &BTreeMap<Entry, Entry>, visited: &mut BTreeSet<Entry>) -> Option<Vec<Entry>> {
     let mut chain = Vec::new();
     let mut next = Some(entry);
     while let Some(entry) = next {
-        if !settled.insert(entry) {
+        if !visited.insert(entry) {
             let begin = chain.iter().position(|known| *known == entry)?;
             return Some(chain.split_off(begin));
         }
@@ -57,18 +57,18 @@ fn circle(entry: Entry, waits_for: &BTreeMap<Entry, Entry>, settled: &mut BTreeS
     None
 }
 
-/// Describes a circle, beginning with the entry where it was found.
-fn describe(entry: Entry, circle: &[Entry]) -> String {
-    let (first, others) = circle.split_first().expect("a circle has an entry");
-    let mut names: Vec<String> = others.iter().take(NAMED).map(Entry::to_string).collect();
-    if others.len() > NAMED {
+/// Describes a cycle, beginning with the entry where it was found.
+fn describe(entry: Entry, cycle: &[Entry]) -> String {
+    let (first, others) = cycle.split_first().expect("a circle has an entry");
+    let mut names: Vec<String> = others.iter().take(NAMED_MAX).map(Entry::to_string).collect();
+    if others.len() > NAMED_MAX {
         names.push("others".to_owned());
     }
-    let by_way = if names.is_empty() { String::new() } else { format!(", through {}", names.join(", ")) };
+    let through = if names.is_empty() { String::new() } else { format!(", through {}", names.join(", ")) };
     if entry == *first {
-        format!("{entry} waits for itself{by_way}")
+        format!("{entry} waits for itself{through}")
     } else {
-        format!("{entry} waits for {first}, which waits for itself{by_way}")
+        format!("{entry} waits for {first}, which waits for itself{through}")
     }
 }
 
@@ -84,7 +84,7 @@ fn entries(plan: &Plan) -> Vec<(Entry, Place, Option<Entry>)> {
     operations.chain(faults).chain(rules).collect()
 }
 
-/// The entry that a moment waits for, if it is in the plan.
+/// The entry that a trigger waits for, if it is in the plan.
 fn awaited(when: &When) -> Option<Entry> {
     let When::After(anchor) = when else { return None };
     match anchor.seen {

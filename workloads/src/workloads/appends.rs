@@ -1,4 +1,5 @@
-//! Appends, for any store that can add a record and list them all. It has the requests of a set, at the pace of a slow store.
+//! The `appends` workload, for any store that can add a record and list them all. It has the requests of a set, at a
+//! rate that suits a slow store.
 
 use serde_json::{Value, json};
 
@@ -10,8 +11,8 @@ use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
 use crate::setting::Setting;
 
-/// One request in so many is a read.
-const READS: u32 = 8;
+/// One request in this many is a read.
+const REQUESTS_PER_READ: u32 = 8;
 
 pub(super) const APPENDS: Workload = Workload {
     name: "appends",
@@ -46,16 +47,17 @@ fn body(kind: &str) -> Value {
     json!({ "type": kind })
 }
 
-fn draw(plan: &mut Plan, _: &Setting, chance: &mut Generator) {
+fn draw(plan: &mut Plan, _: &Setting, rng: &mut Generator) {
     // A late reply is usual here, and further clients would only pile up behind it.
     plan.overdue_us = None;
     for operation in &plan.operations {
-        let reads = operation.number > 1 && chance.random_range(0..READS) == 0;
+        let reads = operation.number > 1 && rng.random_range(0..REQUESTS_PER_READ) == 0;
         plan.bodies.insert(operation.number, body(if reads { READ.name } else { ADD.name }));
     }
 }
 
-fn check(_: &Plan, _: Ask, found: Option<&Value>) -> Result<(), String> {
-    let (add, read) = (body(ADD.name), body(READ.name));
-    if found == Some(&add) || found == Some(&read) { Ok(()) } else { Err(format!("needs the body {add} or {read}")) }
+fn check(_: &Plan, _: Ask, actual: Option<&Value>) -> Result<(), String> {
+    let add = body(ADD.name);
+    let read = body(READ.name);
+    if actual == Some(&add) || actual == Some(&read) { Ok(()) } else { Err(format!("needs the body {add} or {read}")) }
 }

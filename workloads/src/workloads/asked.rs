@@ -1,24 +1,25 @@
 //! A request that a client sends: its type, and its fields.
 //!
-//! Requests with a few numbers have a variant here, which is released. A new type of request needs none: it is an [`Asked::Body`].
+//! Requests with a few numbers have their own variant of [`Asked`]. That public enum can't get new variants, so a new
+//! type of request is an [`Asked::Body`].
 
 use serde_json::{Map, Value, json};
 
 use super::logs::Positions;
 use super::request::{Body, Effect, RequestType};
-use super::{answers, bank, broadcasts, locks, logs, own, queue, registers, sets, transactions, watches};
+use super::{bank, broadcasts, independent, locks, logs, own, queue, registers, sets, transactions, watches};
 use crate::payments;
 use crate::plan::{Ask, Plan};
 
 /// How much to show of the type of a wrong reply, in characters.
-const SHOWN: usize = 40;
+const SHOWN_CHARS_MAX: usize = 40;
 
-/// A client's request.
+/// A concrete request, as a client sends it. [`Ask`] is only a type of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Asked {
-    /// To broadcast this message.
+    /// Broadcast this message.
     Broadcast(u64),
-    /// The charge of this number.
+    /// Make the charge with this number.
     Charge(u64),
     /// Read the payment service's ledger.
     Ledger,
@@ -28,7 +29,7 @@ pub enum Asked {
     Echo(u64),
     /// Generate an id.
     Generate(u64),
-    /// The value of the register with this key.
+    /// Read the register with this key.
     Read(u64),
     /// Set the register with this key.
     Write {
@@ -50,7 +51,7 @@ pub enum Asked {
     Add(u64),
     /// Add this to the counter.
     Count(i64),
-    /// The elements of the set, or the value of the counter.
+    /// Read the elements of the set, or the value of the counter.
     Content,
     /// Append a message to the log with this key.
     Send {
@@ -122,24 +123,24 @@ pub enum Asked {
         /// Its new value.
         value: u64,
     },
-    /// Remove this key from that store.
+    /// Remove this key from the watched store.
     Remove(u64),
-    /// Read all keys of that store, with its revision.
+    /// Read all keys of the watched store, with its revision.
     List,
-    /// Get the next changes of that store.
+    /// Get the next changes of the watched store.
     Watch {
-        /// The watcher whose stream it reads.
+        /// The watcher whose stream is read.
         watcher: u64,
         /// The revision that the watcher wants next.
         from: u64,
-        /// Whether it needs a new stream.
+        /// Whether the watcher needs a new stream.
         open: bool,
     },
     /// Any other request. Its type computes its fields from the plan.
     Body(Body),
 }
 
-/// What a request of the plan depends on.
+/// What a client has learned from earlier replies, which turns an operation of the plan into a request.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestContext {
     /// The last value of the register that the client wrote or read, unless a cas showed that it is outdated.
@@ -148,7 +149,7 @@ pub struct RequestContext {
     pub offset: u64,
     /// How much this request adds to a counter.
     pub delta: i64,
-    /// The most important kind of request in this run.
+    /// The main request of the run's workload.
     pub principal: Ask,
 }
 
@@ -156,14 +157,15 @@ pub struct RequestContext {
 macro_rules! table {
     ($($asked:pat => $of:path, $fields:tt;)*) => {
         impl Asked {
-            /// Its type.
+            /// The request's type.
             #[allow(unused_variables, reason = "only the fields need them")]
             pub fn request_type(self) -> &'static RequestType {
                 use Asked::*;
                 match self { Body(body) => body.of, $($asked => &$of,)* }
             }
 
-            /// The fields of its ops' `value`, without the node. For an [`Asked::Body`], use [`Asked::value_in`].
+            /// The fields of the `value` in the request's ops, without the node. For an [`Asked::Body`], use
+            /// [`Asked::value_in`].
             pub fn value(self) -> Value {
                 use Asked::*;
                 match self { Body(_) => self.value_in(&Plan::default()), $($asked => json!($fields),)* }
@@ -175,10 +177,10 @@ macro_rules! table {
 table! {
     Broadcast(message) => broadcasts::BROADCAST, { "message": message };
     Messages => broadcasts::READ, {};
-    Charge(number) => answers::CHARGE, (payments::Charge::of(number));
-    Ledger => answers::LEDGER, {};
-    Echo(n) => answers::ECHO, { "number": n, "echo": format!("please echo {n}") };
-    Generate(number) => answers::GENERATE, { "number": number };
+    Charge(number) => independent::CHARGE, (payments::Charge::of(number));
+    Ledger => independent::LEDGER, {};
+    Echo(n) => independent::ECHO, { "number": n, "echo": format!("please echo {n}") };
+    Generate(number) => independent::GENERATE, { "number": number };
 
     Read(key) => registers::READ, { "key": key };
     Write { key, value } => registers::WRITE, { "key": key, "value": value };
@@ -211,7 +213,7 @@ table! {
 
 impl Asked {
     /// The plan's request with this number and key.
-    pub fn of(ask: Ask, number: u64, key: u64, known: &RequestContext) -> Self {
+    pub fn of(ask: Ask, number: u64, key: u64, context: &RequestContext) -> Self {
         match ask {
             Ask::Broadcast => Self::Broadcast(number),
             Ask::Charge => Self::Charge(number),
@@ -219,15 +221,16 @@ impl Asked {
             Ask::Generate => Self::Generate(number),
             Ask::Write => Self::Write { key, value: number },
             Ask::Read => Self::Read(key),
-            // It has to read the register first.
-            Ask::Cas => known.value.map_or(Self::Read(key), |from| Self::Cas { key, from, to: number }),
+            // A client that knows no value has to read the register first.
+            Ask::Cas => context.value.map_or(Self::Read(key), |from| Self::Cas { key, from, to: number }),
             Ask::Add => Self::Add(number),
-            Ask::Increment | Ask::Change => Self::Count(known.delta),
+            Ask::Increment | Ask::Change => Self::Count(context.delta),
             Ask::Send => Self::Send { key, message: number },
-            Ask::Poll => Self::Poll { key, from: known.offset },
-            // It has read nothing that it could commit, and a node that never returned anything may not know the log.
-            Ask::Commit if known.offset == 0 => Self::Poll { key, from: 0 },
-            Ask::Commit => Self::Commit { key, offset: known.offset - 1 },
+            Ask::Poll => Self::Poll { key, from: context.offset },
+            // The client has read nothing that it could commit, and a node that never returned anything may not know
+            // the log.
+            Ask::Commit if context.offset == 0 => Self::Poll { key, from: 0 },
+            Ask::Commit => Self::Commit { key, offset: context.offset - 1 },
             Ask::Committed => Self::Committed(key),
             Ask::Acquire | Ask::Renew | Ask::Update => Self::Acquire(key),
             Ask::Delete => Self::Delete(key),
@@ -235,7 +238,7 @@ impl Asked {
             Ask::Remove => Self::Remove(key),
             Ask::List => Self::List,
             Ask::Watch | Ask::Roam | Ask::Lag | Ask::Replay => Self::Watch { watcher: number, from: 1, open: true },
-            Ask::Look => Self::look(known.principal),
+            Ask::Look => Self::look(context.principal),
             Ask::Txn => transactions::TXN.with(number, key),
             Ask::Query => transactions::QUERY.with(number, key),
             Ask::Transfer => bank::TRANSFER.with(number, key),
@@ -262,7 +265,7 @@ impl Asked {
         }
     }
 
-    /// The key that it reads, if it is one of those that a system owes after the heal.
+    /// The key that the request reads, if it is one of the reads that a system owes after the heal.
     pub fn key_read(self) -> Option<u64> {
         match self {
             Self::Read(key) => Some(key),
@@ -271,7 +274,8 @@ impl Asked {
         }
     }
 
-    /// The log that it polls, or what tells the final requests of a description's own workload apart.
+    /// The log that the request polls, or the key that distinguishes the final requests of a description's own
+    /// workload.
     pub fn part_read(self) -> Option<u64> {
         match self {
             Self::Poll { key, .. } => Some(key),
@@ -280,17 +284,17 @@ impl Asked {
         }
     }
 
-    /// The `f` of its ops.
+    /// The `f` of the request's ops.
     pub fn f(self) -> &'static str {
         self.request_type().f
     }
 
-    /// The type of its request.
+    /// The `type` of the request.
     pub fn kind(self) -> &'static str {
         self.request_type().name
     }
 
-    /// The type of its reply.
+    /// The `type` of the request's reply.
     pub fn reply(self) -> &'static str {
         self.request_type().reply
     }
@@ -300,12 +304,12 @@ impl Asked {
         self.request_type().result
     }
 
-    /// The main property that judges it.
+    /// The main property that judges the request.
     pub fn property(self) -> &'static str {
         self.request_type().property
     }
 
-    /// The fields of its ops' `value` in a run of this plan, without the node.
+    /// The fields of the `value` in the request's ops in a run of this plan, without the node.
     pub fn value_in(self, plan: &Plan) -> Value {
         match self {
             Self::Body(body) => body.fields(plan),
@@ -318,7 +322,7 @@ impl Asked {
         }
     }
 
-    /// The body of its request. For an [`Asked::Body`], use [`Asked::message_in`].
+    /// The body of the request. For an [`Asked::Body`], use [`Asked::message_in`].
     pub fn body(self, msg_id: u64) -> String {
         if let Self::Broadcast(message) = self {
             return format!("{{\"type\":\"broadcast\",\"msg_id\":{msg_id},\"message\":{message}}}");
@@ -326,26 +330,26 @@ impl Asked {
         Value::Object(self.message_with(self.value(), msg_id)).to_string()
     }
 
-    /// The body of its request in a run of this plan.
+    /// The body of the request in a run of this plan.
     pub fn message_in(self, plan: &Plan, msg_id: u64) -> Map<String, Value> {
         self.message_with(self.value_in(plan), msg_id)
     }
 
     fn message_with(self, value: Value, msg_id: u64) -> Map<String, Value> {
         let mut body = Map::from_iter([("type".to_owned(), self.kind().into()), ("msg_id".to_owned(), msg_id.into())]);
-        body.extend(self.sent(value));
+        body.extend(self.without_local_fields(value));
         body
     }
 
-    /// The fields of its request's body, without the type and number.
+    /// The fields of the request's body, without the type and number.
     pub fn fields(self) -> Map<String, Value> {
-        self.sent(self.value())
+        self.without_local_fields(self.value())
     }
 
-    fn sent(self, value: Value) -> Map<String, Value> {
+    fn without_local_fields(self, value: Value) -> Map<String, Value> {
         let Value::Object(mut fields) = value else { return Map::new() };
         if matches!(self, Self::Echo(_) | Self::Generate(_)) {
-            // It only distinguishes ops; nodes don't need it.
+            // The number only distinguishes ops; nodes don't need it.
             fields.shift_remove("number");
         }
         fields
@@ -361,18 +365,20 @@ impl Asked {
         matches!(self.request_type().effect, Effect::Read | Effect::ReadKey | Effect::Stream)
     }
 
-    /// What is wrong with a reply of this type that does not fit; the text follows the node's name.
+    /// Explains what is wrong with a reply of type `kind` that does not fit the request. The text follows the node's
+    /// name.
     pub fn misfit(self, kind: &str, body: &Value) -> String {
-        let of = self.request_type();
-        let (request, reply, result) = (of.name, of.reply, of.result);
+        let request_type = self.request_type();
+        let RequestType { name: request, reply, result, .. } = *request_type;
         let form = result
             .map_or(format!("{{\"type\":\"{reply}\"}}"), |result| format!("{{\"type\":\"{reply}\",\"{result}\":...}}"));
-        let found = result.filter(|_| kind == reply).map(|name| (name, body.get(name).map(|it| of.lacked_form(it))));
-        match found {
+
+        let result_field = if kind == reply { result } else { None };
+        match result_field.map(|name| (name, body.get(name).map(|value| request_type.lacked_form(value)))) {
             Some((name, None)) => format!("sent {reply} without `{name}`; the reply to {request} is {form}"),
             Some((name, Some(Some(form)))) => format!("sent {reply} whose `{name}` is not {form}"),
             _ => {
-                let shown: String = kind.chars().take(SHOWN).collect();
+                let shown: String = kind.chars().take(SHOWN_CHARS_MAX).collect();
                 let more = if shown.len() < kind.len() { "…" } else { "" };
                 format!("replied to {request} with {shown}{more}; the reply is {form}")
             }

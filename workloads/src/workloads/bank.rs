@@ -1,4 +1,4 @@
-//! A bank: transfers between a few accounts, and reads of all balances.
+//! The `bank` workload: transfers between a few accounts, and reads of all balances.
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,14 @@ use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
 use crate::setting::Setting;
 
-/// The number of accounts, and the opening balance of each.
+/// The number of accounts.
 const ACCOUNTS: u64 = 8;
-const OPENING: u64 = 100;
-/// Most amounts are small, but one in so many may well be more than its account holds.
+/// The opening balance of each account.
+const OPENING_BALANCE: u64 = 100;
+/// The limit of a small amount. Most amounts are small.
 const SMALL_MAX: u64 = 20;
-const LARGE: u32 = 8;
+/// One amount in this many may be more than its account holds.
+const TRANSFERS_PER_LARGE: u32 = 8;
 
 pub(super) const TRANSFER: RequestType = RequestType {
     fields: |plan, number, _| plan.bodies.get(&number).cloned().unwrap_or_else(|| probe(number)),
@@ -38,7 +40,7 @@ pub(super) const BANK: Workload = Workload {
     requests: &[&TRANSFER, &BALANCES],
     properties: &["total-constant", "no-overdraft", "transfers-survive"],
     finals: Finals::Keys(|key| BALANCES.with(0, key)),
-    initially: || Some((0..ACCOUNTS).map(|account| (account.to_string(), OPENING)).collect()),
+    initially: || Some((0..ACCOUNTS).map(|account| (account.to_string(), OPENING_BALANCE)).collect()),
     pattern: Pattern::Contended,
     read: Some(Ask::Balances),
     bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller: |_| Vec::new() }),
@@ -56,21 +58,21 @@ fn probe(number: u64) -> Value {
     transfer(from, (from + 1) % ACCOUNTS, 1)
 }
 
-fn draw(plan: &mut Plan, _: &Setting, chance: &mut Generator) {
+fn draw(plan: &mut Plan, _: &Setting, rng: &mut Generator) {
     // The fewer accounts a run uses, the more often its transfers meet.
-    let accounts = chance.random_range(3..=ACCOUNTS);
+    let accounts = rng.random_range(3..=ACCOUNTS);
     for operation in plan.operations.iter().filter(|operation| operation.ask == Ask::Transfer) {
-        let from = chance.random_range(0..accounts);
-        let to = (from + chance.random_range(1..accounts)) % accounts;
-        let most = if chance.random_range(0..LARGE) == 0 { 2 * OPENING } else { SMALL_MAX };
-        plan.bodies.insert(operation.number, transfer(from, to, chance.random_range(1..=most)));
+        let from = rng.random_range(0..accounts);
+        let to = (from + rng.random_range(1..accounts)) % accounts;
+        let amount_max = if rng.random_range(0..TRANSFERS_PER_LARGE) == 0 { 2 * OPENING_BALANCE } else { SMALL_MAX };
+        plan.bodies.insert(operation.number, transfer(from, to, rng.random_range(1..=amount_max)));
     }
 }
 
 fn check(_: &Plan, ask: Ask, body: Option<&Value>) -> Result<(), String> {
     let fits = |body: &Value| {
         let [from, to, amount] = ["from", "to", "amount"].map(|name| body[name].as_u64().unwrap_or(u64::MAX));
-        let is_amount = (1..=ACCOUNTS * OPENING).contains(&amount);
+        let is_amount = (1..=ACCOUNTS * OPENING_BALANCE).contains(&amount);
         from < ACCOUNTS && to < ACCOUNTS && from != to && is_amount && *body == transfer(from, to, amount)
     };
     match (ask, body) {

@@ -1,9 +1,9 @@
 //! The `batches` workload, which tests atomic batches in storage engines: each request puts and deletes several keys at
 //! once, and a scan reads all keys.
 //!
-//! In a plan, the *body* of a batch lists keys with the sizes of their values, or null for a delete: `[["k01", 500],
+//! In a plan, the body of a batch lists keys with the sizes of their values, or null for a delete: `[["k01", 500],
 //! ["k02", null]]`. A history has a unique number for each value instead: 170 is the first write of request 17. After a
-//! fault, a write may go to a *substitute* key, so that it doesn't overwrite evidence of a loss.
+//! fault, a write may go to one of the [`Substitutes`], so that it doesn't overwrite evidence of a loss.
 //!
 //! This file is a set of callbacks. `draw` writes the bodies into a plan, and `check` validates them. In a run,
 //! `Writers` picks the request type, and `fields`, `substitute` and `size` build the request. `with(number, key)` makes
@@ -30,9 +30,10 @@ const KEYS: [u64; 3] = [8, 24, 64];
 /// small, mixed (twice as likely), and large enough to force compactions.
 const LIMITS: [&[u64]; 4] = [&[30, 300], MIXED, MIXED, &[30_000, 400_000]];
 const MIXED: &[u64] = &[100, 100, 4_000, 4_000, 30_000, 400_000];
-/// One request in so many is a scan, and one write in so many a delete.
-const SCANS: u32 = 25;
-const DELETES: u32 = 4;
+/// One request in this many is a scan.
+const REQUESTS_PER_SCAN: u32 = 25;
+/// One write in this many is a delete.
+const WRITES_PER_DELETE: u32 = 4;
 /// The limit of substitute keys. It is low, because every scan returns their values.
 const SUBSTITUTES_MAX: usize = 32;
 
@@ -146,28 +147,28 @@ fn size(plan: &Plan, value: u64) -> Option<u32> {
 }
 
 /// Generates a body for each operation of the plan.
-fn draw(plan: &mut Plan, _: &Setting, chance: &mut Generator) {
-    let keys = KEYS[chance.random_range(0..KEYS.len())];
-    let limits = LIMITS[chance.random_range(0..LIMITS.len())];
+fn draw(plan: &mut Plan, _: &Setting, rng: &mut Generator) {
+    let keys = KEYS[rng.random_range(0..KEYS.len())];
+    let limits = LIMITS[rng.random_range(0..LIMITS.len())];
 
     for operation in &plan.operations {
-        let writes = draw_writes(keys, limits, chance);
-        let is_scan = chance.random_range(0..SCANS) == 0;
+        let writes = draw_writes(keys, limits, rng);
+        let is_scan = rng.random_range(0..REQUESTS_PER_SCAN) == 0;
         plan.bodies.insert(operation.number, if is_scan { scan() } else { batch(writes) });
     }
 }
 
 /// Generates one to six writes to distinct keys, with sizes up to one of the `limits`.
-fn draw_writes(keys: u64, limits: &[u64], chance: &mut Generator) -> Vec<Value> {
-    let first = chance.random_range(0..keys);
-    let limit = limits[chance.random_range(0..limits.len())];
+fn draw_writes(keys: u64, limits: &[u64], rng: &mut Generator) -> Vec<Value> {
+    let first = rng.random_range(0..keys);
+    let limit = limits[rng.random_range(0..limits.len())];
     // These steps are coprime to each number of keys, so no key repeats within eight writes.
-    let step = [1, 5, 7][chance.random_range(0..3)];
+    let step = [1, 5, 7][rng.random_range(0..3)];
 
     let mut writes = Vec::new();
-    for nth in 0..chance.random_range(1..=6) {
-        let size = (chance.random_range(0..=limit) >> chance.random_range(0..4_u32)).max(1);
-        let is_delete = chance.random_range(0..DELETES) == 0;
+    for nth in 0..rng.random_range(1..=6) {
+        let size = (rng.random_range(0..=limit) >> rng.random_range(0..4_u32)).max(1);
+        let is_delete = rng.random_range(0..WRITES_PER_DELETE) == 0;
         let size = if is_delete { None } else { Some(size) };
         writes.push(json!([format!("k{:02}", (first + nth * step) % keys), size]));
     }

@@ -1,4 +1,4 @@
-//! Broadcasts: at a steady rate, in bursts, or in chains of replies.
+//! The broadcast workloads: at a steady rate, in bursts, or in chains of replies.
 
 use super::request::{Effect, Record, RequestType, request};
 use super::sets::{Contents, READS};

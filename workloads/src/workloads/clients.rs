@@ -1,10 +1,9 @@
 //! The interface between a workload's clients and the harness: the clients decide what to send, and the harness sends
 //! it and reports how it ended.
 //!
-//! Most requests come from the plan's operations. An [`Ask`] is a kind of request, and an [`Asked`] a concrete one. A
-//! client may follow a request up, as the holder of a lock does. A *task*, such as a watcher, sends a series of
-//! requests through whichever clients are free. The *heal* is the moment at which all faults end. Nodes are identified
-//! by their index in the plan.
+//! Most requests come from the plan's operations. A client may follow a request up, as the holder of a lock does. A
+//! *task*, such as a watcher, sends a series of requests through whichever clients are free. Nodes are identified by
+//! their index in the plan.
 //!
 //! For an ordinary operation, the harness calls `preferred`, `request` and `completed`, and `resume` after a pause. A
 //! task begins with `spawn` or `healed`, and each of its requests goes through `wake`, `assign` and `completed`.
@@ -18,9 +17,9 @@ use crate::plan::{Ask, Operation, Plan};
 
 /// The state of all clients in one run. Each workload implements only the methods that it needs.
 pub trait Clients: Debug {
-    /// The request for this turn.
+    /// The request that a client sends for an operation or a probe.
     fn request(&mut self, _plan: &Plan, turn: Turn) -> Asked {
-        turn.plain()
+        turn.to_request()
     }
 
     /// The client that should send this operation, if it is free.
@@ -75,7 +74,7 @@ pub(super) struct Stateless;
 
 impl Clients for Stateless {}
 
-/// A client's turn to send a request.
+/// An operation of the plan or a probe, assigned to a client and a node.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Turn {
@@ -90,30 +89,30 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// The turn for an operation of the plan.
+    /// Assigns an operation of the plan.
     pub fn planned(client: u32, node: usize, operation: &Operation) -> Self {
         let Operation { ask, number, key, .. } = *operation;
         Self { client, node, ask, number, key, is_planned: true }
     }
 
-    /// The turn for a write that is not in the plan.
+    /// Assigns a probe, which is a write that is not in the plan.
     pub fn probe(client: u32, node: usize, ask: Ask, number: u64, key: u64) -> Self {
         Self { client, node, ask, number, key, is_planned: false }
     }
 
-    /// The request of a client that knows nothing.
-    pub(super) fn plain(self) -> Asked {
-        self.knowing(NOTHING)
+    /// The request of a client that has learned nothing from earlier replies.
+    pub(super) fn to_request(self) -> Asked {
+        self.to_request_with(EMPTY_CONTEXT)
     }
 
-    /// The request of a client that has learned `known` from earlier replies, such as a register's value.
-    pub(super) fn knowing(self, known: RequestContext) -> Asked {
-        Asked::of(self.ask, self.number, self.key, &known)
+    /// The request of a client that has learned `context` from earlier replies, such as a register's value.
+    pub(super) fn to_request_with(self, context: RequestContext) -> Asked {
+        Asked::of(self.ask, self.number, self.key, &context)
     }
 
     /// A number below 16 that selects among the corner cases of Maelstrom's clients, if the plan is `strict`: as
     /// demanding as Maelstrom.
-    pub(super) fn variety(self, plan: &Plan) -> Option<u64> {
+    pub(super) fn corner_case(self, plan: &Plan) -> Option<u64> {
         if !self.is_planned || !plan.surroundings.strict {
             return None;
         }
@@ -121,11 +120,11 @@ impl Turn {
     }
 }
 
-/// What a new client knows. `principal`, the run's main kind of request, defaults to a broadcast.
-pub(super) const NOTHING: RequestContext =
+/// The context of a new client. `principal`, the workload's main request, defaults to a broadcast.
+pub(super) const EMPTY_CONTEXT: RequestContext =
     RequestContext { value: None, offset: 0, delta: 0, principal: Ask::Broadcast };
 
-/// The end of a request.
+/// The completion of a request.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Completion<'a> {
@@ -136,7 +135,7 @@ pub struct Completion<'a> {
 }
 
 impl<'a> Completion<'a> {
-    /// The end of this client's request to this node.
+    /// The completion of this client's request to this node.
     pub fn new(client: u32, node: usize, asked: Asked, outcome: Outcome<'a>) -> Self {
         Self { client, node, asked, outcome }
     }
@@ -171,15 +170,15 @@ impl Outcome<'_> {
 pub struct RunState<'a> {
     pub(super) plan: &'a Plan,
     /// Whether the heal has begun.
-    pub(super) heals: bool,
+    pub(super) is_healed: bool,
     /// Whether a node is running and not cut off for good.
-    pub(super) is_reached: &'a dyn Fn(usize) -> bool,
+    pub(super) is_reachable: &'a dyn Fn(usize) -> bool,
 }
 
 impl<'a> RunState<'a> {
     /// The state of a run of this plan.
-    pub fn new(plan: &'a Plan, heals: bool, is_reached: &'a dyn Fn(usize) -> bool) -> Self {
-        Self { plan, heals, is_reached }
+    pub fn new(plan: &'a Plan, is_healed: bool, is_reachable: &'a dyn Fn(usize) -> bool) -> Self {
+        Self { plan, is_healed, is_reachable }
     }
 }
 
@@ -209,7 +208,7 @@ pub enum Fact {
     Acknowledged(u64),
     /// The node has this element.
     Holds(u64),
-    /// The node added so much to the counter.
+    /// The node added this amount to the counter.
     Added(i64),
     /// The node's counter has this value.
     Sum(i64),

@@ -1,4 +1,5 @@
-//! Locks. Between a grant and its release, a client waits, renews the lease, or updates the lock's resource.
+//! The `lock` workload. Between a grant and its release, a client waits, renews the lease, or updates the lock's
+//! resource.
 
 use std::collections::BTreeMap;
 
@@ -33,22 +34,24 @@ pub(super) const LOCK: Workload = Workload {
 pub const LEASE_MS: u64 = Surroundings::USUAL_LEASE_MS;
 /// The leases that a plan can have, in ms.
 pub const LEASES_MS: std::ops::RangeInclusive<u64> = 100..=600_000;
-/// The longest time for holding a lock, in us: every other one only for a twentieth of it, and one in [`FORGETFUL`] for longer
-/// than its lease.
+/// The longest time for holding a lock, in us. Every other lock is held for at most a twentieth of that.
 const HELD_US: u64 = 600_000;
-const FORGETFUL: u64 = 16;
-/// The pause before each renewal, in us, and the most renewals.
+/// One holder in this many keeps its lock for longer than its lease.
+const HOLDERS_PER_OVERRUN: u64 = 16;
+/// The pause before each renewal, in us.
 const RENEWAL_US: u64 = 1_000 * LEASE_MS / 3;
 const RENEWALS_MAX: u64 = 12;
-/// One in so many updates stalls between its load and its store, for so many us. Systems may grant longer leases than asked for.
-const STALLING: u64 = 5;
+/// One update in this many stalls between its load and its store.
+const UPDATES_PER_STALL: u64 = 5;
+/// The length of such a stall, in us. Systems may grant longer leases than asked for.
 const STALL_US: std::ops::Range<u64> = 2_000_000..4_000_000;
 
 /// The clients that want a lock or hold one.
 #[derive(Debug, Default)]
 struct Holders {
     by_client: BTreeMap<u32, Holder>,
-    /// By task: those that wait for a new client, because theirs was retired after a request with an unknown outcome.
+    /// By task: the holders that wait for a new client, because theirs was retired after a request with an unknown
+    /// outcome.
     orphans: BTreeMap<u64, Holder>,
 }
 
@@ -58,18 +61,21 @@ struct Holder {
     ask: Ask,
     number: u64,
     renewals: u64,
-    /// How often it renews, if the plan says so. Then it goes on after any error, as the keep-alive of a driver does.
-    planned: Option<u64>,
-    /// Its next request, with the node.
+    /// How often the holder renews, if the plan specifies that. Then it goes on after any error, as the keep-alive of a
+    /// driver does.
+    planned_renewals: Option<u64>,
+    /// The holder's next request, with the node.
     next: Option<(usize, Asked)>,
 }
 
 impl Clients for Holders {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
-        let planned = plan.bodies.get(&turn.number).and_then(|body| body["renewals"].as_u64());
-        self.by_client
-            .insert(turn.client, Holder { ask: turn.ask, number: turn.number, renewals: 0, planned, next: None });
-        turn.plain()
+        let planned_renewals = plan.bodies.get(&turn.number).and_then(|body| body["renewals"].as_u64());
+        self.by_client.insert(
+            turn.client,
+            Holder { ask: turn.ask, number: turn.number, renewals: 0, planned_renewals, next: None },
+        );
+        turn.to_request()
     }
 
     fn completed(
@@ -78,7 +84,7 @@ impl Clients for Holders {
         run: &RunState<'_>,
     ) -> Reaction {
         let Some(mut holder) = self.by_client.remove(&client) else { return Reaction::default() };
-        let Some((pause_us, next)) = holder.after(client, asked, outcome) else { return Reaction::default() };
+        let Some((pause_us, next)) = holder.follow_up(client, asked, outcome) else { return Reaction::default() };
         holder.next = Some((node, next));
         let pause_ns = pause_us * run.plan.surroundings.lease_ms() / LEASE_MS * 1_000;
         if !outcome.is_known() {
@@ -106,16 +112,17 @@ impl Clients for Holders {
 }
 
 impl Holder {
-    /// After the heal nobody renews, so that the run can end.
+    /// The holder's next request. After the heal it releases instead of renewing, so that the run can end.
     fn next_request(&self, run: &RunState<'_>) -> Option<(usize, Asked)> {
         match self.next? {
-            (node, Asked::Renew { key, token }) if run.heals => Some((node, Asked::Release { key, token })),
+            (node, Asked::Renew { key, token }) if run.is_healed => Some((node, Asked::Release { key, token })),
             next => Some(next),
         }
     }
 
-    fn after(&mut self, client: u32, asked: Asked, outcome: Outcome<'_>) -> Option<(u64, Asked)> {
-        let chance = mix(self.number, &[]);
+    /// The pause in us and the request that follow when `asked` ends with `outcome`. `None` if the holder is done.
+    fn follow_up(&mut self, client: u32, asked: Asked, outcome: Outcome<'_>) -> Option<(u64, Asked)> {
+        let hash = mix(self.number, &[]);
         Some(match (asked, outcome) {
             (Asked::Acquire(key), Outcome::Done(token)) => {
                 let token = token.as_u64().unwrap_or_default();
@@ -125,17 +132,16 @@ impl Holder {
                     _ => (held_us(client, token), Asked::Release { key, token }),
                 }
             }
-            (Asked::Renew { key, token }, _) if self.planned.is_some() || matches!(outcome, Outcome::Done(_)) => {
+            (Asked::Renew { key, token }, _)
+                if self.planned_renewals.is_some() || matches!(outcome, Outcome::Done(_)) =>
+            {
                 self.renewals += 1;
-                let is_last = self.renewals >= self.planned.unwrap_or(1 + chance % RENEWALS_MAX);
-                (
-                    if is_last { RENEWAL_US / 10 } else { RENEWAL_US },
-                    if is_last { Asked::Release { key, token } } else { asked },
-                )
+                let is_last = self.renewals >= self.planned_renewals.unwrap_or(1 + hash % RENEWALS_MAX);
+                if is_last { (RENEWAL_US / 10, Asked::Release { key, token }) } else { (RENEWAL_US, asked) }
             }
             (Asked::Load { key, token }, Outcome::Done(_)) => {
-                let span = if chance.is_multiple_of(STALLING) { STALL_US } else { 0..HELD_US / 20 };
-                (span.start + (chance >> 8) % (span.end - span.start), Asked::Store { key, token, value: self.number })
+                let span = if hash.is_multiple_of(UPDATES_PER_STALL) { STALL_US } else { 0..HELD_US / 20 };
+                (span.start + (hash >> 8) % (span.end - span.start), Asked::Store { key, token, value: self.number })
             }
             (
                 Asked::Renew { key, token } | Asked::Load { key, token } | Asked::Store { key, token, .. },
@@ -148,9 +154,9 @@ impl Holder {
 
 /// How long `client` holds a lock without doing anything, in us.
 fn held_us(client: u32, token: u64) -> u64 {
-    let chance = mix(token, &[u64::from(client)]);
-    let most = if chance.is_multiple_of(2) { HELD_US } else { HELD_US / 20 };
-    if chance.is_multiple_of(FORGETFUL) { 1_500 * LEASE_MS } else { 1 + (chance >> 8) % most }
+    let hash = mix(token, &[u64::from(client)]);
+    let max_us = if hash.is_multiple_of(2) { HELD_US } else { HELD_US / 20 };
+    if hash.is_multiple_of(HOLDERS_PER_OVERRUN) { 1_500 * LEASE_MS } else { 1 + (hash >> 8) % max_us }
 }
 
 #[cfg(test)]

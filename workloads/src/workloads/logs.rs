@@ -1,10 +1,10 @@
-//! Logs as in Kafka: clients append messages, poll from their own positions on, and commit these.
+//! The `kafka` workload: clients append messages to logs, poll from their own offsets on, and commit those offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::clients::{Clients, Completion, Fact, NOTHING, Next, Outcome, Reaction, RunState, Turn};
+use super::clients::{Clients, Completion, EMPTY_CONTEXT, Fact, Next, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, RequestType, column, items, request};
 use super::storage::{Access, Storage};
 use super::{Asked, BASE, Finals, Pattern, RequestContext, Workload};
@@ -48,21 +48,22 @@ pub(super) const KAFKA: Workload = Workload {
 };
 
 /// The bit that sets the committed offset of a log apart from its messages, among the stored keys.
-const OF_COMMITS: u64 = 1 << 63;
+const COMMIT_BIT: u64 = 1 << 63;
 
-/// Only a poll from the beginning can show every message.
+/// What a request does to its keys. Only a poll from the beginning can show every message, so only that counts as a
+/// read.
 fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     match asked {
         Asked::Send { key, .. } => vec![(key, Access::Append)],
         Asked::Poll { key, from: 0 } => vec![(key, Access::Read)],
-        Asked::Commit { key, .. } => vec![(key ^ OF_COMMITS, Access::Overwrite)],
-        Asked::Committed(key) => vec![(key ^ OF_COMMITS, Access::Read)],
+        Asked::Commit { key, .. } => vec![(key ^ COMMIT_BIT, Access::Overwrite)],
+        Asked::Committed(key) => vec![(key ^ COMMIT_BIT, Access::Read)],
         _ => Vec::new(),
     }
 }
 
 fn read(key: u64) -> Asked {
-    if key & OF_COMMITS == 0 { Asked::Poll { key, from: 0 } } else { Asked::Committed(key ^ OF_COMMITS) }
+    if key & COMMIT_BIT == 0 { Asked::Poll { key, from: 0 } } else { Asked::Committed(key ^ COMMIT_BIT) }
 }
 
 fn are_offsets(result: &Value) -> bool {
@@ -88,13 +89,13 @@ impl Positions {
         self.each().map(|(key, _)| key.to_string()).collect()
     }
 
-    /// The offsets so far back, by key. Logs that were not read that far are left out.
+    /// The offsets minus `steps`, by key. Logs that were not read that far are left out.
     pub(super) fn back(self, steps: u64) -> Value {
         self.each().filter_map(|(key, next)| Some((key.to_string(), next.checked_sub(steps)?))).collect()
     }
 }
 
-/// What clients know.
+/// What the clients have learned about the logs.
 #[derive(Debug, Default)]
 struct Consumers {
     /// The next offset of each client in each log.
@@ -110,7 +111,10 @@ impl Clients for Consumers {
         let first_key = turn.key - turn.key % 2;
         let offsets = [0, 1, 2].map(|nth| offset(first_key.saturating_add(nth)));
         let logs = |count| Positions { first_key, count, offsets };
-        match (turn.knowing(RequestContext { offset: offset(turn.key), ..NOTHING }), turn.variety(plan)) {
+        match (
+            turn.to_request_with(RequestContext { offset: offset(turn.key), ..EMPTY_CONTEXT }),
+            turn.corner_case(plan),
+        ) {
             (Asked::Poll { .. }, Some(0)) => Asked::PollSeveral(logs(0)),
             (Asked::Poll { .. }, Some(1..=2)) => Asked::PollSeveral(logs(3)),
             (Asked::Poll { .. }, Some(3..=10)) => Asked::PollSeveral(logs(2)),
@@ -121,7 +125,8 @@ impl Clients for Consumers {
     }
 
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
-        let (is_final, mut reaction) = (self.finals.remove(&client), Reaction::default());
+        let is_final = self.finals.remove(&client);
+        let mut reaction = Reaction::default();
         let Outcome::Done(result) = outcome else { return reaction };
         let keys = match asked {
             Asked::Poll { key, .. } => vec![key],
@@ -131,6 +136,7 @@ impl Clients for Consumers {
         if let Asked::Send { message, .. } = asked {
             reaction.facts.push(Fact::Acknowledged(message));
         }
+
         for key in keys {
             let pairs = items(&result[key.to_string()]);
             reaction.facts.extend(pairs.iter().filter_map(|pair| pair[1].as_u64()).map(Fact::Holds));

@@ -1,4 +1,5 @@
-//! The workload that a description defines. Its plans hold the templates of its requests, so a plan is still the only input of a run.
+//! The workload that a description defines. Its plans hold the templates of its requests, so a plan is still the only
+//! input of a run.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -20,9 +21,9 @@ pub(super) const REQUEST: RequestType =
 /// The name of the workload without requests, in which only the tests of a description run.
 pub const TESTS: &str = "tests";
 
-/// The most different requests that a final template stands for. Of more, so many are sent, evenly spread.
+/// The most different requests that a final template stands for. If it has more, this many are sent, evenly spread.
 pub const FINALS_MAX: u64 = 1_000;
-/// The key of a final request has its position among them, from 1, above so many bits.
+/// The key of a final request has the template's index in this many low bits, and its own position, from 1, above them.
 const TEMPLATE_BITS: u32 = 32;
 
 pub(super) const OWN: Workload = Workload {
@@ -39,20 +40,21 @@ pub(super) const OWN: Workload = Workload {
 
 /// The workload of a description, under this name. [`crate::setting::Features::requests`] has its requests.
 pub fn own(name: &str) -> &'static Workload {
-    static KNOWN: Mutex<BTreeMap<String, &Workload>> = Mutex::new(BTreeMap::new());
-    interned(&KNOWN, name.to_owned(), || Workload { name: name.to_owned().leak(), ..OWN })
+    static INTERNED: Mutex<BTreeMap<String, &Workload>> = Mutex::new(BTreeMap::new());
+    interned(&INTERNED, name.to_owned(), || Workload { name: name.to_owned().leak(), ..OWN })
 }
 
 /// The type of a template's requests.
 fn type_of(template: &RequestTemplate, effect: Effect) -> &'static RequestType {
-    static KNOWN: Mutex<BTreeMap<(String, u8), &RequestType>> = Mutex::new(BTreeMap::new());
-    interned(&KNOWN, (template.name.clone(), effect as u8), || {
-        let (name, reply) = (template.name.clone().leak(), format!("{}_ok", template.name).leak());
+    static INTERNED: Mutex<BTreeMap<(String, u8), &RequestType>> = Mutex::new(BTreeMap::new());
+    interned(&INTERNED, (template.name.clone(), effect as u8), || {
+        let name = template.name.clone().leak();
+        let reply = format!("{}_ok", template.name).leak();
         RequestType { name, f: name, reply, effect, ..REQUEST }
     })
 }
 
-/// A process meets few names, and they live as long as it does.
+/// Creates a value once for each key, and leaks it. A process only meets a few names.
 fn interned<K: Ord, T>(known: &Mutex<BTreeMap<K, &'static T>>, key: K, make: impl FnOnce() -> T) -> &'static T {
     known.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert_with(|| Box::leak(Box::new(make())))
 }
@@ -66,24 +68,24 @@ impl Clients for Senders {
         // If nothing writes, any reply shows that the system serves.
         let has_writes = plan.requests.iter().any(writes);
         let at = match plan.bodies.get(&turn.number).filter(|_| turn.is_planned) {
-            Some(body) => named(plan, body),
+            Some(body) => template_index(plan, body),
             None => choose(&plan.requests, |template| !has_writes || writes(template), mix(plan.seed, &[turn.number])),
         };
-        let Some(at) = at else { return turn.plain() };
+        let Some(at) = at else { return turn.to_request() };
         let effect = if has_writes && plan.requests[at].reads { Effect::Read } else { Effect::Write };
         type_of(&plan.requests[at], effect).with(turn.number, at as u64)
     }
 }
 
 /// The position of the template that a body names.
-fn named(plan: &Plan, body: &Value) -> Option<usize> {
+fn template_index(plan: &Plan, body: &Value) -> Option<usize> {
     plan.requests.iter().position(|template| body["type"] == template.name)
 }
 
-/// The position of a template that fits, by their weights.
-fn choose(templates: &[RequestTemplate], fits: impl Fn(&RequestTemplate) -> bool, chance: u64) -> Option<usize> {
+/// Chooses the position of a template that fits, by their weights and the number `random`.
+fn choose(templates: &[RequestTemplate], fits: impl Fn(&RequestTemplate) -> bool, random: u64) -> Option<usize> {
     let weight = |template: &RequestTemplate| if fits(template) { u64::from(template.weight()) } else { 0 };
-    let mut left = chance.checked_rem(templates.iter().map(weight).sum())?;
+    let mut left = random.checked_rem(templates.iter().map(weight).sum())?;
     templates.iter().position(|template| left.checked_sub(weight(template)).map(|rest| left = rest).is_none())
 }
 
@@ -113,10 +115,10 @@ fn finals(plan: &Plan) -> Vec<(usize, Asked)> {
     let mut number = plan.operations.iter().map(|operation| operation.number).max().unwrap_or(0) + 1_000_000;
     let mut finals = Vec::new();
     for (template, at) in plan.requests.iter().zip(0..).filter(|(template, _)| template.is_final) {
-        let of = type_of(template, Effect::Read);
+        let request_type = type_of(template, Effect::Read);
         for nth in 1..=template.combinations().min(FINALS_MAX) {
             for node in 0..plan.nodes.len() {
-                finals.push((node, of.with(number, nth << TEMPLATE_BITS | at)));
+                finals.push((node, request_type.with(number, nth << TEMPLATE_BITS | at)));
                 number += 1;
             }
         }
@@ -124,18 +126,18 @@ fn finals(plan: &Plan) -> Vec<(usize, Asked)> {
     finals
 }
 
-fn draw(plan: &mut Plan, setting: &Setting, chance: &mut Generator) {
+fn draw(plan: &mut Plan, setting: &Setting, rng: &mut Generator) {
     plan.requests.clone_from(&setting.features.requests);
     for operation in &plan.operations {
-        if let Some(at) = choose(&plan.requests, |_| true, chance.random_range(0..u64::MAX)) {
-            let body = plan.requests[at].instance(operation.number, chance.random_range(0..u64::MAX));
+        if let Some(at) = choose(&plan.requests, |_| true, rng.random_range(0..u64::MAX)) {
+            let body = plan.requests[at].instance(operation.number, rng.random_range(0..u64::MAX));
             plan.bodies.insert(operation.number, body);
         }
     }
 }
 
 fn check(plan: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
-    match body.filter(|body| named(plan, body).is_some()).and_then(Value::as_object) {
+    match body.filter(|body| template_index(plan, body).is_some()).and_then(Value::as_object) {
         Some(fields) => RequestTemplate::check_names(fields),
         None => Err("needs a body whose `type` is one of the plan's `requests`".to_owned()),
     }

@@ -1,4 +1,4 @@
-//! A queue with competing consumers. After the heal they drain it on every node.
+//! The `queue` workload, with competing consumers. After the heal they drain the queue on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub(super) const QUEUE: Workload = Workload {
 /// The drain has one task for each node, with the node's number.
 #[derive(Debug, Default)]
 struct Consumers {
-    /// The elements that may have been enqueued, and that nobody has dequeued, and whether they were acknowledged.
+    /// The elements that may have been enqueued and have not been dequeued, and whether they were acknowledged.
     left: BTreeMap<u64, bool>,
     dequeued: BTreeSet<u64>,
     /// The dequeues with an unknown outcome. Each may have taken an element.
@@ -69,7 +69,7 @@ impl Clients for Consumers {
         if plan.surroundings.keeps_evidence && turn.is_planned && is_short {
             turn.ask = Ask::Enqueue;
         }
-        turn.plain()
+        turn.to_request()
     }
 
     fn healed(&mut self, run: &RunState<'_>) -> Vec<u64> {
@@ -77,7 +77,7 @@ impl Clients for Consumers {
     }
 
     fn wake(&mut self, node: u64, run: &RunState<'_>) -> Step {
-        match (run.is_reached)(node as usize) && !self.is_drained(node) {
+        match (run.is_reachable)(node as usize) && !self.is_drained(node) {
             true => Step::Send(node as usize, DEQUEUE.with(0, 0)),
             // A later probe enqueues one more element.
             false => Step::Pause(PAUSE_NS),
@@ -89,12 +89,14 @@ impl Clients for Consumers {
     }
 
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
-        let (task, mut is_new) = (self.draining.remove(&client), false);
+        let task = self.draining.remove(&client);
+        let mut is_new = false;
         match (task, outcome) {
             (Some((node, _)), Outcome::Refused) => drop(self.refusing.insert(node)),
             (Some((node, _)), _) => drop(self.refusing.remove(&node)),
             (None, _) => {}
         }
+
         match (asked, outcome) {
             (_, Outcome::Refused | Outcome::Unsent) => {}
             (Asked::Body(Body { number, .. }), _) if !asked.is_read() => {
@@ -111,6 +113,7 @@ impl Clients for Consumers {
             }
             _ => self.unknown += 1,
         }
+
         let pause_ns = match outcome {
             _ if is_new => 0,
             // A queue that only repeats itself must not stop a virtual clock.
@@ -122,7 +125,7 @@ impl Clients for Consumers {
     }
 
     fn are_served(&self, run: &RunState<'_>) -> bool {
-        let reached = (0..run.plan.nodes.len()).filter(|node| (run.is_reached)(*node)).map(|node| node as u64);
+        let reached = (0..run.plan.nodes.len()).filter(|node| (run.is_reachable)(*node)).map(|node| node as u64);
         let serving: Vec<u64> = reached.filter(|node| !self.refusing.contains(node)).collect();
         run.plan.operations.is_empty() || !serving.is_empty() && serving.iter().all(|node| self.is_drained(*node))
     }

@@ -1,8 +1,8 @@
-//! Registers: reads, writes and compare-and-sets. A client expects the value that it saw last.
+//! The `lin-kv` workload: reads, writes and compare-and-sets of registers. A client expects the value that it saw last.
 
 use std::collections::BTreeMap;
 
-use super::clients::{Clients, Completion, NOTHING, Outcome, Reaction, RunState, Turn};
+use super::clients::{Clients, Completion, EMPTY_CONTEXT, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, RequestType, request};
 use super::storage::{Access, SUBSTITUTES_MAX, Storage};
 use super::{Asked, BASE, Finals, Pattern, RequestContext, Workload};
@@ -47,7 +47,7 @@ fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
     }
 }
 
-/// What clients know.
+/// What the clients have learned about the registers.
 #[derive(Debug, Default)]
 struct Registers {
     /// The last value that each client wrote to a register or read from it.
@@ -59,16 +59,18 @@ struct Registers {
 impl Clients for Registers {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let Turn { client, number, key, .. } = turn;
-        let asked = turn.knowing(RequestContext { value: self.seen.get(&(client, key)).copied(), ..NOTHING });
-        let (guess, latest) = (number.saturating_sub(1), self.last_to_see.get(&key).map(|(_, value)| *value));
-        match (asked, turn.variety(plan).filter(|_| turn.ask == Ask::Cas)) {
+        let asked =
+            turn.to_request_with(RequestContext { value: self.seen.get(&(client, key)).copied(), ..EMPTY_CONTEXT });
+        let guess = number.saturating_sub(1);
+        let latest = self.last_to_see.get(&key).map(|(_, value)| *value);
+        match (asked, turn.corner_case(plan).filter(|_| turn.ask == Ask::Cas)) {
             (_, None) | (Asked::Cas { .. }, Some(0..=2)) => asked,
             (_, Some(3..=5)) => Asked::Cas { key, from: guess, to: number },
             (_, Some(_)) => Asked::Cas { key, from: latest.unwrap_or(guess), to: number },
         }
     }
 
-    /// Otherwise nearly every cas would fail.
+    /// Gives a cas to the client that saw the register last. Otherwise nearly every cas would fail.
     fn preferred(&self, operation: &Operation) -> Option<u32> {
         self.last_to_see.get(&operation.key).filter(|_| operation.ask == Ask::Cas).map(|(client, _)| *client)
     }
@@ -76,10 +78,10 @@ impl Clients for Registers {
     fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
         match (asked, outcome) {
             (Asked::Write { key, value } | Asked::Cas { key, to: value, .. }, Outcome::Done(_)) => {
-                self.see(client, key, value);
+                self.record_value(client, key, value);
             }
             (Asked::Read(key), Outcome::Done(value)) => {
-                value.as_u64().into_iter().for_each(|it| self.see(client, key, it))
+                value.as_u64().into_iter().for_each(|number| self.record_value(client, key, number))
             }
             // The client reads the register again before its next cas.
             (Asked::Delete(key), Outcome::Done(_)) | (Asked::Cas { key, .. }, Outcome::Refused) => {
@@ -92,7 +94,7 @@ impl Clients for Registers {
 }
 
 impl Registers {
-    fn see(&mut self, client: u32, key: u64, value: u64) {
+    fn record_value(&mut self, client: u32, key: u64, value: u64) {
         self.seen.insert((client, key), value);
         self.last_to_see.insert(key, (client, value));
     }

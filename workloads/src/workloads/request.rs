@@ -16,11 +16,11 @@ pub struct RequestType {
     pub name: &'static str,
     /// The `type` of its reply.
     pub reply: &'static str,
-    /// The `f` of its ops.
+    /// The `f` of the request's ops.
     pub f: &'static str,
-    /// The main property that judges it.
+    /// The main property that judges the request.
     pub property: &'static str,
-    /// What its success shows.
+    /// What the request's success shows.
     pub effect: Effect,
     /// The field of the reply with the result; `None` if there is no such field.
     pub result: Option<&'static str>,
@@ -28,11 +28,11 @@ pub struct RequestType {
     pub record: Record,
     /// The fields of the request whose values may be large.
     pub large: &'static [&'static str],
-    /// Further such places, within its fields.
+    /// Finds further values that may be large, nested within the request's fields.
     pub sent: fn(&mut Map<String, Value>) -> Vec<&mut Value>,
-    /// The bytes of the value with this number, if it is large.
+    /// The size in bytes of the value with this number, if it is large.
     pub size: fn(&Plan, u64) -> Option<u32>,
-    /// The places in a result where such values return.
+    /// Finds the values in a result that may be large.
     pub returned: fn(&mut Value) -> Vec<&mut Value>,
     /// A test of the result and its description, where the checkers would take a wrong form for an absent value.
     pub(super) form: Option<Form>,
@@ -49,15 +49,15 @@ type Form = (fn(&Value) -> bool, &'static str);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// It accepts writes.
+    /// The system accepts writes.
     Write,
-    /// It serves reads.
+    /// The system serves reads.
     Read,
-    /// It serves reads of this key.
+    /// The system serves reads of this key.
     ReadKey,
-    /// The same as a read, but one such request is always open, so nobody waits for it.
+    /// Like `Read`, but one such request is always open, so the run does not wait for it.
     Stream,
-    /// Neither: it may succeed without changing anything.
+    /// Nothing, because the request may succeed without changing anything.
     Other,
 }
 
@@ -69,7 +69,7 @@ pub enum Record {
     Short,
     /// In one line, and never shortened.
     Exact,
-    /// The same for all fields of the reply.
+    /// All fields of the reply, in one line and never shortened.
     Reply,
     /// A list continues in further lines.
     List,
@@ -141,7 +141,7 @@ pub(super) fn column(list: Option<&mut Value>, at: usize) -> Vec<&mut Value> {
 }
 
 impl Body {
-    /// Its fields as they are sent.
+    /// The request's fields as they are sent.
     pub(super) fn fields(&self, plan: &Plan) -> Value {
         let mut fields = (self.of.fields)(plan, self.number, self.key);
         if self.substitutes.generations.iter().any(|generation| *generation > 0) {
@@ -150,14 +150,14 @@ impl Body {
         fields
     }
 
-    fn rank(&self) -> (&'static str, u8, u64, u64, Substitutes) {
+    fn sort_key(&self) -> (&'static str, u8, u64, u64, Substitutes) {
         (self.of.name, self.of.effect as u8, self.number, self.key, self.substitutes)
     }
 }
 
 impl Ord for Body {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.rank().cmp(&other.rank())
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
@@ -169,7 +169,7 @@ impl PartialOrd for Body {
 
 impl PartialEq for Body {
     fn eq(&self, other: &Self) -> bool {
-        self.rank() == other.rank()
+        self.sort_key() == other.sort_key()
     }
 }
 

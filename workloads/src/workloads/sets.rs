@@ -1,17 +1,17 @@
-//! Sets and counters: objects with a copy on every node, which clients read whole.
+//! The workloads of sets and counters, which have a copy on every node that clients read whole.
 
 use serde_json::Value;
 
-use super::clients::{Clients, Completion, Fact, NOTHING, Outcome, Reaction, RunState, Turn};
+use super::clients::{Clients, Completion, EMPTY_CONTEXT, Fact, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, Record, RequestType, items, request};
 use super::storage::Storage;
 use super::{Asked, BASE, Finals, RequestContext, Workload};
 use crate::chance::mix;
 use crate::plan::{Ask, Plan};
 
-/// Only so many of the first elements are added again, because a repeat hides the loss of the earlier add.
+/// Only this many of the first elements are added again, because a repeat hides the loss of the earlier add.
 const REPEATED: usize = 8;
-/// One in so many adds is a repeat.
+/// One add in this many is a repeat.
 const REPEAT_ODDS: u64 = 4;
 
 pub(super) const ADD: RequestType = RequestType { large: &["element"], ..request!("add", "reads-complete") };
@@ -70,9 +70,9 @@ impl Clients for Adders {
         let (Asked::Add(element), true) = (asked, turn.is_planned && plan.surroundings.repeats_elements) else {
             return asked;
         };
-        let chance = mix(plan.seed, &[element]);
-        if chance.is_multiple_of(REPEAT_ODDS) && !self.0.is_empty() {
-            return Asked::Add(self.0[(chance / REPEAT_ODDS % self.0.len() as u64) as usize]);
+        let hash = mix(plan.seed, &[element]);
+        if hash.is_multiple_of(REPEAT_ODDS) && !self.0.is_empty() {
+            return Asked::Add(self.0[(hash / REPEAT_ODDS % self.0.len() as u64) as usize]);
         }
         if self.0.len() < REPEATED {
             self.0.push(element);
@@ -85,14 +85,18 @@ impl Clients for Adders {
     }
 }
 
-/// Clients that tell the run what each node has. It holds the principal request, which says what they look at.
+/// Clients that report to the run what each node has. The field is the workload's main request, which decides what they
+/// read.
 #[derive(Debug)]
 pub(super) struct Contents(pub Ask);
 
 impl Clients for Contents {
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let delta = turn.ask.delta(turn.number, turn.node, plan.nodes.len());
-        match (turn.knowing(RequestContext { delta, principal: self.0, ..NOTHING }), turn.variety(plan)) {
+        match (
+            turn.to_request_with(RequestContext { delta, principal: self.0, ..EMPTY_CONTEXT }),
+            turn.corner_case(plan),
+        ) {
             (Asked::Count(_), Some(0..=1)) if turn.number > 1 => Asked::Count(0),
             (asked, _) => asked,
         }

@@ -32,20 +32,21 @@ pub(crate) struct Storage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Read,
-    /// It adds to the key, so earlier writes remain visible.
+    /// The request adds to the key, so earlier writes remain visible.
     Append,
     Overwrite,
     Delete,
 }
 
 impl Access {
-    /// Whether it hides the earlier writes of its key.
+    /// Whether the access hides the earlier writes of its key.
     pub fn replaces(self) -> bool {
         matches!(self, Self::Overwrite | Self::Delete)
     }
 }
 
-/// Which substitute stands for each key of a request's body.
+/// Which substitute stands for each key of a request's body. A substitute is a further key that takes the writes while
+/// the original holds evidence of a possible loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Substitutes {
     /// The distance between a numeric key and its substitutes.

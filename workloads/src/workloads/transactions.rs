@@ -1,19 +1,19 @@
 //! The workloads of transactions over lists or registers, as in Maelstrom and Elle.
 //!
 //! A few keys are live at a time, so that transactions conflict. A key is replaced after some writes, so that reads
-//! stay short. A plan stores each transaction as the *body* of its request, such as `{"txn": [["r", 4, null],
-//! ["append", 4, 17]]}`; each operation is a verb, a key and a value. After a fault, a register may be replaced by a
-//! *substitute* key, so that no write overwrites evidence of a loss.
+//! stay short. A plan stores each transaction as the body of its request, such as `{"txn": [["r", 4, null], ["append",
+//! 4, 17]]}`. Each micro-operation is a verb, a key and a value. After a fault, a register may be replaced by one of
+//! the [`Substitutes`], so that no write overwrites evidence of a loss.
 //!
 //! This file is a set of callbacks. `draw` writes the bodies into a plan, and `check` validates them. In a run,
 //! `accesses` reports what a request does to its keys, and `fields` and `substitute` build it. A plan's request is an
 //! `Ask::Txn`, which may write, or an `Ask::Query`, which only reads.
 
-mod sessions;
+mod clients;
 
 use serde_json::{Value, json};
 
-use self::sessions::Sessions;
+use self::clients::TxnClients;
 use super::request::{Effect, Record, RequestType, are_rows, column, items, request};
 use super::storage::{Access, SUBSTITUTES_MAX, Storage, Substitutes};
 use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
@@ -64,12 +64,12 @@ pub(super) const LIST_APPEND: Workload = Workload {
     finals: Finals::Keys(|key| FINAL.with(0, key)),
     // If the system promises durability, these clients reread a key after the heal until it shows the acknowledged
     // writes.
-    clients: |_| Box::<Sessions>::default(),
+    clients: |_| Box::<TxnClients>::default(),
     // Several requests go to different nodes at once.
     pattern: Pattern::Contended,
     read: Some(Ask::Query),
     bodies: Some(Bodies {
-        draw: |plan, setting, chance| draw(plan, APPEND, setting.features.transactions, chance),
+        draw: |plan, setting, rng| draw(plan, APPEND, setting.features.transactions, rng),
         ..BODIES
     }),
     storage: Some(STORAGE),
@@ -88,7 +88,7 @@ pub(super) const RW_REGISTER: Workload = Workload {
 const STORAGE: Storage = Storage { accesses, ..Storage::cumulative(|key| FINAL.with(0, key)) };
 
 const BODIES: Bodies = Bodies {
-    draw: |plan, setting, chance| draw(plan, WRITE, setting.features.transactions, chance),
+    draw: |plan, setting, rng| draw(plan, WRITE, setting.features.transactions, rng),
     check,
     keys: |body| items(&body["txn"]).iter().filter_map(|op| op[1].as_u64()).collect(),
     smaller,
@@ -161,22 +161,22 @@ struct LiveKey {
 }
 
 /// Generates a transaction for each operation of the plan. `wanted` has the user's options.
-fn draw(plan: &mut Plan, verb: &str, wanted: Transactions, chance: &mut Generator) {
-    let keys = u64::from(wanted.keys.unwrap_or(KEYS[chance.random_range(0..KEYS.len())]).max(1));
-    let writes_max = wanted.writes_per_key.unwrap_or(WRITES[chance.random_range(0..WRITES.len())]);
-    let least = wanted.length_min.unwrap_or(1).max(1);
-    let most = wanted.length_max.unwrap_or(LENGTH_MAX).max(least);
+fn draw(plan: &mut Plan, verb: &str, wanted: Transactions, rng: &mut Generator) {
+    let keys = u64::from(wanted.keys.unwrap_or(KEYS[rng.random_range(0..KEYS.len())]).max(1));
+    let writes_max = wanted.writes_per_key.unwrap_or(WRITES[rng.random_range(0..WRITES.len())]);
+    let min_length = wanted.length_min.unwrap_or(1).max(1);
+    let max_length = wanted.length_max.unwrap_or(LENGTH_MAX).max(min_length);
 
     // There is a slot for each live key. A slot that was never used holds the key with its own number.
     let mut slots = std::collections::BTreeMap::<u64, LiveKey>::new();
     let mut next_key = keys;
     for operation in &plan.operations {
-        let length = chance.random_range(least..=most) as usize;
+        let length = rng.random_range(min_length..=max_length) as usize;
         let mut ops = Vec::<Value>::new();
         while ops.len() < length {
-            let slot = chance.random_range(0..keys);
+            let slot = rng.random_range(0..keys);
             let live = slots.entry(slot).or_insert(LiveKey { key: slot, writes: 0 });
-            let is_write = operation.ask == Ask::Txn && chance.random_range(0..2) == 0;
+            let is_write = operation.ask == Ask::Txn && rng.random_range(0..2) == 0;
 
             // A register is read before it is written. That names the previous version, which makes the verdict exact.
             let must_read_first = verb == WRITE && !wanted.blind_writes && !ops.iter().any(|op| op[1] == live.key);
@@ -184,7 +184,7 @@ fn draw(plan: &mut Plan, verb: &str, wanted: Transactions, chance: &mut Generato
                 ops.push(json!([READ, live.key, null]));
             }
             // Even with a maximum length of 1, a write must fit after its read.
-            if is_write && ops.len() < most.max(2) as usize {
+            if is_write && ops.len() < max_length.max(2) as usize {
                 live.writes += 1;
                 ops.push(json!([verb, live.key, live.writes]));
             }

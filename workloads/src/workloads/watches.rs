@@ -1,7 +1,8 @@
-//! Watchers: each follows the changes of a store from a revision on, through many requests and clients.
+//! The `watch` workload. Each watcher follows the changes of a store from a revision on, through many requests and
+//! clients.
 //!
-//! A node's adapter keeps a stream for each watcher. A watcher opens it again only if it has to: after an error, on another node, or
-//! after it was told that its revision is compacted.
+//! A node's adapter keeps a stream for each watcher. A watcher opens it again only if it has to: after an error, on
+//! another node, or after its revision was compacted.
 
 use std::collections::BTreeMap;
 
@@ -80,16 +81,16 @@ fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
 
 /// The pause between two requests of a watcher, in ns. Without it, each change would cost every watcher a request.
 const PAUSE_NS: u64 = 40_000_000;
-/// The pause after an empty reply once the faults are lifted, in ns. A node waits for a processor each time that it is woken, and a run
-/// in which it waits too long proves nothing.
+/// The pause after an empty reply once the faults are healed, in ns. A node waits for a processor each time that it is
+/// woken, and a run in which it waits too long proves nothing.
 const IDLE_NS: u64 = 200_000_000;
 /// The pause after an error, in ns.
 const RETRY_NS: u64 = 100_000_000;
 /// The longest pause of a slow watcher, in ns.
 const SLOW_NS: u64 = 3_000_000_000;
-/// A roaming watcher moves on after one in so many replies.
-const STAY: u64 = 16;
-/// A replay ends after so many requests, unless it has got changes before.
+/// A roaming watcher moves on after one reply in this many.
+const REPLIES_PER_MOVE: u64 = 16;
+/// A replay ends after this many requests, unless it has got changes before.
 const REPLAY_REQUESTS: u64 = 10;
 
 /// All watchers of a run.
@@ -110,16 +111,17 @@ struct Watchers {
 
 #[derive(Clone, Copy, Debug)]
 struct Watcher {
-    /// The request of the plan that began it.
+    /// The request of the plan that began the watcher.
     kind: Ask,
-    /// Decides its pauses and moves.
+    /// The seed for the watcher's pauses and moves.
     seed: u64,
     node: usize,
-    /// The revision that it wants next.
+    /// The revision that the watcher wants next.
     from: u64,
     step: Step,
     requests: u64,
-    /// Whether it began at the first revision and has got nothing yet. It then goes on at the oldest one that is left.
+    /// Whether the watcher began at the first revision and has got nothing yet. It then goes on at the oldest one that
+    /// is left.
     seeks_oldest: bool,
 }
 
@@ -132,10 +134,10 @@ enum Step {
 }
 
 impl Watcher {
-    /// Takes the result of its latest request. Returns the revision of the last change in it.
-    fn learn(&mut self, result: &Value) -> Option<u64> {
+    /// Records the result of the watcher's latest request. Returns the revision of the last change in it.
+    fn record_result(&mut self, result: &Value) -> Option<u64> {
         if self.step == Step::List {
-            // A listing from a node that is behind must not make it go back.
+            // A listing from a node that is behind must not move the watcher back.
             self.from = self.from.max(result["revision"].as_u64()?.saturating_add(1));
             self.step = Step::Open;
             return None;
@@ -153,13 +155,13 @@ impl Watcher {
         Some(last)
     }
 
-    fn chance(&self) -> u64 {
+    fn random(&self) -> u64 {
         mix(self.seed, &[self.requests])
     }
 
-    /// Goes on at any other node.
+    /// Moves the watcher to any other node.
     fn move_on(&mut self, nodes: usize) {
-        self.node = (self.node + 1 + (self.chance() >> 32) as usize % (nodes - 1).max(1)) % nodes;
+        self.node = (self.node + 1 + (self.random() >> 32) as usize % (nodes - 1).max(1)) % nodes;
         self.lose_stream();
     }
 
@@ -175,7 +177,7 @@ impl Clients for Watchers {
         operation.ask.begins_task().then(|| self.begin(operation.ask, operation.number, node))
     }
 
-    /// Gives each node one more watcher, which shows what is left of the past there.
+    /// Gives each node one more watcher, which shows the old changes that the node still has.
     fn healed(&mut self, run: &RunState<'_>) -> Vec<u64> {
         (0..run.plan.nodes.len()).map(|node| self.begin(Ask::Watch, 0, node)).collect()
     }
@@ -183,7 +185,7 @@ impl Clients for Watchers {
     fn wake(&mut self, number: u64, run: &RunState<'_>) -> clients::Step {
         let Some(mut watcher) = self.active.get(&number).copied() else { return clients::Step::End };
         watcher.requests += 1;
-        if !(run.is_reached)(watcher.node) {
+        if !(run.is_reachable)(watcher.node) {
             return self.interrupt(number, watcher, run).map_or(clients::Step::End, |(_, ns)| clients::Step::Pause(ns));
         }
         self.active.insert(number, watcher);
@@ -203,12 +205,12 @@ impl Clients for Watchers {
         {
             self.highest = self.highest.max(revision.as_u64().unwrap_or(0));
         }
-        Reaction { wake: self.follow(completion, run), ..Reaction::default() }
+        Reaction { wake: self.record_completion(completion, run), ..Reaction::default() }
     }
 
     /// Every watcher on a correct node has an open stream, and all known changes.
     fn are_served(&self, run: &RunState<'_>) -> bool {
-        let mut owed = self.active.values().filter(|watcher| (run.is_reached)(watcher.node));
+        let mut owed = self.active.values().filter(|watcher| (run.is_reachable)(watcher.node));
         owed.all(|watcher| watcher.step == Step::Poll && watcher.from > self.highest)
     }
 }
@@ -217,7 +219,8 @@ impl Watchers {
     /// Begins a watcher of this kind at the first revision. Returns its number.
     fn begin(&mut self, kind: Ask, seed: u64, node: usize) -> u64 {
         let spare = self.spare.iter().position(|(_, at)| *at == node).map(|at| self.spare.swap_remove(at).0);
-        let (number, seed) = (spare.unwrap_or_else(|| self.new_number()), mix(self.seed, &[seed]));
+        let number = spare.unwrap_or_else(|| self.new_number());
+        let seed = mix(self.seed, &[seed]);
         let watcher = Watcher { kind, seed, node, from: 1, step: Step::Open, requests: 0, seeks_oldest: true };
         self.active.insert(number, watcher);
         number
@@ -228,8 +231,8 @@ impl Watchers {
         self.numbered
     }
 
-    /// Takes the end of a request. Returns its watcher and the pause in ns, if that goes on.
-    fn follow(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Option<(u64, u64)> {
+    /// Records the completion of a request. Returns its watcher and the pause in ns, if that watcher goes on.
+    fn record_completion(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Option<(u64, u64)> {
         let number = self.served.remove(&completion.client)?;
         let mut watcher = self.active.remove(&number)?;
         let result = match completion.outcome {
@@ -241,18 +244,20 @@ impl Watchers {
                 return self.interrupt(number, watcher, run);
             }
         };
-        let last = watcher.learn(result);
+
+        let last = watcher.record_result(result);
         self.highest = self.highest.max(last.unwrap_or(0));
+
         let mut pause_ns = PAUSE_NS;
         match watcher.kind {
             Ask::Replay if last.is_some() => return self.end(number, watcher),
-            _ if run.heals && last.is_none() && watcher.step == Step::Poll => pause_ns = IDLE_NS,
-            _ if run.heals => {}
-            Ask::Roam if watcher.chance().is_multiple_of(STAY) => watcher.move_on(run.plan.nodes.len()),
-            Ask::Lag if watcher.step == Step::Poll => pause_ns += watcher.chance() % SLOW_NS,
+            _ if run.is_healed && last.is_none() && watcher.step == Step::Poll => pause_ns = IDLE_NS,
+            _ if run.is_healed => {}
+            Ask::Roam if watcher.random().is_multiple_of(REPLIES_PER_MOVE) => watcher.move_on(run.plan.nodes.len()),
+            Ask::Lag if watcher.step == Step::Poll => pause_ns += watcher.random() % SLOW_NS,
             _ => {}
         }
-        self.go_on(number, watcher, pause_ns, run)
+        self.schedule(number, watcher, pause_ns, run)
     }
 
     fn interrupt(&mut self, number: u64, mut watcher: Watcher, run: &RunState<'_>) -> Option<(u64, u64)> {
@@ -260,11 +265,11 @@ impl Watchers {
             Ask::Roam => watcher.move_on(run.plan.nodes.len()),
             _ => watcher.lose_stream(),
         }
-        self.go_on(number, watcher, RETRY_NS, run)
+        self.schedule(number, watcher, RETRY_NS, run)
     }
 
-    fn go_on(&mut self, number: u64, watcher: Watcher, pause_ns: u64, run: &RunState<'_>) -> Option<(u64, u64)> {
-        if watcher.kind == Ask::Replay && (run.heals || watcher.requests >= REPLAY_REQUESTS) {
+    fn schedule(&mut self, number: u64, watcher: Watcher, pause_ns: u64, run: &RunState<'_>) -> Option<(u64, u64)> {
+        if watcher.kind == Ask::Replay && (run.is_healed || watcher.requests >= REPLAY_REQUESTS) {
             return self.end(number, watcher);
         }
         self.active.insert(number, watcher);
@@ -290,7 +295,7 @@ mod tests {
     #[test]
     fn after_the_heal_a_watcher_that_gets_nothing_asks_less_often() {
         let plan = Plan::parse(r#"{"format":1,"algorithm":"etcd","seed":1,"nodes":["n1"],"length_us":9}"#).unwrap();
-        for (heals, result, pause_ns) in [
+        for (is_healed, result, pause_ns) in [
             (false, json!({ "events": [] }), PAUSE_NS),
             (true, json!({ "events": [] }), IDLE_NS),
             (true, json!({ "events": [[1, 1, 7]] }), PAUSE_NS),
@@ -301,7 +306,7 @@ mod tests {
             watchers.assign(watcher, 0);
             let completion =
                 Completion::new(0, 0, Asked::Watch { watcher, from: 1, open: true }, Outcome::Done(&result));
-            let reaction = watchers.completed(&completion, &RunState::new(&plan, heals, &|_| true));
+            let reaction = watchers.completed(&completion, &RunState::new(&plan, is_healed, &|_| true));
             assert_eq!(reaction.wake, Some((watcher, pause_ns)), "{result}");
         }
     }
@@ -318,7 +323,7 @@ mod tests {
             (json!({ "compacted": 60 }), 44, Step::List),
             (json!({ "revision": 70, "entries": [] }), 71, Step::Open),
         ] {
-            watcher.learn(&result);
+            watcher.record_result(&result);
             assert_eq!((watcher.from, watcher.step), (from, step), "{result}");
         }
     }

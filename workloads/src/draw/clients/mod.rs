@@ -1,4 +1,4 @@
-//! What the clients of a plan ask for.
+//! Draws the client requests of a plan.
 
 mod holders;
 pub(super) mod objects;

@@ -1,51 +1,56 @@
 //! Client requests to objects: registers, sets, counters, logs and locks.
 //!
-//! An object is right or wrong where requests meet: several clients ask for the same key at once, at different nodes, and a reader could
-//! still get a value that is just out of date. A key lives for a while only, so that whoever has to understand a failure has
-//! few operations to look at.
+//! An object's bugs show where requests meet: several clients use the same key at once, at different nodes, and a
+//! reader could still get a value that has just been replaced. Each key is used only for a while, so that a failure
+//! involves few operations.
 
-use crate::draw::{Draft, steady};
+use crate::draw::{PlanBuilder, steady_request_count};
 use crate::plan::{Ask, Operation, When};
 use crate::setting::Features;
 
-/// This many requests use the same keys; then new keys follow.
-const LIFE: u64 = 200;
-/// A real system gets new keys at most so often in a run, because each key costs reads at the end.
-const LIVES_MAX: u64 = 100;
-/// Locks that are held for seconds live for so many seconds.
-const LOCK_LIFE_S: u64 = 15;
-/// The number of live keys, where clients share them.
+/// The number of consecutive requests that use the same keys.
+const REQUESTS_PER_KEY_SET: u64 = 200;
+/// The most times that a real system gets new keys in a run, because each key costs reads at the end.
+const KEY_SETS_MAX: u64 = 100;
+/// How long a lock's key stays in use if its holders renew or update, in seconds.
+const LOCK_IN_USE_S: u64 = 15;
+/// The number of keys in use at a time, where clients share them.
 pub(in crate::draw) const KEYS: u64 = 2;
 /// At most this many clients ask at once.
-const TOGETHER: u64 = 5;
-/// In a run with bursts, one in so many groups of requests is one. It has up to so many requests, from so many clients per node.
-const BURSTING: u32 = 50;
+const GROUP_MAX: u64 = 5;
+/// In a run with bursts, one group of requests in this many is a burst.
+const GROUPS_PER_BURST: u32 = 50;
+/// The most requests in a burst.
 const BURST_MAX: u64 = 60;
+/// The number of clients per node in a run with bursts.
 const BURST_CLIENTS: u32 = 5;
 /// The window for "at once", us.
 const AT_ONCE_US: u64 = 2_000;
 
-impl Draft<'_> {
-    /// Half of the requests come alone, the others with a few more at once, or in some runs of a real system with many.
+impl PlanBuilder<'_> {
+    /// Draws `count` requests in groups. Half of the groups are a single request, and the others a few at once. Some
+    /// runs of a real system also have large bursts.
     pub(in crate::draw) fn draw_contended(&mut self, count: u64) {
-        let has_bursts = self.has_load() && self.setting.asks != Ask::Acquire && self.one_in(3);
+        let has_bursts = self.has_many_requests() && self.setting.main_request() != Ask::Acquire && self.rng.one_in(3);
         if has_bursts {
             self.plan.clients_max = self.plan.clients_max.max(Some(BURST_CLIENTS * self.plan.nodes.len() as u32));
         }
+
         let mut drawn = 0;
         while drawn < count {
-            let at_us = self.moment(drawn, count);
-            let most = if has_bursts && self.one_in(BURSTING / 2) { BURST_MAX } else { TOGETHER };
-            let together = if self.one_in(2) { 1 } else { self.chance.random_range(2..=most) };
-            for _ in 0..together.min(count - drawn) {
-                let at_us = (at_us + self.chance.random_range(0..AT_ONCE_US)).min(self.last_moment());
+            let at_us = self.time_in_interval(drawn, count);
+            let group_max = if has_bursts && self.rng.one_in(GROUPS_PER_BURST / 2) { BURST_MAX } else { GROUP_MAX };
+            let group_size = if self.rng.one_in(2) { 1 } else { self.rng.random_range(2..=group_max) };
+            for _ in 0..group_size.min(count - drawn) {
+                let at_us = (at_us + self.rng.random_range(0..AT_ONCE_US)).min(self.last_moment_us());
                 let node = self.any_node();
-                self.broadcast(&node, When::AtUs(at_us));
+                self.add_workload_request(&node, When::AtUs(at_us));
                 drawn += 1;
             }
         }
-        self.steady = count;
-        if self.setting.asks == Ask::Put {
+
+        self.steady_count = count;
+        if self.setting.main_request() == Ask::Put {
             self.draw_watches();
         }
     }
@@ -57,51 +62,61 @@ impl Draft<'_> {
         self.plan.operations.push(Operation { when, node, ask, number: self.request_count, key });
     }
 
-    /// Whether it is a real system with enough requests to vary them.
-    pub(in crate::draw) fn has_load(&self) -> bool {
-        self.setting.is_real() && steady(self.options) >= LIFE
+    /// Whether the plan is for a real system, and has enough requests to vary them.
+    pub(in crate::draw) fn has_many_requests(&self) -> bool {
+        self.setting.is_real() && steady_request_count(self.options) >= REQUESTS_PER_KEY_SET
     }
 
     /// How many requests use the same keys.
-    fn life(&self) -> u64 {
+    fn requests_per_key_set(&self) -> u64 {
         let Features { renewals, updates, .. } = self.setting.features;
-        match self.setting.asks {
-            _ if !self.setting.is_real() => LIFE,
-            Ask::Acquire if renewals || updates => LIFE.max(u64::from(self.options.rate) * LOCK_LIFE_S),
-            Ask::Acquire => LIFE,
+        match self.setting.main_request() {
+            _ if !self.setting.is_real() => REQUESTS_PER_KEY_SET,
+            Ask::Acquire if renewals || updates => {
+                REQUESTS_PER_KEY_SET.max(u64::from(self.options.rate) * LOCK_IN_USE_S)
+            }
+            Ask::Acquire => REQUESTS_PER_KEY_SET,
             Ask::Put => u64::MAX,
-            _ => LIFE.max(steady(self.options) / LIVES_MAX),
+            _ => REQUESTS_PER_KEY_SET.max(steady_request_count(self.options) / KEY_SETS_MAX),
         }
     }
 
-    /// Holders of long leases keep their locks for longer, so there are so many times more locks, which live so much longer.
-    fn stretch(&self) -> u64 {
-        let lease_ms = self.setting.features.lease_ms.filter(|_| self.setting.asks == Ask::Acquire);
+    /// The factor by which the lease exceeds the default one. Holders of long leases keep their locks for longer, so
+    /// both the number of locks and the time that each is in use grow by this factor.
+    fn lease_factor(&self) -> u64 {
+        let lease_ms = self.setting.features.lease_ms.filter(|_| self.setting.main_request() == Ask::Acquire);
         lease_ms.map_or(1, |ms| (ms / crate::workloads::LEASE_MS).max(1))
     }
 
-    /// The kind and key of the request with this number.
-    pub(in crate::draw) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
-        let principal = self.setting.asks;
+    /// Draws the type and key of the request with this number.
+    pub(in crate::draw) fn draw_request(&mut self, number: u64) -> (Ask, u64) {
+        let main_request = self.setting.main_request();
         // An answer waits for a broadcast, and a burst consists of broadcasts.
-        let is_mixed = principal != Ask::Broadcast || self.setting.reads && self.options.workload == "broadcast";
+        let is_mixed = main_request != Ask::Broadcast || self.setting.reads && self.options.workload == "broadcast";
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
-        let halves = self.is_like_maelstrom() && Ask::Look.belongs_to(principal);
-        let parts = |ask: Ask| if halves { 1 } else { ask.parts() };
+        let has_equal_weights = self.imitates_maelstrom() && Ask::Look.belongs_to(main_request);
+        let weight = |ask: Ask| if has_equal_weights { 1 } else { ask.weight() };
         let features = &self.setting.features;
-        let is_offered = |ask: &Ask| is_mixed && ask.belongs_to(principal) && ask.unsupported_by(features).is_none();
+        let is_offered = |ask: &Ask| is_mixed && ask.belongs_to(main_request) && ask.unsupported_by(features).is_none();
         let asks = || Ask::ALL.iter().copied().filter(is_offered);
-        let all: u32 = asks().map(parts).sum();
-        let mut drawn = if asks().count() > 1 { self.chance.random_range(0..all) } else { 0 };
-        let asked = asks().find(|ask| {
-            let is_it = drawn < parts(*ask);
-            drawn = drawn.saturating_sub(parts(*ask));
-            is_it
-        });
-        // Where there are few requests, one of them changes something.
-        let ask = asked.filter(|_| number > 1).unwrap_or(principal);
-        let (life, keys) = (self.life().saturating_mul(self.stretch()), KEYS * self.stretch());
-        let key = if ask.is_keyed() { number / life * keys + self.chance.random_range(0..keys) } else { 0 };
+
+        let total_weight: u32 = asks().map(weight).sum();
+        let mut drawn = if asks().count() > 1 { self.rng.random_range(0..total_weight) } else { 0 };
+        let mut asked = main_request;
+        for ask in asks() {
+            if drawn < weight(ask) {
+                asked = ask;
+                break;
+            }
+            drawn -= weight(ask);
+        }
+
+        // The first request is always of the main type, so that even a short plan changes something.
+        let ask = if number > 1 { asked } else { main_request };
+        let requests_per_key_set = self.requests_per_key_set().saturating_mul(self.lease_factor());
+        let keys = KEYS * self.lease_factor();
+        let key =
+            if ask.is_keyed() { number / requests_per_key_set * keys + self.rng.random_range(0..keys) } else { 0 };
         (ask, key)
     }
 }
@@ -117,13 +132,13 @@ mod tests {
     use crate::validity::{check, check_against};
 
     fn of(asks: Ask, workload: &str) -> Plan {
-        let wishes = Wishes {
+        let options = Wishes {
             workload: workload.to_owned(),
             length_us: 20_000_000,
             nemesis: vec!["none".to_owned()],
             ..Wishes::default()
         };
-        draw(&Setting { asks, ..setting(3) }, &wishes, 7).expect("it can be drawn")
+        draw(&Setting { asks, ..setting(3) }, &options, 7).expect("it can be drawn")
     }
 
     #[test]
@@ -144,8 +159,8 @@ mod tests {
             Features { deletes: true, large_values: true, renewals: true, updates: true, ..Features::default() };
         let system = Setting { asks, features, patience_us: Some(1_000_000), ..setting(3) };
         let (workload, nemesis) = (workload.to_owned(), vec!["pause".to_owned()]);
-        let wishes = Wishes { workload, nemesis, length_us: 20_000_000, rate: 300, ..Wishes::default() };
-        let plans: Vec<Plan> = (0..20).map(|seed| draw(&system, &wishes, seed).expect("it can be drawn")).collect();
+        let options = Wishes { workload, nemesis, length_us: 20_000_000, rate: 300, ..Wishes::default() };
+        let plans: Vec<Plan> = (0..20).map(|seed| draw(&system, &options, seed).expect("it can be drawn")).collect();
         plans.iter().for_each(|plan| check(plan).and(check_against(plan, &system)).unwrap());
         plans
     }

@@ -1,33 +1,33 @@
-//! Client requests: the operations and rules of each workload, before any fault is drawn.
+//! Draws the operations and rules of each workload, before any fault is drawn.
 //!
-//! The operations of all workloads fall into units: single broadcasts, the beginnings of chains, bursts. Units are spread evenly
-//! over the run, and if a fault needs frames on its way, a whole unit is turned to it ([`Draft::aim`]).
+//! Single requests, groups of `chat` chains and bursts are spread evenly over the run. If a fault needs frames on its
+//! links, a whole burst is later moved to one of their senders ([`PlanBuilder::steer_requests_to_faults`]).
 
 use rand::seq::SliceRandom;
 
-use crate::draw::{Draft, steady};
+use crate::draw::{PlanBuilder, steady_request_count};
 use crate::plan::{Ask, Rule, When};
 use crate::workloads::Pattern;
 
-/// This many chains begin within a moment of each other, so that their messages meet on the way.
+/// This many chains begin at about the same time, so that their messages meet on the way.
 const CHAINS_AT_ONCE: u64 = 3;
-/// A moment, us.
-const MOMENT_US: u64 = 1_000;
-/// The messages of a burst follow each other so closely at most, us.
+/// The time within which the chains of a group begin, us.
+const CHAIN_SPREAD_US: u64 = 1_000;
+/// The longest gap between two messages of a burst, us.
 const GAP_MAX_US: u64 = 200;
 
-impl Draft<'_> {
-    /// Draws what the workload's clients do.
+impl PlanBuilder<'_> {
+    /// Draws the requests that the options' rate asks for.
     pub(in crate::draw) fn draw_operations(&mut self, pattern: Pattern) {
-        self.draw_requests(pattern, steady(self.options));
+        self.draw_requests(pattern, steady_request_count(self.options));
     }
 
-    /// The same with this many requests.
+    /// Draws `count` requests.
     pub(in crate::draw) fn draw_requests(&mut self, pattern: Pattern, count: u64) {
         match pattern {
             Pattern::Steady => {
                 self.draw_steady(count, Self::any_node);
-                self.mix_numbers();
+                self.shuffle_echo_numbers();
             }
             Pattern::Clients => self.draw_steady(count, Self::any_client),
             Pattern::Chains => self.draw_chains(count),
@@ -36,7 +36,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain dequeues.
+    /// Each dequeue without a reply excuses a lost element. So in a third of the plans with faults, only the drain
+    /// dequeues.
     pub(in crate::draw) fn maybe_postpone_dequeues(&mut self) {
         let plan = &mut self.plan;
         if plan.surroundings.keeps_evidence && !plan.faults.is_empty() && plan.seed.is_multiple_of(3) {
@@ -46,49 +47,51 @@ impl Draft<'_> {
         }
     }
 
-    /// Random nodes at a steady rate: one request in each interval, at a random moment of it.
-    fn draw_steady(&mut self, count: u64, any: fn(&mut Self) -> String) {
+    /// Draws requests at a steady rate, one at a random moment of each interval. `draw_node` chooses their nodes.
+    fn draw_steady(&mut self, count: u64, draw_node: fn(&mut Self) -> String) {
         for at in 0..count {
-            let at_us = self.moment(at, count);
-            let node = any(self);
-            self.broadcast(&node, When::AtUs(at_us));
+            let at_us = self.time_in_interval(at, count);
+            let node = draw_node(self);
+            self.add_workload_request(&node, When::AtUs(at_us));
         }
-        self.steady = count;
+        self.steady_count = count;
     }
 
-    /// The text of an echo contains the request's number. In any order long texts come before short ones, too, and whoever
-    /// writes one over the other shows what is left of it.
-    fn mix_numbers(&mut self) {
-        if self.setting.asks == Ask::Echo {
+    /// Shuffles the numbers of echo requests. An echo's text contains its number, so long texts then come before short
+    /// ones too. That exposes a node that reuses a buffer without clearing it.
+    fn shuffle_echo_numbers(&mut self) {
+        if self.setting.main_request() == Ask::Echo {
             let mut numbers: Vec<u64> = self.plan.operations.iter().map(|operation| operation.number).collect();
-            numbers.shuffle(&mut self.chance);
+            numbers.shuffle(&mut self.rng);
             self.plan.operations.iter_mut().zip(numbers).for_each(|(operation, number)| operation.number = number);
         }
     }
 
-    /// Groups of chains: each begins with a broadcast, and each of its answers is by another node than what it answers.
+    /// Draws groups of chains. A chain begins with a broadcast, and each answer comes from another node than the
+    /// message that it answers.
     fn draw_chains(&mut self, count: u64) {
         let depth = u64::from(self.options.chain_depth);
         let chains = count.div_ceil(1 + depth);
         let groups = chains.div_ceil(CHAINS_AT_ONCE);
         for group in 0..groups {
-            let begin = self.moment(group, groups);
+            let begin = self.time_in_interval(group, groups);
             for _ in 0..CHAINS_AT_ONCE.min(chains - group * CHAINS_AT_ONCE) {
-                let at_us = (begin + self.chance.random_range(0..MOMENT_US)).min(self.last_moment());
+                let at_us = (begin + self.rng.random_range(0..CHAIN_SPREAD_US)).min(self.last_moment_us());
                 let node = self.any_node();
-                self.broadcast(&node, When::AtUs(at_us));
+                self.add_workload_request(&node, When::AtUs(at_us));
             }
         }
-        self.steady = self.request_count;
+        self.steady_count = self.request_count;
         for chain in 0..chains {
-            self.answer(chain, depth);
+            self.add_answers(chain, depth);
         }
     }
 
-    /// The answers of the chain that begins with this operation.
-    fn answer(&mut self, chain: u64, depth: u64) {
+    /// Adds the answers of the chain that begins with the operation at index `chain`.
+    fn add_answers(&mut self, chain: u64, depth: u64) {
         let begin = &self.plan.operations[usize::try_from(chain).expect("the operation is in memory")];
-        let (mut node, mut message) = (begin.node.clone(), begin.number);
+        let mut node = begin.node.clone();
+        let mut message = begin.number;
         for _ in 0..depth {
             node = self.another_node(&node);
             self.request_count += 1;
@@ -97,33 +100,36 @@ impl Draft<'_> {
         }
     }
 
-    /// Bursts, each with one sender, or now and then with two that take turns.
+    /// Draws bursts. Each has one sender, or sometimes two that alternate.
     fn draw_bursts(&mut self, count: u64) {
-        self.unit = u64::from(self.options.burst_size.max(1));
-        let bursts = count.div_ceil(self.unit);
+        self.burst_size = u64::from(self.options.burst_size.max(1));
+        let bursts = count.div_ceil(self.burst_size);
         for burst in 0..bursts {
-            let (mut at_us, gap_us) = (self.moment(burst, bursts), self.chance.random_range(0..=GAP_MAX_US));
+            let mut at_us = self.time_in_interval(burst, bursts);
+            let gap_us = self.rng.random_range(0..=GAP_MAX_US);
             let first = self.any_node();
-            let second = if self.one_in(4) { self.another_node(&first) } else { first.clone() };
-            for nth in 0..self.unit.min(count - burst * self.unit) {
+            let second = if self.rng.one_in(4) { self.another_node(&first) } else { first.clone() };
+            for nth in 0..self.burst_size.min(count - burst * self.burst_size) {
                 let node = if nth % 2 == 0 { &first } else { &second };
-                self.broadcast(&node.clone(), When::AtUs(at_us.min(self.last_moment())));
+                self.add_workload_request(&node.clone(), When::AtUs(at_us.min(self.last_moment_us())));
                 at_us += gap_us;
             }
         }
-        self.steady = count;
+        self.steady_count = count;
     }
 
-    /// A random moment of one of `count` equal parts of the run, us.
-    pub(in crate::draw) fn moment(&mut self, at: u64, count: u64) -> u64 {
-        let (length, count) = (u128::from(self.plan.length_us), u128::from(count));
+    /// Divides the run into `count` equal intervals, and draws a time within the one at index `at`, us.
+    pub(in crate::draw) fn time_in_interval(&mut self, at: u64, count: u64) -> u64 {
+        let length = u128::from(self.plan.length_us);
+        let count = u128::from(count);
         let mark = |at: u64| (length * u128::from(at) / count) as u64;
-        let (begin, end) = (mark(at), mark(at + 1));
-        if end > begin { self.chance.random_range(begin..end) } else { begin }
+        let begin = mark(at);
+        let end = mark(at + 1);
+        if end > begin { self.rng.random_range(begin..end) } else { begin }
     }
 
-    /// The last microsecond of the main phase: later entries are left out.
-    pub(in crate::draw) fn last_moment(&self) -> u64 {
+    /// The last microsecond of the main phase. Later entries are not played.
+    pub(in crate::draw) fn last_moment_us(&self) -> u64 {
         self.plan.length_us.saturating_sub(1)
     }
 
@@ -139,7 +145,7 @@ impl Draft<'_> {
         if others == 0 {
             return node.to_owned();
         }
-        let at = self.chance.random_range(0..others);
+        let at = self.rng.random_range(0..others);
         let mut others = self.plan.nodes.iter().filter(|other| *other != node);
         others.nth(at).expect("so many others were counted").clone()
     }
@@ -155,13 +161,13 @@ mod tests {
 
     /// A plan of this workload, of 2,000 broadcasts and no faults.
     fn of_workload(workload: &str) -> Plan {
-        let wishes = Wishes {
+        let options = Wishes {
             workload: workload.to_owned(),
             length_us: 40_000_000,
             nemesis: vec!["none".to_owned()],
             ..Wishes::default()
         };
-        draw(&setting(5), &wishes, 7).unwrap()
+        draw(&setting(5), &options, 7).unwrap()
     }
 
     #[test]

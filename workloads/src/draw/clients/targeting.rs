@@ -1,92 +1,131 @@
-//! Aim: a fault of links bites only if frames come along, so a few of the broadcasts that fall into it are asked of nodes
-//! that send over its links.
+//! Steers requests towards link faults. Such a fault only hits if frames cross its links, so a few of the requests
+//! during it are moved to nodes that send over those links.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::draw::{Draft, due_us};
+use crate::draw::{PlanBuilder, due_us};
+use crate::generator::Generator;
 use crate::plan::{Ask, Link, Operation, When};
 
-/// This many broadcasts are aimed at each fault, if enough fall into it.
-const AIMED: usize = 3;
+/// This many requests are steered to each fault, if enough are due during it.
+const REQUESTS_PER_FAULT: usize = 3;
 
-/// A fault of links, as far as broadcasts can meet it.
-struct Target {
-    /// From when until when, us.
+/// The time and the senders with which requests can meet a link fault.
+struct FaultWindow {
+    /// When the fault is in force, us.
     time: Range<u64>,
-    /// The nodes that send over its links, stay alive, as does the receiver, and if possible are not paused.
+    /// The nodes that send over the fault's links. They and their receivers stay alive, and if possible they are not
+    /// paused.
     senders: BTreeSet<String>,
 }
 
-impl Draft<'_> {
-    /// Turns broadcasts of the steady rate to the faults of links. The operations are in the order of their times.
-    pub(in crate::draw) fn aim(&mut self) {
-        let mut targets: Vec<Target> = (0..self.plan.faults.len()).filter_map(|at| self.aim_target(at)).collect();
-        // The shortest first, since it has the least to choose from.
-        targets.sort_by_key(|target| (target.time.end - target.time.start, target.time.start));
-        let mut settled = BTreeSet::new();
-        targets.iter().for_each(|target| self.turn(target, &mut settled));
+/// Moves steady requests to other nodes.
+struct Steering<'a> {
+    /// The plan's operations, sorted by time.
+    operations: &'a mut [Operation],
+    rng: &'a mut Generator,
+    /// The requests with the numbers 1 to this one make up the steady load. No others are moved.
+    steady_count: u64,
+    /// How many consecutive steady requests form a burst, which moves as a whole.
+    burst_size: u64,
+    /// The indices of the operations that serve a fault already, and must not move again.
+    pinned: BTreeSet<usize>,
+}
+
+impl PlanBuilder<'_> {
+    /// Moves some steady requests to the senders of each link fault. The operations must be sorted by time.
+    pub(in crate::draw) fn steer_requests_to_faults(&mut self) {
+        let mut windows: Vec<FaultWindow> =
+            (0..self.plan.faults.len()).filter_map(|at| self.fault_window(at)).collect();
+        // The shortest fault goes first, since it has the fewest requests to choose from.
+        windows.sort_by_key(|window| (window.time.end - window.time.start, window.time.start));
+
+        let mut steering = Steering {
+            operations: &mut self.plan.operations,
+            rng: &mut self.rng,
+            steady_count: self.steady_count,
+            burst_size: self.burst_size,
+            pinned: BTreeSet::new(),
+        };
+        for window in &windows {
+            steering.steer_to(window);
+        }
     }
 
-    fn aim_target(&self, at: usize) -> Option<Target> {
+    fn fault_window(&self, at: usize) -> Option<FaultWindow> {
         let fault = &self.plan.faults[at];
         let When::AtUs(begin) = fault.when else { return None };
         let end = begin.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
+
         let deaths: Vec<(&(String, String), u64)> = fault
             .fault
             .links()
             .iter()
-            .filter(|link| self.carries(link))
-            .map(|link| (link, self.death_us(&link.0).min(self.death_us(&link.1)).min(end)))
+            .filter(|link| self.timeline().carries_frames(link))
+            .map(|link| (link, self.victims.death_us(&link.0).min(self.victims.death_us(&link.1)).min(end)))
             .collect();
+
         let end = deaths.iter().map(|(_, until)| *until).max().filter(|end| *end > begin)?;
         let living = deaths.into_iter().filter(|(_, until)| *until == end);
-        let living: BTreeSet<String> = living.map(|(link, _)| self.asker(link).clone()).collect();
-        let going: BTreeSet<String> = living.iter().filter(|node| !self.is_paused(node, begin..end)).cloned().collect();
-        Some(Target { time: begin..end, senders: if going.is_empty() { living } else { going } })
+        let living: BTreeSet<String> = living.map(|(link, _)| self.requesting_node(link).clone()).collect();
+        let running: BTreeSet<String> =
+            living.iter().filter(|node| !self.timeline().is_paused(node, begin..end)).cloned().collect();
+        Some(FaultWindow { time: begin..end, senders: if running.is_empty() { living } else { running } })
     }
 
-    /// The node to ask so that something crosses a link: its sender, or the client of the server that answers.
-    fn asker<'l>(&self, (from, to): &'l Link) -> &'l String {
-        let answers = self.setting.asks == Ask::Charge && self.plan.nodes.first() == Some(from);
+    /// The node whose requests make frames cross a link: its sender, or the client if the sender is a payment server.
+    fn requesting_node<'l>(&self, (from, to): &'l Link) -> &'l String {
+        let answers = self.setting.main_request() == Ask::Charge && self.plan.nodes.first() == Some(from);
         if answers { to } else { from }
     }
+}
 
-    /// Broadcasts that meet the fault already are settled; as many others as are missing move to its senders.
-    fn turn(&mut self, target: &Target, settled: &mut BTreeSet<usize>) {
-        let place = |time: u64| self.plan.operations.partition_point(|operation| due_us(&operation.when) < time);
-        let within = place(target.time.start)..place(target.time.end);
-        let meets = |at: &usize| target.senders.contains(&self.plan.operations[*at].node);
-        let meeting: Vec<usize> = within.clone().filter(meets).take(AIMED).collect();
-        let free = |at: &usize| self.plan.operations[*at].number <= self.steady && !settled.contains(at) && !meets(at);
-        let mut free: Vec<usize> = within.clone().filter(free).collect();
-        let senders: Vec<&String> = target.senders.iter().collect();
-        for _ in meeting.len()..AIMED {
-            if free.is_empty() {
+impl Steering<'_> {
+    /// Makes sure that [`REQUESTS_PER_FAULT`] requests meet a fault, by moving as many as are missing to its senders.
+    fn steer_to(&mut self, window: &FaultWindow) {
+        let within = self.index_at(window.time.start)..self.index_at(window.time.end);
+        let (mut meeting, mut movable): (Vec<usize>, Vec<usize>) =
+            within.clone().partition(|at| window.senders.contains(&self.operations[*at].node));
+        meeting.truncate(REQUESTS_PER_FAULT);
+        movable.retain(|at| self.operations[*at].number <= self.steady_count && !self.pinned.contains(at));
+
+        let senders = Vec::from_iter(&window.senders);
+        for _ in meeting.len()..REQUESTS_PER_FAULT {
+            if movable.is_empty() {
                 break;
             }
-            let at = free.swap_remove(self.chance.random_range(0..free.len()));
-            let sender = senders[self.chance.random_range(0..senders.len())].clone();
-            let turned = self.turn_unit(at, &sender, within.clone());
-            free.retain(|other| !turned.contains(other));
-            settled.extend(turned);
+            let at = movable.swap_remove(self.rng.random_range(0..movable.len()));
+            let sender = self.rng.any_of(&senders);
+            let moved = self.move_burst(at, sender, within.clone());
+            movable.retain(|other| !moved.contains(other));
+            self.pinned.extend(moved);
         }
-        settled.extend(meeting);
+        self.pinned.extend(meeting);
     }
 
-    /// Asks a sender for this operation, and for those of the same unit that are due within the same time.
-    fn turn_unit(&mut self, at: usize, sender: &str, within: Range<usize>) -> BTreeSet<usize> {
-        let (steady, size) = (self.steady, self.unit);
-        let unit = |operation: &Operation| (operation.number <= steady).then(|| (operation.number - 1) / size);
-        let wanted = unit(&self.plan.operations[at]);
-        let same: BTreeSet<usize> = if size == 1 {
+    /// Moves the operation at index `at` to `sender`, together with those of its burst that lie in `within`. Returns
+    /// the indices of all that moved.
+    fn move_burst(&mut self, at: usize, sender: &str, within: Range<usize>) -> BTreeSet<usize> {
+        let burst: BTreeSet<usize> = if self.burst_size == 1 {
             BTreeSet::from([at])
         } else {
-            within.filter(|other| unit(&self.plan.operations[*other]) == wanted).collect()
+            within.filter(|other| self.burst_of(*other) == self.burst_of(at)).collect()
         };
-        for at in &same {
-            sender.clone_into(&mut self.plan.operations[*at].node);
+        for at in &burst {
+            sender.clone_into(&mut self.operations[*at].node);
         }
-        same
+        burst
+    }
+
+    /// The number of the burst that the operation at index `at` belongs to. `None` if it is not a steady request.
+    fn burst_of(&self, at: usize) -> Option<u64> {
+        let number = self.operations[at].number;
+        (number <= self.steady_count).then(|| (number - 1) / self.burst_size)
+    }
+
+    /// The index of the first operation that is due at `at_us` or later.
+    fn index_at(&self, at_us: u64) -> usize {
+        self.operations.partition_point(|operation| due_us(&operation.when) < at_us)
     }
 }

@@ -1,7 +1,8 @@
-//! Crash points: kills and pauses in the middle of a node's step, for executors that know such moments.
+//! Moves kills and pauses into the middle of a node's handling of an input, for the executors with virtual time.
 //!
-//! On real processes a kill may come between any two system calls. In virtual time a step is done at once, so what a crash in the
-//! middle of it leaves behind (some frames sent, others not; delivered and not reported) has to be asked for.
+//! On real processes a kill may come between any two system calls. In virtual time a node handles each input
+//! atomically. So a plan has to ask explicitly for a crash that leaves some frames sent and others not, or a message
+//! delivered but not reported.
 
 use std::collections::BTreeSet;
 
@@ -9,66 +10,75 @@ use crate::chance::mix;
 use crate::faults::{class_of, name_of};
 use crate::plan::{Anchor, Fault, Kind, LEADER, Plan, Seen, When};
 
-/// Sets these draws apart from all others.
-const POINTS: u64 = 0x50_4F_49_4E_54_53;
-/// Of all inputs of a life the first are hit as often as all up to this power of two: log-uniform.
+/// Salts the hashes of this file.
+const SALT: u64 = 0x50_4F_49_4E_54_53;
+/// The input that a fault hits is drawn log-uniformly from the first 2^`OCTAVES` inputs of an incarnation.
 const OCTAVES: u64 = 10;
-/// The same for the inputs that follow the time at which a fault was due.
+/// Replaces [`OCTAVES`] if the inputs are counted from the time at which the fault was due.
 const OCTAVES_SOON: u64 = 4;
-/// Few steps have more outputs than this.
+/// Few inputs cause more outputs than this.
 const CUT_MAX: u64 = 6;
 
-/// Moves most of the kills and a quarter of the pauses that are due at a time to a point within some input of their node: mostly
-/// one of the next, so that they stay where their story has them, now and then any. Of each that was asked for by name the last one
-/// that finds its node up stays, as does whatever else hits that node: a node may have no more inputs, and then it would never come.
+/// Moves most timed kills and a quarter of the timed pauses to a point within an input of their node. That is usually
+/// one of the next inputs, so that they keep their place in a template, and sometimes any input.
+///
+/// A node may get no more inputs, and a moved fault would then never strike. So for each requested name, the last fault
+/// that finds its node up stays, and so do the other faults of that node.
 pub fn to_points(plan: &mut Plan) {
     // Scenes move the plan's times, but inputs are counted from a time of the run.
     if !plan.scenes.is_empty() {
         return;
     }
-    let seed = plan.seed;
-    let last = |name: &String| {
-        let meant = |fault: &&Fault| [name_of(&fault.fault), class_of(&fault.fault)].contains(&name.as_str());
-        let meant: Vec<&Fault> = plan.faults.iter().filter(meant).collect();
-        meant.iter().rfind(|fault| finds_up(plan, fault)).or(meant.last()).copied()
-    };
-    let stay: Vec<&Fault> = plan.requested.iter().filter_map(last).collect();
-    let nodes: BTreeSet<String> = stay.iter().filter_map(|fault| fault.fault.target()).map(str::to_owned).collect();
-    let stay: BTreeSet<u32> = stay.iter().map(|fault| fault.id).collect();
-    let moves = |fault: &&mut Fault| {
-        !stay.contains(&fault.id) && !fault.fault.target().is_some_and(|node| nodes.contains(node))
-    };
-    for fault in plan.faults.iter_mut().filter(moves) {
-        let draw = |purpose: u64| mix(seed, &[POINTS, u64::from(fault.id), purpose]);
-        let When::AtUs(at_us) = fault.when else { continue };
-        let (node, moves) = match &fault.fault {
-            // It chooses its moment by itself.
-            Kind::LoseUnsynced { wait_us: 1.., .. } | Kind::PowerFailure { wait_us: 1.., .. } => continue,
-            Kind::Pause { node } => (node.as_str(), draw(0).is_multiple_of(4)),
-            kind => match kind.victim() {
-                Some(node) => (node, !draw(0).is_multiple_of(4)),
-                None => continue,
-            },
-        };
-        if !moves {
-            continue;
+
+    let requested = Vec::from_iter(plan.requested.iter().filter_map(|name| last_with_name(plan, name)));
+    let fixed_ids = BTreeSet::from_iter(requested.iter().map(|fault| fault.id));
+    let fixed_nodes = BTreeSet::from_iter(requested.iter().filter_map(|fault| fault.fault.target()).map(str::to_owned));
+
+    for fault in &mut plan.faults {
+        let is_fixed =
+            fixed_ids.contains(&fault.id) || fault.fault.target().is_some_and(|node| fixed_nodes.contains(node));
+        if !is_fixed && let Some(seen) = draw_input(fault, plan.seed) {
+            fault.when = When::After(Anchor { seen, delay_us: 0 });
         }
-        let soon = node == LEADER || !draw(4).is_multiple_of(4);
-        let octave = 1 << (draw(1) % if soon { OCTAVES_SOON } else { OCTAVES });
-        let count = octave + draw(2) % octave;
-        let cut = (draw(3) % (CUT_MAX + 1)) as u32;
-        let since_us = if soon { at_us } else { 0 };
-        let seen = Seen::Input { node: node.to_owned(), count, cut, since_us };
-        fault.when = When::After(Anchor { seen, delay_us: 0 });
     }
 }
 
-/// Whether no other fault has the node of this one down, as far as the plan says when.
-fn finds_up(plan: &Plan, fault: &Fault) -> bool {
+/// The last fault with this name or class that finds its node up, or else the last one.
+fn last_with_name<'a>(plan: &'a Plan, name: &str) -> Option<&'a Fault> {
+    let matching = Vec::from_iter(
+        plan.faults.iter().filter(|fault| name_of(&fault.fault) == name || class_of(&fault.fault) == name),
+    );
+    matching.iter().rfind(|fault| finds_node_up(plan, fault)).or(matching.last()).copied()
+}
+
+/// Draws the point within an input to which `fault` moves. `None` if it keeps its trigger.
+fn draw_input(fault: &Fault, seed: u64) -> Option<Seen> {
+    let draw = |purpose: u64| mix(seed, &[SALT, u64::from(fault.id), purpose]);
+    let When::AtUs(at_us) = fault.when else { return None };
+    let (node, moves) = match &fault.fault {
+        // These faults already wait for a write.
+        Kind::LoseUnsynced { wait_us: 1.., .. } | Kind::PowerFailure { wait_us: 1.., .. } => return None,
+        Kind::Pause { node } => (node.as_str(), draw(0).is_multiple_of(4)),
+        kind => (kind.victim()?, !draw(0).is_multiple_of(4)),
+    };
+    if !moves {
+        return None;
+    }
+
+    let soon = node == LEADER || !draw(4).is_multiple_of(4);
+    let octave = 1 << (draw(1) % if soon { OCTAVES_SOON } else { OCTAVES });
+    let count = octave + draw(2) % octave;
+    let cut = (draw(3) % (CUT_MAX + 1)) as u32;
+    let since_us = if soon { at_us } else { 0 };
+    Some(Seen::Input { node: node.to_owned(), count, cut, since_us })
+}
+
+/// Whether the node of `fault` is up when the fault is due, as far as the plan's fixed times show.
+fn finds_node_up(plan: &Plan, fault: &Fault) -> bool {
     let When::AtUs(at_us) = fault.when else { return false };
     let Some(node) = fault.fault.target() else { return true };
     !plan.faults.iter().any(|other| {
-        let hits = other.fault.ends_lives() && other.fault.victim().is_none_or(|victim| victim == node);
+        let hits = other.fault.is_crash() && other.fault.victim().is_none_or(|victim| victim == node);
         let When::AtUs(begin) = other.when else { return false };
         let lasts = if other.fault.leaves_down() { other.for_us.unwrap_or(u64::MAX) } else { 1 };
         other.id != fault.id && hits && (begin..=begin.saturating_add(lasts)).contains(&at_us)

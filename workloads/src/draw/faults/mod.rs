@@ -1,4 +1,4 @@
-//! Single faults: their nodes, links and numbers.
+//! Draws single faults: their nodes, links and parameters.
 
 mod actions;
 mod background;
@@ -6,5 +6,5 @@ pub(super) mod crash_points;
 mod crashes;
 pub(super) mod links;
 mod machines;
-pub(super) mod random;
+mod random;
 mod upgrades;

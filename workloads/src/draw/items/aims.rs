@@ -5,12 +5,12 @@ use crate::faults::{Call, Effect, View};
 use crate::plan::{Anchor, Behaviour, Fault, IoPoint, Kind, Seen, When};
 
 /// The occurrences of a step up to this one are all tried. So are the last one, and the one that the fault had.
-const EARLY: u32 = 2;
+const ALWAYS_TRIED: u32 = 2;
 /// The most similar calls that are tried beside the one that a fault hits.
 const SIMILAR_MAX: usize = 24;
 
 impl Fault {
-    /// The step that it waits for, in words: `rename aside`. `None` if it is not aimed at a step.
+    /// The step that the fault waits for, in words: `rename aside`. `None` if it is not aimed at a step.
     pub fn step(&self) -> Option<String> {
         if let Some(IoPoint { call, file, .. }) = self.clone().io_point() {
             let event = Behaviour::Calls(*call, file.as_deref().unwrap_or("*")).to_string();
@@ -22,18 +22,19 @@ impl Fault {
         }
     }
 
-    /// This fault at each of these steps that it can wait for. Those most like its own come first.
+    /// Copies of this fault, aimed at each of `steps` that it can wait for. Steps like its present one come first.
     pub fn aimed_at(&self, steps: &[Step]) -> Vec<Self> {
-        let own = self.clone().io_point().map(|point| point.call);
+        let original = self.clone().io_point().map(|point| point.call);
         let mut steps = Vec::from_iter(steps);
         steps.sort_by_cached_key(|step| match RemoteCall::of(step) {
             Some(call) => Some(call.name) != self.step(),
-            None => step.call().map(|(call, _)| call) != own,
+            None => step.call().map(|(call, _)| call) != original,
         });
         steps.into_iter().flat_map(|step| self.at_step(step)).filter(|fault| fault != self).collect()
     }
 
-    /// This fault at the neighbouring occurrences of its own step. A call that was added or removed shifts the count.
+    /// Copies of this fault at the neighbouring occurrences of its step. A call that was added or removed shifts the
+    /// count.
     pub fn at_neighbours(&self) -> Vec<Self> {
         let shifted = |by: i32| {
             let moved = |nth: u32| nth.checked_add_signed(by).filter(|nth| *nth > 0);
@@ -42,62 +43,64 @@ impl Fault {
                 point.nth = moved(point.nth)?;
                 return Some(fault);
             }
-            let View::Added { effect: Effect::Call(own), links } = self.fault.view() else { return None };
-            own.payload.is_none().then_some(())?;
-            fault.fault = Kind::added(&Effect::Call(Call { nth: moved(own.nth)?, ..own }), links.to_vec());
+            let View::Added { effect: Effect::Call(original), links } = self.fault.view() else { return None };
+            if original.payload.is_some() {
+                return None;
+            }
+            fault.fault = Kind::added(&Effect::Call(Call { nth: moved(original.nth)?, ..original }), links.to_vec());
             Some(fault)
         };
         [1, -1, 2].into_iter().filter_map(shifted).collect()
     }
 
-    /// The same for a fault that counts the calls with one payload. If that of its call has changed, it hits a sibling, and its
-    /// own call is among the first of another kind.
+    /// Copies of this fault at similar remote calls, if it counts the calls with one payload. Once the payload of its
+    /// call has changed, the fault hits a sibling, and the intended call is among the first of another kind.
     pub fn at_similar_calls(&self, steps: &[Step]) -> Vec<Self> {
-        let View::Added { effect: Effect::Call(own), links } = self.fault.view() else { return Vec::new() };
-        let Some(name) = own.name.as_ref().filter(|_| own.payload.is_some()) else { return Vec::new() };
-        let mut all = Vec::new();
+        let View::Added { effect: Effect::Call(original), links } = self.fault.view() else { return Vec::new() };
+        let Some(name) = original.name.as_ref().filter(|_| original.payload.is_some()) else { return Vec::new() };
+        let mut variants = Vec::new();
         for (step, kind) in steps.iter().filter_map(|step| Some((step, RemoteCall::of(step)?))) {
-            if kind.name.split(" (").next() == name.split(" (").next() && Some(kind.port) == own.port {
-                let from = if kind.aim(&own, own.nth) == own { own.nth } else { 0 };
-                all.extend(step.calls.iter().map(|call| (call.nth.abs_diff(from), kind.aim(&own, call.nth))));
+            if kind.name.split(" (").next() == name.split(" (").next() && Some(kind.port) == original.port {
+                let from = if kind.aim(&original, original.nth) == original { original.nth } else { 0 };
+                variants.extend(step.calls.iter().map(|call| (call.nth.abs_diff(from), kind.aim(&original, call.nth))));
             }
         }
-        all.sort_by_key(|(distance, _)| *distance);
-        let others = all.into_iter().map(|(_, call)| call).filter(|call| *call != own).take(SIMILAR_MAX);
+        variants.sort_by_key(|(distance, _)| *distance);
+        let others = variants.into_iter().map(|(_, call)| call).filter(|call| *call != original).take(SIMILAR_MAX);
         others.map(|call| Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() }).collect()
     }
 
     fn at_step(&self, step: &Step) -> Vec<Self> {
-        let mut all = Vec::new();
+        let mut variants = Vec::new();
         let mut fault = self.clone();
-        if let Some(own) = fault.io_point().cloned() {
-            let Some((call, file)) = step.call() else { return all };
+        if let Some(original) = fault.io_point().cloned() {
+            let Some((call, file)) = step.call() else { return variants };
             // A window can open or close with a call, so a crash is tried on both sides of it.
-            let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) && own.tear.is_none() { 2 } else { 1 };
-            for nth in occurrences(own.nth, step.times) {
-                for after in [own.after, !own.after].into_iter().take(sides) {
-                    let point = IoPoint { call, file: Some(file.to_owned()), nth_file: None, nth, after, ..own };
+            let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) && original.tear.is_none() { 2 } else { 1 };
+            for nth in occurrences(original.nth, step.times) {
+                for after in [original.after, !original.after].into_iter().take(sides) {
+                    let point = IoPoint { call, file: Some(file.to_owned()), nth_file: None, nth, after, ..original };
                     *fault.io_point().expect("it had one") = point;
-                    all.push(fault.clone());
+                    variants.push(fault.clone());
                 }
             }
-        } else if let View::Added { effect: Effect::Call(own), links } = self.fault.view() {
-            let Some(kind) = RemoteCall::of(step) else { return all };
+        } else if let View::Added { effect: Effect::Call(original), links } = self.fault.view() {
+            let Some(kind) = RemoteCall::of(step) else { return variants };
             // The call that the fault was for may now be any of those that can write.
-            let writes = step.calls.iter().filter(|call| call.access != Access::Reads && own.payload.is_some());
-            let mut chosen = occurrences(own.nth, step.times);
-            chosen.extend(Vec::from_iter(writes.map(|call| call.nth).filter(|nth| !chosen.contains(nth))));
-            for nth in chosen {
-                let call = kind.aim(&own, nth);
-                all.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
+            let writes = step.calls.iter().filter(|call| call.access != Access::Reads && original.payload.is_some());
+            let mut to_try = occurrences(original.nth, step.times);
+            to_try.extend(Vec::from_iter(writes.map(|call| call.nth).filter(|nth| !to_try.contains(nth))));
+            for nth in to_try {
+                let call = kind.aim(&original, nth);
+                variants.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
             }
         } else if let Some(event) = fault.awaited_event()
             && kind_of(event) == kind_of(&step.event)
         {
             event.clone_from(&step.event);
-            all.push(fault);
+            variants.push(fault);
         }
-        all
+        variants
     }
 
     fn io_point(&mut self) -> Option<&mut IoPoint> {
@@ -115,17 +118,17 @@ impl Fault {
     }
 }
 
-/// `disk`, `log` and so on. An event that a description names is a line of a log too.
+/// The prefix of an event: `disk`, `log` and so on. An event that a description names is a log line too.
 fn kind_of(event: &str) -> &str {
     event.split_once(':').map_or("log", |(kind, _)| kind)
 }
 
-fn occurrences(own: u32, times: u32) -> Vec<u32> {
-    let mut all = vec![own.min(times).max(1)];
-    for nth in (1..=EARLY.min(times)).chain([times.max(1)]) {
-        if !all.contains(&nth) {
-            all.push(nth);
+fn occurrences(original: u32, times: u32) -> Vec<u32> {
+    let mut variants = vec![original.min(times).max(1)];
+    for nth in (1..=ALWAYS_TRIED.min(times)).chain([times.max(1)]) {
+        if !variants.contains(&nth) {
+            variants.push(nth);
         }
     }
-    all
+    variants
 }

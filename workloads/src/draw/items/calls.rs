@@ -1,18 +1,12 @@
-//! Lists and plans the *items* (entries of a search's worklist) that each disturb one remote call, for example by
-//! losing its reply, to test whether the caller's retries are safe.
+//! Lists and plans the items that each disturb one remote call, for example by losing its reply, to test whether the
+//! caller's retries are safe.
 //!
-//! First a *recording* sends requests one at a time, or runs the tests once, without faults. Each of its *steps* is a
-//! *kind* of call (the same roles, name and shape of payload) with its *occurrences*. Each further item repeats that
-//! run with one fault at one occurrence. Items are tried in the order of their *rank*, a sum of penalties, lowest
-//! first. Calls are *alike* if they have the same *context*, which means that they probably run the same code.
+//! First a recording sends requests one at a time, or runs the tests once. Each of its steps is a kind of
+//! [`RemoteCall`], with an [`Occurrence`] for each time that it was made. Each further item repeats that run with one
+//! fault, a [`Call`], at one occurrence. Items are tried in the order of [`Item::rank`], which is a sum of the
+//! penalties below.
 //!
-//! The search calls `call_items` with the recordings so far, and `play_calls` to write an item's plan. Each further try
-//! of an item is a new *round*. A *role* is a kind of node, such as `app` or `db`.
-//!
-//! A `RemoteCall` is a recorded kind of call; its `during` is the type of the latest client request. A `Call` is a
-//! fault: `server` says when the server gets the call, `caller` what the caller gets, and `hold` what must happen
-//! first. An occurrence is counted among the calls of its kind (`nth`), of its name (`position`), and of a pattern for
-//! that name (`loose_position`). It `is_alone` if its server had no other client then.
+//! The search calls `call_items` with the recordings so far, and `play_calls` to write an item's plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -28,8 +22,9 @@ use crate::setting::Crashes;
 /// The situations of the two recordings.
 const SITUATION: &str = "makes calls";
 const FIRST_SITUATION: &str = "handles its first request";
-/// The fewest requests, and the longest wait for the tests, in us.
+/// The fewest requests of a recording.
 const REQUESTS: u64 = 10;
+/// The longest wait for the tests, us.
 const TESTS_US: u64 = 600_000_000;
 /// A fixed seed for the user's tests, so that they repeat the random choices of the recording.
 const TEST_SEED: u64 = 1;
@@ -46,10 +41,10 @@ const STAGED: u32 = 3;
 /// The penalty for a write without a condition, since a conditional write is how stores commit.
 const UNCONDITIONAL: u32 = 1;
 /// The penalty for a call whose kind has come before, and for one whose context has too.
-const KNOWN_KIND: u32 = 1;
-const KNOWN_CONTEXT: u32 = 3;
-/// After so many calls that are all alike, further ones fall back by one for each doubling.
-const ALIKE_MAX: u32 = 64;
+const REPEATED_KIND: u32 = 1;
+const REPEATED_CONTEXT: u32 = 3;
+/// After this many calls with the same context, further ones get a penalty of one for each doubling.
+const SAME_CONTEXT_MAX: u32 = 64;
 /// This many of the best faults are tried at every call that may write. The others are tried once for each kind.
 const BEST_FAULTS: usize = 2;
 /// The penalty for the second best fault at the first call of a kind.
@@ -59,29 +54,29 @@ const RARER: u32 = 8;
 /// The penalty for each more promising fault of the same call.
 const PER_BETTER_FAULT: u32 = 2;
 /// The penalty for a fault that waits for another client, if the recording showed none.
-const NO_RIVAL: u32 = 60;
+const NO_OTHER_CLIENT: u32 = 60;
 /// The rank of the recording of the first request, which the likeliest faults of the others precede.
 const FIRST_RANK: u32 = 4;
 
 /// The requests whose calls a plan records or hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requests {
-    /// The very first one, which may create what the others only update.
+    /// The very first request, which may create what the others only update.
     First,
-    /// Those after a write has shown that the system works.
+    /// The requests after a write has shown that the system works.
     Later,
 }
 
 /// The fault of an item.
 #[derive(Clone, Debug)]
-pub(super) struct Aimed {
+pub(super) struct CallFault {
     fault: Call,
     links: Vec<Link>,
     /// The fault for round [`BY_POSITION`], which ignores the call's payload and the parts of its path.
     by_position: Call,
 }
 
-impl Aimed {
+impl CallFault {
     fn new(fault: Call, links: Vec<Link>, call: &RemoteCall, occurrence: &Occurrence) -> Self {
         let mut by_position = Call { payload: None, nth: occurrence.position, ..fault.clone() };
         if let Some(name) = call.loose_name()
@@ -120,7 +115,7 @@ impl ItemPlanner {
             items.push(recording_item(FIRST_SITUATION, FIRST_RANK, Requests::First));
         }
 
-        // Of the reads with one name, the first stands for all.
+        // Of the reads with one name, only the first gets items.
         let mut read = BTreeSet::new();
         for (step, call, requests) in calls {
             let mut occurrences = occurrences(step, &call);
@@ -138,7 +133,7 @@ impl ItemPlanner {
         let mut items = Vec::new();
         for occurrence in occurrences {
             let is_first = accesses.insert(occurrence.access);
-            let alike = *contexts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
+            let same_context = *contexts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
             let mut faults = self.faults_for(call, occurrence.access == Access::Reads);
             if !is_first {
                 faults.truncate(BEST_FAULTS);
@@ -147,7 +142,7 @@ impl ItemPlanner {
             faults.retain(|(_, fault)| call.is_http1() || !matches!(fault.caller, Response::Status(_)));
 
             for (better_faults, (name, fault)) in (0..).zip(faults) {
-                let mut rank = rank_of(call, occurrence, (!is_first).then_some(alike));
+                let mut rank = rank_of(call, occurrence, (!is_first).then_some(same_context));
                 rank += match better_faults {
                     0 => 0,
                     // For HTTP/1, this is "done, but 500". Other protocols lack that fault.
@@ -156,13 +151,13 @@ impl ItemPlanner {
                 };
                 // The hold needs another client's write. The recording had neither such a client nor requests.
                 if fault.hold == Some(Hold::Write) && occurrence.is_alone && call.during.is_none() {
-                    rank += NO_RIVAL;
+                    rank += NO_OTHER_CLIENT;
                 }
 
                 let fault = call.aim(&fault, occurrence.nth);
                 let text = text_of(name, &fault, occurrence.position);
-                let aimed = Aimed::new(fault, links.clone(), call, occurrence);
-                items.push(item(call.in_words(), name, text, rank, Task::Call(Some(aimed), requests)));
+                let call_fault = CallFault::new(fault, links.clone(), call, occurrence);
+                items.push(item(call.in_words(), name, text, rank, Task::Call(Some(call_fault), requests)));
             }
         }
         items
@@ -170,7 +165,7 @@ impl ItemPlanner {
 
     /// The links of a call; `None` if the user has aimed the fault elsewhere.
     fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
-        // A target is a fault that the user allows. Its `aim` may limit it to some roles.
+        // A target's aim may limit it to some roles.
         let mut targets = self.targets.iter().filter(|target| target.fault.name == Call::NAME);
         if !targets.any(|target| target.aim.as_ref().is_none_or(|aim| aim.covers(caller, server))) {
             return None;
@@ -201,13 +196,13 @@ impl ItemPlanner {
     /// The faults that hold a call until another write or an action (an operator's command) has happened, that kill the
     /// caller, or that report a conflict.
     fn special_faults(&self, call: &RemoteCall, reads: bool) -> Vec<(&'static str, Call)> {
-        let mut more = vec![
+        let mut faults = vec![
             held("500 after a write", Response::Status(500), &Hold::Write),
             held("closed after a write", Response::Close, &Hold::Write),
             held("reply after a write", Response::Reply, &Hold::Write),
         ];
         for hold in self.setting.features.actions.iter().map(|action| Hold::Action(action.name.clone())) {
-            more.extend([
+            faults.extend([
                 held("500 after an action", Response::Status(500), &hold),
                 held("closed after an action", Response::Close, &hold),
                 held("reply after an action", Response::Reply, &hold),
@@ -218,17 +213,17 @@ impl ItemPlanner {
         let may_crash = self.setting.crashes == Crashes::Recover
             && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
         if may_crash {
-            more.push(("done, but killed", Call { caller: Response::Kill, ..Call::default() }));
+            faults.push(("done, but killed", Call { caller: Response::Kill, ..Call::default() }));
         }
 
         // A read only gets the held replies, which may be stale when they arrive.
-        more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
+        faults.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
         // S3 answers 409 if a conditional write conflicts with another request.
         if call.is_to_s3 && call.is_conditional() && !reads {
             let conflict = Call { server: Delivery::Never, caller: Response::Status(409), ..Call::default() };
-            more.push(("lost, and 409", conflict));
+            faults.push(("lost, and 409", conflict));
         }
-        more
+        faults
     }
 }
 
@@ -237,18 +232,19 @@ fn held(name: &'static str, caller: Response, hold: &Hold) -> (&'static str, Cal
     (name, Call { caller, hold: Some(hold.clone()), ..Call::default() })
 }
 
-/// The rank of the best fault at a call. `alike` counts the earlier calls like it; `None` for the first of its kind.
-fn rank_of(call: &RemoteCall, occurrence: &Occurrence, alike: Option<u32>) -> u32 {
+/// The rank of the best fault at a call. `same_context` counts the earlier calls with its context, and is `None` for
+/// the first call of its kind.
+fn rank_of(call: &RemoteCall, occurrence: &Occurrence, same_context: Option<u32>) -> u32 {
     let base = match occurrence.access {
         Access::Reads => READING,
         Access::Stages => UNCONDITIONAL + STAGED,
         Access::Writes if call.is_conditional() => 0,
         Access::Writes => UNCONDITIONAL,
     };
-    match alike {
+    match same_context {
         None => base,
-        Some(0) => base + KNOWN_KIND,
-        Some(count) => base + KNOWN_CONTEXT + (1 + count / ALIKE_MAX).ilog2(),
+        Some(0) => base + REPEATED_KIND,
+        Some(count) => base + REPEATED_CONTEXT + (1 + count / SAME_CONTEXT_MAX).ilog2(),
     }
 }
 
@@ -296,7 +292,7 @@ fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
     // request count as peculiar to it.
     let mut first = Vec::from_iter(recordings.get(FIRST_SITUATION).into_iter().flatten());
     first.retain(|step| !later.iter().any(|other| other.event == step.event && other.times > 1));
-    let later = later.iter().filter(|step| first.iter().all(|own| own.event != step.event));
+    let later = later.iter().filter(|step| first.iter().all(|other| other.event != step.event));
 
     let all = later.map(|step| (step, Requests::Later)).chain(first.iter().map(|step| (*step, Requests::First)));
     all.filter_map(|(step, requests)| Some((step, RemoteCall::of(step)?, requests))).collect()
@@ -306,19 +302,18 @@ impl Script<'_> {
     /// Writes the plan of a recording, or of an item with this fault. Returns the fault's id, and the indices of the
     /// plan's `scenes` (its waits for the system) during which calls count.
     pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<u32>, Range<usize>) {
-        let nodes = self.planner.setting.serving();
-        let has_requests = !self.draft.has_no_requests();
+        let nodes = self.planner.setting.serving_nodes();
+        let has_requests = !self.builder.has_no_requests();
         if has_requests && requests == Requests::Later {
-            // `false`: node names keep their meaning, whichever node leads.
             self.wait_until_it_works(false);
             self.await_replies(&nodes);
         }
 
         // Arm the fault. A recording has none, and has to ask for calls to pass through the proxy.
-        let first_scene = self.draft.plan.scenes.len();
-        let id = fault.map(|kind| self.draft.add(self.now(), None, kind));
-        self.draft.plan.surroundings.proxy_calls = id.is_none();
-        self.draft.plan.surroundings.test_seed = Some(TEST_SEED);
+        let first_scene = self.builder.plan.scenes.len();
+        let id = fault.map(|kind| self.builder.add_fault(self.now(), None, kind));
+        self.builder.plan.surroundings.proxy_calls = id.is_none();
+        self.builder.plan.surroundings.test_seed = Some(TEST_SEED);
         self.now_us += 1;
 
         if has_requests {
@@ -326,16 +321,16 @@ impl Script<'_> {
         } else {
             self.wait_for(vec![Condition::Tested], TESTS_US);
         }
-        let scenes = first_scene..self.draft.plan.scenes.len();
+        let scenes = first_scene..self.builder.plan.scenes.len();
 
         // End the fault, and give the checker some requests of every kind.
         if let Some(id) = id {
-            self.lift(id);
+            self.heal(id);
         }
         if let (Requests::First, Some(node)) = (requests, nodes.last()) {
             // Send one more write, to key 0. Otherwise the first write could be the plan's last request, which
             // `add_each_request` may turn into a read.
-            self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
+            self.builder.add_request(self.now(), node.clone(), self.builder.setting.main_request(), 0);
             self.await_replies(&nodes);
         }
         self.send_each_kind();
@@ -349,9 +344,9 @@ impl Script<'_> {
             Requests::Later => REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64),
         };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
-            // `asks` is the workload's main type of request, its write. `draw_ask` draws a type and a key.
-            let ask = if nth < 2 { self.draft.setting.asks } else { self.draft.draw_ask(nth + 1).0 };
-            self.draft.add_request(self.now(), node.clone(), ask, nth % 2);
+            // The first two requests are writes. The others get a random type.
+            let ask = if nth < 2 { self.builder.setting.main_request() } else { self.builder.draw_request(nth + 1).0 };
+            self.builder.add_request(self.now(), node.clone(), ask, nth % 2);
             self.await_replies(nodes);
         }
     }

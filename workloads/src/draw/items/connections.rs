@@ -1,10 +1,10 @@
-//! The items that break each kind of connection. They need no recording, and kill no node:
-//! a restart would reset the client's state, which is what they test.
+//! Lists and plans the items that break each kind of connection. They need no recording. They also kill no node,
+//! because a restart would reset the client's state, which is what they test.
 
 use super::script::Script;
 use super::situations::{Situation, State};
 use super::{Item, ItemPlanner, Task};
-use crate::draw::breaks::{Breakage, Connection, Shape};
+use crate::draw::breaks::{AddedBreak, BreakPattern, Connection};
 use crate::plan::Condition;
 use crate::setting::ConnectionKind;
 
@@ -17,20 +17,21 @@ const EARLY: u32 = 3;
 /// How long a break loses packets, in percent of the patience: in the first try, and in later ones.
 const LOSS: u64 = 80;
 const LATER_LOSS: (u64, u64) = (20, 250);
-/// The same in the first try on a slow link. A long loss fills a client's window, and a short one leaves room for new messages.
+/// How long the first try on a slow link loses packets. A long loss fills a client's window, and a short one leaves
+/// room for new messages.
 const LOSS_ON_SLOW_LINK: u64 = 25;
 /// The time with requests before the first fault, in percent of the patience.
 const LEAD: u64 = 20;
 
 impl Item {
-    /// Whether it is one of the first breaks of a client under test, which a search tries before anything else.
+    /// Whether the item is one of the first breaks of a client under test, which a search tries before anything else.
     pub fn is_early(&self) -> bool {
         self.is_of_connection() && self.rank <= EARLY
     }
 }
 
 impl ItemPlanner {
-    /// Tells the planner which connections the system's nodes have opened in earlier runs.
+    /// Sets the connections that the system's nodes have opened in earlier runs.
     pub fn set_connections(&mut self, connections: Vec<ConnectionKind>) {
         self.setting.features.connections = connections;
     }
@@ -54,51 +55,65 @@ impl ItemPlanner {
         };
 
         // A leader has the most to lose with its connection.
-        let place = Situation::plain(position, if role.leader { State::Leads } else { State::Follows });
-        let connection = Connection::new(&self.setting, &self.targets, kind, &place.victim(&role.nodes))?;
+        let target_situation = Situation::plain(position, if role.leader { State::Leads } else { State::Follows });
+        let connection = Connection::new(&self.setting, &self.targets, kind, &target_situation.victim(&role.nodes))?;
         // Without its port, an item keeps its name when a run has shown the connection.
-        let port =
-            kind.port.filter(|_| self.setting.has_sibling(kind)).map_or(String::new(), |port| format!(":{port}"));
+        let port = kind
+            .port
+            .filter(|_| self.setting.has_other_connection_kind(kind))
+            .map_or(String::new(), |port| format!(":{port}"));
         let situation = match self.setting.has_roles() {
             true => format!("{}: is connected to {}{port}", kind.client, kind.server),
             false => format!("is connected to its peers{port}"),
         };
 
-        let shapes = Shape::ALL.into_iter().filter(|shape| connection.permits(*shape));
-        let item = |(rank, shape): (u32, Shape)| {
-            let task = Task::Break(connection.clone(), shape);
-            Item::new(situation.clone(), shape.name(), shape.in_words(), penalty + rank / 2, place.clone(), task)
+        let patterns = BreakPattern::ALL.into_iter().filter(|pattern| connection.permits(*pattern));
+        let item = |(rank, pattern): (u32, BreakPattern)| {
+            let task = Task::Break(connection.clone(), pattern);
+            Item::new(
+                situation.clone(),
+                pattern.name(),
+                pattern.in_words(),
+                penalty + rank / 2,
+                target_situation.clone(),
+                task,
+            )
         };
-        Some((0..).zip(shapes).map(item).collect())
+        Some((0..).zip(patterns).map(item).collect())
     }
 }
 
 impl Script<'_> {
-    /// Writes the plan of such an item.
-    pub fn play_break(&mut self, connection: &Connection, shape: Shape) -> Breakage {
-        self.open();
+    /// Writes the plan of an item that breaks `connection`.
+    pub fn play_break(&mut self, connection: &Connection, pattern: BreakPattern) -> AddedBreak {
+        self.warm_up();
         // A client counts as ready long before it has connected.
         self.wait(connection.connected(), None);
         let begin_us = self.now_us;
-        let loss = match (self.round, shape) {
-            (0, Shape::TwiceOnSlowLink(_)) => LOSS_ON_SLOW_LINK,
+        let loss = match (self.round, pattern) {
+            (0, BreakPattern::TwiceOnSlowLink(_)) => LOSS_ON_SLOW_LINK,
             (0, _) => LOSS,
-            _ => self.draft.log_uniform(LATER_LOSS.0, LATER_LOSS.1),
+            _ => self.builder.rng.log_uniform(LATER_LOSS.0, LATER_LOSS.1),
         };
-        let breakage = self.draft.add_breakage(connection, shape, begin_us + self.draft.percent(LEAD), loss);
+        let added = self.builder.add_break_pattern(
+            connection,
+            pattern,
+            begin_us + self.builder.percent_of_patience(LEAD),
+            loss,
+        );
 
         // Requests at all nodes make traffic in both directions.
-        let serving = self.planner.setting.serving();
-        let lasts_us = breakage.time.end - begin_us;
-        let count = lasts_us.saturating_mul(self.draft.options.rate.into()) / 1_000_000;
+        let serving = self.planner.setting.serving_nodes();
+        let lasts_us = added.time.end - begin_us;
+        let count = lasts_us.saturating_mul(self.builder.options.rate.into()) / 1_000_000;
         self.send(&serving, count.max(1), Some(lasts_us), false);
         // Small and large messages often take different paths through a client.
-        let has_large_values = matches!(shape, Shape::TwiceOnSlowLink(_)) != (self.round % 2 == 1);
-        if has_large_values && self.draft.setting.features.large_values {
-            self.draft.scenery.large.push(begin_us..self.now_us);
+        let has_large_values = matches!(pattern, BreakPattern::TwiceOnSlowLink(_)) != (self.round % 2 == 1);
+        if has_large_values && self.builder.setting.features.large_values {
+            self.builder.deferred.large_value_times.push(begin_us..self.now_us);
         }
 
         self.wait(Condition::Answered(serving), None);
-        breakage
+        added
     }
 }

@@ -1,54 +1,61 @@
-//! The end of an item's plan. Healthy copies would repair the victim unseen, so they are taken away, one group after the other.
+//! Writes the end of an item's plan. Healthy replicas would repair the victim unnoticed, so they are isolated, one
+//! group after the other.
 
-use super::injection::{Injection, Mode};
+use super::injection::{FaultMode, Injection};
 use super::script::Script;
-use super::situations::{FEW, State};
+use super::situations::{FEW_WRITES, State};
 use crate::plan::{Call, Condition, Kind, LEADER};
 use crate::setting::Role;
 
-/// So many requests come during a stall or a cut.
-const DURING: u64 = 30;
-/// So many small records fill a page. A full disk only refuses a write that needs a new one.
+/// The number of requests during a stall or a cut.
+const REQUESTS_DURING_FAULT: u64 = 30;
+/// The number of small records that fill a page. A full disk only refuses a write that needs a new page.
 pub(super) const PAGE_OF_WRITES: u64 = 150;
 
 impl Script<'_> {
-    /// Ends the plan after this fault, which has this id.
+    /// Writes the checks that follow the item's fault. `fault` is that fault with its id, or `None` for a recording.
     pub fn end(&mut self, fault: Option<(&Injection, u32)>) {
-        let (mode, victim) = (fault.map(|(injection, _)| &injection.mode), [self.victim.clone()]);
-        let mut down = fault.and_then(|(injection, id)| self.outlast(injection, id));
-        self.contend();
+        let mode = fault.map(|(injection, _)| &injection.mode);
+        let victim = [self.victim.clone()];
+        let mut down = fault.and_then(|(injection, id)| self.wait_out_fault(injection, id));
+        self.contend_for_locks();
         if matches!(self.situation.state, State::FirstStart | State::Joins | State::Leaves) {
-            // These need all nodes to come to their end.
-            down.take().into_iter().for_each(|id| self.lift(id));
-            self.open_again();
+            // These situations can only finish with all nodes running.
+            down.take().into_iter().for_each(|id| self.heal(id));
+            self.warm_up_again();
         }
+
         // What a node has in memory may hide what it has lost on its disk.
         if mode.is_none_or(|mode| !mode.crashes()) && self.situation.state != State::Leaves && !self.is_baseline(mode) {
             self.wait(Condition::Served(victim.to_vec()), None);
             self.read(&victim);
             // As in random plans, a restart is part of an I/O error, even if no crash was selected.
-            let lacks_crash = matches!(mode, Some(Mode::Error)) && self.crash().is_none();
-            if lacks_crash && self.draft.recovers() && self.draft.reserve_crash(&victim[0]) {
-                self.add(self.now(), None, Kind::Restart { node: victim[0].clone() });
+            let lacks_crash = matches!(mode, Some(FaultMode::Error)) && self.crash_target().is_none();
+            if lacks_crash && self.builder.may_crash_and_restart(&victim[0]) {
+                self.builder.reserve_crash(&victim[0]);
+                self.add_fault(self.now(), None, Kind::Restart { node: victim[0].clone() });
             } else {
                 self.restart(&victim[0]);
             }
         }
-        let (best, rest) = if self.has_failover() { self.copies() } else { Default::default() };
-        self.isolate_only(&best);
-        down.into_iter().for_each(|id| self.lift(id));
-        self.serve();
-        // Now the best copies lag. Without the rest, only the victim has all writes, and has to lead.
+
+        let (up_to_date, rest) = if self.has_failover() { self.minorities_by_freshness() } else { Default::default() };
+        self.isolate_only(&up_to_date);
+        down.into_iter().for_each(|id| self.heal(id));
+        self.check_service();
+
+        // Now the up-to-date replicas lag. Without the rest, only the victim has all writes, and has to lead.
         let mut has_restarted = false;
         if !rest.is_empty() {
             self.isolate_only(&rest);
-            self.serve();
-        } else if mode.is_some_and(Mode::loses_data) {
-            has_restarted = self.hand_over();
+            self.check_service();
+        } else if mode.is_some_and(FaultMode::loses_data) {
+            has_restarted = self.move_leadership();
         }
+
         // A recovery may leave damage that only the next one meets.
         if mode.is_some_and(|mode| {
-            mode.loses_data() || matches!(mode, Mode::Exact(_)) || mode.crashes() && self.nodes().len() == 1
+            mode.loses_data() || matches!(mode, FaultMode::Exact(_)) || mode.crashes() && self.nodes().len() == 1
         }) {
             self.isolate_only(&[]);
             if !has_restarted {
@@ -57,14 +64,14 @@ impl Script<'_> {
         }
     }
 
-    /// Runs the actions that may move the leadership. Where no node may be taken away, only they can make the victim lead.
-    /// Returns whether it has restarted the victim first.
-    fn hand_over(&mut self) -> bool {
+    /// Runs the actions that may move the leadership. Where no node may be isolated, only they can make the victim
+    /// lead. Returns whether the victim was restarted first.
+    fn move_leadership(&mut self) -> bool {
         // An action that any node accepts can still ask the leader to step down.
-        let has_leader_action = self.draft.actions.iter().any(|action| action.on == Role::Leader);
-        let elects = self.has_failover() && self.draft.setting.leader;
+        let has_leader_action = self.builder.actions.iter().any(|action| action.on == Role::Leader);
+        let elects = self.has_failover() && self.builder.setting.leader;
         let role = if elects && !has_leader_action { Role::Any } else { Role::Leader };
-        let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == role).cloned());
+        let actions = Vec::from_iter(self.builder.actions.iter().filter(|action| action.on == role).cloned());
 
         if actions.is_empty() || !self.situation.allows_damage() || self.nodes().len() == 1 {
             return false;
@@ -74,74 +81,83 @@ impl Script<'_> {
         // Such an action may also be maintenance, and repair damage that only the next start would meet.
         if !has_leader_action {
             self.restart(&victim);
-            self.serve();
+            self.check_service();
         }
 
         // An election may go to any other node. Once the victim has won, the remaining rounds would only depose it.
         let rounds = if self.nodes().len() > 2 { self.nodes().len() } else { 1 };
         for (nth, action) in (0..rounds).flat_map(|_| &actions).enumerate() {
-            let is_optional = nth > 0 && self.draft.setting.leader;
+            let is_optional = nth > 0 && self.builder.setting.leader;
             if is_optional {
                 self.wait_for(vec![Condition::Leads(victim.clone())], 0);
             }
             let id = if has_leader_action {
                 let peer = Some(victim.clone());
-                self.add(self.now(), None, Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer })
+                self.add_fault(
+                    self.now(),
+                    None,
+                    Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer },
+                )
             } else {
-                self.act(&action.name, &victim)
+                self.add_action(&action.name, &victim)
             };
             if is_optional {
-                self.draft.plan.scenes.last_mut().expect("it was just added").skips.push(id);
+                self.builder.plan.scenes.last_mut().expect("it was just added").skips.push(id);
             }
             self.wait(Condition::Fault(id), None);
-            self.serve();
+            self.check_service();
         }
         !has_leader_action
     }
 
-    /// Lets a fault have its time. Returns its id if it keeps the victim down.
-    fn outlast(&mut self, injection: &Injection, id: u32) -> Option<u32> {
+    /// Waits or sends requests while the fault `id` takes effect. Returns the id if that fault keeps the victim down.
+    fn wait_out_fault(&mut self, injection: &Injection, id: u32) -> Option<u32> {
         let has_led =
             self.situation.is_of_leader() && !matches!(self.situation.state, State::IsDeposed | State::FirstStart);
         match injection.mode {
-            Mode::Stall | Mode::Cut(_) => self.send(&self.present(), DURING, Some(self.outage_us()), false),
-            Mode::Error if injection.call() == Some(Call::Write) => {
-                self.send(&self.present(), PAGE_OF_WRITES, None, true)
+            FaultMode::Stall | FaultMode::Cut(_) => {
+                self.send(&self.connected_nodes(), REQUESTS_DURING_FAULT, Some(self.outage_us()), false)
             }
-            Mode::Error => self.send(&self.present(), FEW, Some(self.draft.percent(50)), true),
-            Mode::Action(_) => {}
-            Mode::Blackout => return Some(id),
+            FaultMode::Error if injection.call() == Some(Call::Write) => {
+                self.send(&self.connected_nodes(), PAGE_OF_WRITES, None, true)
+            }
+            FaultMode::Error => {
+                self.send(&self.connected_nodes(), FEW_WRITES, Some(self.builder.percent_of_patience(50)), true)
+            }
+            FaultMode::Action(_) => {}
+            FaultMode::Blackout => return Some(id),
             _ => {
                 // A new leader goes on without what the old one may not have passed on.
                 if has_led && self.has_failover() && self.nodes().len() > 1 && !self.situation.prelude.peer_lags {
-                    self.wait(Condition::Served(self.others()), None);
+                    self.wait(Condition::Served(self.connected_peers()), None);
                 }
                 return Some(id);
             }
         }
-        self.lift(id);
+        self.heal(id);
         None
     }
 
-    /// Whether it records ordinary service or a start. Other items depend on that, so a flaw in recoveries must not spoil it.
-    fn is_baseline(&self, mode: Option<&Mode>) -> bool {
+    /// Whether the item records ordinary service or a start. Other items depend on those recordings, so a bug in
+    /// recovery must not spoil them.
+    fn is_baseline(&self, mode: Option<&FaultMode>) -> bool {
         let is_service =
             matches!(self.situation.state, State::Follows | State::Leads) && self.situation.prelude.writes == 0;
         mode.is_none() && (is_service || matches!(self.situation.state, State::Recovers | State::FirstStart))
     }
 
-    fn open_again(&mut self) {
+    fn warm_up_again(&mut self) {
         self.wait_until_it_works(false);
-        self.write(self.nodes(), FEW);
+        self.write(self.nodes(), FEW_WRITES);
         self.send_each_kind();
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
     }
 
-    /// Two minorities without the victim: the one that is sure to have all writes, and the rest.
-    pub fn copies(&self) -> (Vec<String>, Vec<String>) {
-        let best = match self.situation.state {
+    /// Two minorities without the victim: the one that certainly has all writes, and the rest.
+    pub fn minorities_by_freshness(&self) -> (Vec<String>, Vec<String>) {
+        let up_to_date = match self.situation.state {
             State::Leaves | State::FirstStart => return Default::default(),
-            _ if self.isolation().is_none() || !self.has_peers() => return Default::default(),
+            _ if self.isolating_target().is_none() || !self.has_peers() => return Default::default(),
             State::Votes => self.minority(),
             _ if self.situation.is_of_leader() => self.minority(),
             _ => self.first_minority(),
@@ -149,18 +165,19 @@ impl Script<'_> {
         let rest = self
             .nodes()
             .iter()
-            .filter(|node| !best.contains(node) && **node != self.victim)
-            .take(best.len())
+            .filter(|node| !up_to_date.contains(node) && **node != self.victim)
+            .take(up_to_date.len())
             .cloned()
             .collect();
-        (best, rest)
+        (up_to_date, rest)
     }
 
-    /// Lets the nodes that are there take writes, and reads the victim.
-    fn serve(&mut self) {
-        let (present, victim) = (self.present(), [self.victim.clone()]);
+    /// Reads from the victim, and sends writes to the nodes that are not isolated.
+    fn check_service(&mut self) {
+        let present = self.connected_nodes();
+        let victim = [self.victim.clone()];
         self.wait(Condition::Ready, None);
-        self.ending.push(self.draft.plan.scenes.len());
+        self.ending.push(self.builder.plan.scenes.len());
         self.wait(Condition::Served(present.clone()), None);
         self.read(&victim);
         self.write(&present, 2);

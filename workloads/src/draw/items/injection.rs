@@ -1,6 +1,6 @@
 //! The fault of an item, and how it is aimed at its step.
 
-use super::script::{ABSENCE, Script};
+use super::script::{FAILURE_DETECTED, Script};
 use super::situations::State;
 use super::states::CrashState;
 use super::steps::Step;
@@ -12,18 +12,22 @@ use crate::workloads::LEASE_MS;
 /// Before the power fails at a sync, other threads get this time to answer as if it were done, us.
 const ANSWERING_US: u64 = 50_000;
 
+/// What an item's fault does at its step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum FaultMode {
     CrashBefore,
     CrashAfter,
-    /// All unsynced data is lost, or a part of it, or that of all nodes.
+    /// A power failure that loses all unsynced data.
     PowerLoss,
+    /// A power failure that loses some unsynced data.
     PartialLoss,
+    /// A power failure of all nodes.
     Blackout,
+    /// A failed sync or a full disk.
     Error,
     Stall,
     Cut(Direction),
-    /// This action is held at its step during the whole situation. Without a step it just runs then.
+    /// This action is held at its step during the whole situation. Without a step, it just runs meanwhile.
     Action(String),
     /// The fault that leaves the files in this state.
     Exact(CrashState),
@@ -32,15 +36,15 @@ pub(super) enum Mode {
 /// A fault at a step.
 #[derive(Clone, Debug)]
 pub(super) struct Injection {
-    pub mode: Mode,
+    pub mode: FaultMode,
     /// `None` for the end of the situation.
     pub step: Option<Step>,
-    /// Which occurrence of it, from 1.
+    /// The occurrence of the step, from 1.
     pub nth: u32,
 }
 
-impl Mode {
-    /// Those that need nothing but a step.
+impl FaultMode {
+    /// The modes that need nothing but a step.
     pub const ALL: [Self; 9] = [
         Self::CrashBefore,
         Self::CrashAfter,
@@ -89,26 +93,26 @@ impl Injection {
         self.step.is_none() && self.ends_the_wait()
     }
 
-    /// Whether it is a crash before the last of several writes to a file.
+    /// Whether this is a crash before the last of several writes to a file.
     pub fn precedes_last_write(&self) -> bool {
         let is_last = self.nth > 1 && self.step.as_ref().is_some_and(|step| step.times == self.nth);
-        is_last && self.mode == Mode::CrashBefore && self.call() == Some(Call::Write)
+        is_last && self.mode == FaultMode::CrashBefore && self.call() == Some(Call::Write)
     }
 
-    /// Whether the situation is over once it has struck.
+    /// Whether the situation is over once the fault has struck.
     pub fn ends_the_wait(&self) -> bool {
-        !matches!(self.mode, Mode::Action(_))
+        !matches!(self.mode, FaultMode::Action(_))
     }
 
     pub fn in_words(&self) -> String {
         let step = self.step.as_ref().map_or("the last step".to_owned(), |step| step.in_words(self.nth));
         match &self.mode {
-            Mode::CrashBefore | Mode::CrashAfter => format!("{} {step}", self.mode.name()),
-            Mode::PartialLoss => format!("power loss of some unsynced data at {step}"),
-            Mode::Exact(state) => state.in_words(),
-            Mode::Blackout => format!("power loss of all nodes at {step}"),
-            Mode::Action(name) if self.step.is_none() => format!("{name} runs meanwhile"),
-            Mode::Action(name) => format!("{name} is held at {step}"),
+            FaultMode::CrashBefore | FaultMode::CrashAfter => format!("{} {step}", self.mode.name()),
+            FaultMode::PartialLoss => format!("power loss of some unsynced data at {step}"),
+            FaultMode::Exact(state) => state.in_words(),
+            FaultMode::Blackout => format!("power loss of all nodes at {step}"),
+            FaultMode::Action(name) if self.step.is_none() => format!("{name} runs meanwhile"),
+            FaultMode::Action(name) => format!("{name} is held at {step}"),
             mode => format!("{} at {step}", mode.name()),
         }
     }
@@ -120,47 +124,51 @@ impl Injection {
 }
 
 impl Script<'_> {
-    /// The user's fault that permits this one, if any does.
-    pub fn permit(&self, injection: &Injection) -> Option<Target> {
-        let (call, is_first) = (injection.call(), injection.nth == 1);
+    /// The fault among those that the user allows that permits this injection, if any does.
+    pub fn permitting_target(&self, injection: &Injection) -> Option<Target> {
+        let call = injection.call();
+        let is_first = injection.nth == 1;
         let is_unused = self.situation.state == State::FirstStart;
         match (&injection.mode, call) {
-            (Mode::Exact(state), _) => self.permit_state(state),
+            (FaultMode::Exact(state), _) => self.target_permitting_state(state),
             (_, Some(_)) if !self.planner.has_disks => None,
-            (Mode::CrashBefore, None) => None,
-            (Mode::CrashBefore, _) => self.crash_at_call(),
-            (Mode::CrashAfter, None) => self.crash(),
-            (Mode::CrashAfter, _) => self.crash_at_call().or_else(|| self.crash().filter(|_| is_first)),
-            (Mode::PowerLoss, _) | (Mode::PartialLoss, Some(_)) => self.power_failure(),
-            (Mode::Blackout, _)
-                if injection.step.is_none() && self.nodes().len() > 1 && !self.draft.limits_crashes() =>
+            (FaultMode::CrashBefore, None) => None,
+            (FaultMode::CrashBefore, _) => self.crash_at_call(),
+            (FaultMode::CrashAfter, None) => self.crash_target(),
+            (FaultMode::CrashAfter, _) => self.crash_at_call().or_else(|| self.crash_target().filter(|_| is_first)),
+            (FaultMode::PowerLoss, _) | (FaultMode::PartialLoss, Some(_)) => self.power_failure_target(),
+            (FaultMode::Blackout, _)
+                if injection.step.is_none() && self.nodes().len() > 1 && !self.builder.limits_crashes() =>
             {
-                self.allowed(&["power-failure"])
+                self.first_allowed(&["power-failure"])
             }
-            (Mode::Error, Some(Call::Sync)) => self.allowed(&["fsync-error"]),
-            (Mode::Error, Some(Call::Write | Call::Create | Call::Mkdir | Call::Allocate)) => {
-                self.allowed(&["disk-full"])
+            (FaultMode::Error, Some(Call::Sync)) => self.first_allowed(&["fsync-error"]),
+            (FaultMode::Error, Some(Call::Write | Call::Create | Call::Mkdir | Call::Allocate)) => {
+                self.first_allowed(&["disk-full"])
             }
             _ if is_unused || !is_first && call.is_some() => None,
-            (Mode::Stall, Some(_)) => self.allowed(&["stall-at-io", "pause"]),
-            (Mode::Stall, None) => self.allowed(&["pause"]),
-            (Mode::Cut(_), _) => self.allowed(&["partition"]),
-            (Mode::Action(_), Some(_)) => self.allowed(&["stall-at-io"]),
-            (Mode::Action(_), None) => self.allowed(&["action"]),
-            (Mode::PartialLoss | Mode::Blackout | Mode::Error, _) => None,
+            (FaultMode::Stall, Some(_)) => self.first_allowed(&["stall-at-io", "pause"]),
+            (FaultMode::Stall, None) => self.first_allowed(&["pause"]),
+            (FaultMode::Cut(_), _) => self.first_allowed(&["partition"]),
+            (FaultMode::Action(_), Some(_)) => self.first_allowed(&["stall-at-io"]),
+            (FaultMode::Action(_), None) => self.first_allowed(&["action"]),
+            (FaultMode::PartialLoss | FaultMode::Blackout | FaultMode::Error, _) => None,
         }
     }
 
     /// How long a stall or a cut lasts: beyond an election and a lease, if there are any, us.
     pub fn outage_us(&self) -> u64 {
-        let setting = self.draft.setting;
-        let lease_ms = if setting.asks == Ask::Acquire { setting.features.lease_ms.unwrap_or(LEASE_MS) } else { 0 };
-        self.draft.percent(if self.planner.setting.nodes.len() > 1 { ABSENCE + 60 } else { 100 }).max(3_000 * lease_ms)
+        let setting = self.builder.setting;
+        let lease_ms =
+            if setting.main_request() == Ask::Acquire { setting.features.lease_ms.unwrap_or(LEASE_MS) } else { 0 };
+        self.builder
+            .percent_of_patience(if self.planner.setting.nodes.len() > 1 { FAILURE_DETECTED + 60 } else { 100 })
+            .max(3_000 * lease_ms)
     }
 
-    /// Lets a fault wait for its step, before the situation begins. Returns its id.
+    /// Adds a fault that waits for its step, before the situation begins. Returns its id.
     pub fn arm(&mut self, injection: &Injection) -> Option<u32> {
-        let (Mode::Action(name), node) = (&injection.mode, self.victim.clone()) else {
+        let (FaultMode::Action(name), node) = (&injection.mode, self.victim.clone()) else {
             return injection.step.is_some().then(|| self.inject(injection));
         };
         let stall = injection.point(false).map(|at| Kind::StallAtIo {
@@ -169,8 +177,9 @@ impl Script<'_> {
             stall_us: self.outage_us() * 3 / 2,
             crash: None,
         });
-        let stall = stall.map(|kind| self.add(self.now(), None, kind));
-        let action = self.act(name, &node);
+
+        let stall = stall.map(|kind| self.add_fault(self.now(), None, kind));
+        let action = self.add_action(name, &node);
         if stall.is_some() {
             self.wait(Condition::Fault(action), stall);
         }
@@ -179,49 +188,54 @@ impl Script<'_> {
 
     /// Adds a fault other than an action. Returns its id.
     pub fn inject(&mut self, injection: &Injection) -> u32 {
-        let target = self.permit(injection).expect("only permitted items are listed");
-        if let Mode::Exact(state) = &injection.mode {
+        let target = self.permitting_target(injection).expect("only permitted items are listed");
+        if let FaultMode::Exact(state) = &injection.mode {
             return self.inject_state(state, target);
         }
-        let keep_ppm = if injection.mode == Mode::PartialLoss {
-            400_000 + (mix(self.draft.plan.seed, &[]) % 500_000) as u32
+
+        let keep_ppm = if injection.mode == FaultMode::PartialLoss {
+            400_000 + (mix(self.builder.plan.seed, &[]) % 500_000) as u32
         } else {
             0
         };
         if let Some((aim, kind)) = self.at_call(injection, &target, keep_ppm) {
-            return self.add(self.at_first_call(), aim, kind);
+            return self.add_fault(self.at_first_call(), aim, kind);
         }
+
         let node = self.victim.clone();
         let kind = match (&injection.mode, target.fault.name) {
-            (Mode::Cut(direction), _) => self.partition(&target, &[node], *direction, PartitionMode::Drop),
-            (Mode::Blackout, _) => Kind::PowerFailure { nodes: self.nodes().to_vec(), keep_ppm, wait_us: 0 },
+            (FaultMode::Cut(direction), _) => self.partition(&target, &[node], *direction, PartitionMode::Drop),
+            (FaultMode::Blackout, _) => Kind::PowerFailure { nodes: self.nodes().to_vec(), keep_ppm, wait_us: 0 },
             (_, "power-failure") => Kind::PowerFailure { nodes: vec![node], keep_ppm, wait_us: 0 },
             (_, "lose-unsynced") => Kind::LoseUnsynced { node, keep_ppm, wait_us: 0, new_file: false },
             (_, "pause") => Kind::Pause { node },
             (_, "restart") => Kind::Restart { node },
             _ => Kind::Kill { node },
         };
+
         let when = injection.step.as_ref().map_or(self.now(), |step| match Behaviour::parse(&step.event) {
             Some(Behaviour::Burst(_)) => self.at(&Behaviour::Burst(injection.nth).to_string()),
             _ => self.at(&step.event),
         });
-        self.add(when, target.aim, kind)
+        self.add_fault(when, target.aim, kind)
     }
 
-    /// The fault as one that the disk itself injects, at exactly its call; `None` if it can only follow its step.
+    /// Builds the fault as one that the disk itself injects, exactly at its call. `None` if it can only follow its
+    /// step.
     fn at_call(&self, injection: &Injection, target: &Target, keep_ppm: u32) -> Option<(Option<Aim>, Kind)> {
         let is_sync = injection.call()? == Call::Sync;
-        let at = injection.point(injection.mode == Mode::CrashAfter || injection.mode.loses_data() && !is_sync)?;
-        let (node, power) = (self.victim.clone(), Crash::PowerFailure { keep_ppm });
+        let at = injection.point(injection.mode == FaultMode::CrashAfter || injection.mode.loses_data() && !is_sync)?;
+        let node = self.victim.clone();
+        let power = Crash::PowerFailure { keep_ppm };
         let kind = match (&injection.mode, target.fault.name) {
             _ if target.aim.as_ref().is_some_and(|aim| aim.process.is_some()) => return None,
-            (Mode::CrashBefore | Mode::CrashAfter, _) => Kind::CrashAtIo { node, at, crash: Crash::Kill },
-            (Mode::PowerLoss, _) if is_sync && self.allowed(&["stall-at-io"]).is_some() => {
+            (FaultMode::CrashBefore | FaultMode::CrashAfter, _) => Kind::CrashAtIo { node, at, crash: Crash::Kill },
+            (FaultMode::PowerLoss, _) if is_sync && self.first_allowed(&["stall-at-io"]).is_some() => {
                 Kind::StallAtIo { node, at, stall_us: ANSWERING_US, crash: Some(power) }
             }
-            (Mode::PowerLoss | Mode::PartialLoss, _) => Kind::CrashAtIo { node, at, crash: power },
+            (FaultMode::PowerLoss | FaultMode::PartialLoss, _) => Kind::CrashAtIo { node, at, crash: power },
             (_, "stall-at-io") => Kind::StallAtIo { node, at, stall_us: self.outage_us(), crash: None },
-            (Mode::Error, _) => {
+            (FaultMode::Error, _) => {
                 let kind = if is_sync {
                     Kind::FsyncError { node, count: None, file: None }
                 } else {

@@ -1,24 +1,20 @@
-//! Builds a search's worklist. Each *item* is a short run that brings one node, the *victim*, into a *situation*: a
-//! *state* such as leading or recovering, after a *prelude* such as 250 writes. Items with a lower *rank* run first.
+//! Builds a search's worklist. Items with a lower [`Item::rank`] run first.
 //!
 //! There are three kinds of item:
-//! - A *recording* has no fault, and shows the victim's *steps*: its disk calls, log lines and declared events.
-//! - An *injection* repeats a recording with one fault at one step.
-//! - The *sweep* tries each *target* (a fault that the user allows for a *role*, or kind of node) at no particular
-//!   step.
+//! - A recording has no fault, and shows the victim's steps.
+//! - An [`Injection`] repeats a recording with one fault at one step.
+//! - A sweep item tries one fault that the user allows, at no particular step.
 //!
-//! A state has a series of preludes, from short to long. A longer one is recorded sooner while an event that the
-//! system's description declares has not come, and gets items only if it brings an event or a call that no shorter one
-//! has brought. A *held action* is an operator's command that is stalled at a disk call during the situation.
+//! Each [`State`] has a series of preludes, from short to long. A longer one is recorded sooner while an event that the
+//! description declares has not occurred. It gets items only if it brings an event or a call that no shorter one has
+//! brought.
 //!
-//! The entry point is `list`, which yields more items as recordings come in. A `Script` writes an item's plan. Here,
-//! scripts only answer what is possible, so their round and seed are 0. An injection's `Mode` is its kind of fault.
-//! `priority::of(injection, depth)` is its base rank, where depth 0 means the step's most promising occurrence.
-//! `wishes` are the user's options, and the *description* is the file that defines the system.
+//! The entry point is `list`, which yields more items as recordings come in. A [`Script`] writes an item's plan. Here,
+//! scripts only answer what is possible, so their round and seed are 0.
 
 use std::collections::BTreeSet;
 
-use super::injection::{Injection, Mode};
+use super::injection::{FaultMode, Injection};
 use super::preludes::{self, PLAIN};
 use super::script::Script;
 use super::situations::{Situation, State};
@@ -46,11 +42,10 @@ const NO_OWN_WORK: u32 = 1;
 /// The reduced penalty for an ordinary step during a start or an action, where it belongs to rare work. `ORDINARY` is
 /// the penalty for a step of ordinary service, which random plans hit anyway.
 const ORDINARY_IN_RARE_WORK: u32 = priority::ORDINARY / 4;
-/// A common step counts so many times for a held action, because the hold may catch other work instead.
+/// The factor for the penalty of a common step at which an action is held, because the hold may catch other work.
 const HELD_STEP_WEIGHT: u32 = 3;
 
-/// The states that every role is checked for. Each of its actions adds one. A victim `IsNeeded` if it lags and there is
-/// no quorum without it, and `BacksUp` if it has writes that other followers lack.
+/// The states that every role is checked for. Each of its actions adds one.
 const STATES: [State; 12] = [
     State::Follows,
     State::IsFarBehind,
@@ -73,7 +68,7 @@ struct Listing<'a> {
     candidates: Vec<Candidate<'a>>,
 }
 
-/// A situation that the role can have.
+/// A situation that the role can be in.
 struct Candidate<'a> {
     situation: Situation,
     /// The rank of its recording.
@@ -122,7 +117,7 @@ impl ItemPlanner {
         }
 
         let actions = self.roles[role].features.actions.iter().cloned().map(State::Acts);
-        let writes_max = WRITING_MAX * u64::from(self.wishes.rate);
+        let writes_max = WRITING_MAX * u64::from(self.options.rate);
         let mut candidates = Vec::new();
         for state in STATES.into_iter().chain(actions) {
             for &(prelude, rank) in preludes::of(&state) {
@@ -165,8 +160,8 @@ impl Listing<'_> {
                 continue;
             }
 
-            // A basic fault gives its class its name, like `kill`. `is_of_machines` marks disk and clock faults, which
-            // the description has to claim.
+            // A basic fault gives its class its name, like `kill`. Disk and clock faults are only here if the
+            // description claims to survive them.
             let rank = if fault.name == fault.class || fault.is_of_machines() { BASIC_FAULT } else { VARIANT };
             let item = self.item(&situation, "plain fault", text, rank, Task::Sweep { target: at });
             // The position says where the item may stand if several share one run.
@@ -193,7 +188,7 @@ impl Listing<'_> {
             if shorter.is_empty() || steps.iter().any(|step| is_new_step(step, &shorter)) {
                 items.extend(self.permitted(candidate, self.injections(situation, steps)));
             }
-            items.extend(self.permitted(candidate, self.tears(candidate, &shorter)));
+            items.extend(self.permitted(candidate, self.torn_writes(candidate, &shorter)));
             // The candidate's index selects the variant of the damage.
             items.extend(self.permitted(candidate, self.damages(candidate, &shorter, at as u32)));
         }
@@ -209,34 +204,34 @@ impl Listing<'_> {
     }
 
     /// A torn write at each call and file where one was possible, except those that a shorter prelude covers.
-    fn tears(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
-        let known = shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
-        let mut tears = Vec::new();
+    fn torn_writes(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
+        let covered = shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
+        let mut torn_writes = Vec::new();
         for at in candidate.disk.iter().flat_map(|disk| &disk.tearable) {
-            if known.clone().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
+            if covered.clone().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
                 // Tear at the first such call, in the first (0) of the numbered ways.
                 let injection = CrashState::torn(&IoPoint { nth: 1, ..at.clone() }, 0).injection();
                 let commonness = injection.step.as_ref().map_or(0, |step| self.commonness(&candidate.situation, step));
-                tears.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });
+                torn_writes.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });
             }
         }
-        tears
+        torn_writes
     }
 
     /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it. The
     /// files that requests change get it again after each prelude, since a log may only be able to repair recent data.
     fn damages(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>], variant: u32) -> Vec<RankedInjection> {
         let in_service = Vec::from_iter(self.candidates.iter().filter(|other| is_service(&other.situation)));
-        let mut known = Vec::from_iter(shorter.iter().filter_map(|other| other.disk));
+        let mut covered = Vec::from_iter(shorter.iter().filter_map(|other| other.disk));
         if !is_service(&candidate.situation) {
-            known.extend(in_service.iter().filter_map(|other| other.disk));
+            covered.extend(in_service.iter().filter_map(|other| other.disk));
         }
 
         let mut damages = Vec::new();
         for file in candidate.disk.iter().flat_map(|disk| &disk.files) {
             let has_grown =
                 candidate.situation.prelude.writes > 0 && in_service.iter().any(|other| other.changes(file));
-            if !has_grown && known.iter().any(|disk| disk.files.contains(file)) {
+            if !has_grown && covered.iter().any(|disk| disk.files.contains(file)) {
                 continue;
             }
             let penalty = if has_grown || candidate.changes(file) { 0 } else { priority::ORDINARY };
@@ -258,7 +253,7 @@ impl Listing<'_> {
         }
 
         // An injection without a step comes at the end of the situation.
-        for mode in Mode::ALL {
+        for mode in FaultMode::ALL {
             let injection = Injection { mode, step: None, nth: 1 };
             aimed.push(RankedInjection { rank: priority::of(&injection, 0), injection });
         }
@@ -280,11 +275,11 @@ impl Listing<'_> {
         let situation = &candidate.situation;
         let script = Script::new(self.planner, situation, 0, 0);
         let recorded = candidate.steps.unwrap_or_default().iter().map(|step| step.event.as_str());
-        let events = BTreeSet::from_iter(recorded.filter(|event| self.is_peculiar(event)));
+        let events = BTreeSet::from_iter(recorded.filter(|event| self.is_specific_event(event)));
 
         let mut items = Vec::new();
         for RankedInjection { mut rank, injection } in faults {
-            if script.permit(&injection).is_none() {
+            if script.permitting_target(&injection).is_none() {
                 continue;
             }
 
@@ -293,12 +288,12 @@ impl Listing<'_> {
             }
 
             // A leader that is slow or half cut off may go on acting as one.
-            if situation.state == State::Leads && matches!(injection.mode, Mode::Stall | Mode::Cut(_)) {
+            if situation.state == State::Leads && matches!(injection.mode, FaultMode::Stall | FaultMode::Cut(_)) {
                 rank = rank.saturating_sub(priority::STALE_LEADER_BONUS);
             }
 
             // The basic test of durability: the power fails just after a write that no other follower has.
-            if situation.state == State::BacksUp && injection.mode == Mode::PowerLoss && injection.is_at_end() {
+            if situation.state == State::BacksUp && injection.mode == FaultMode::PowerLoss && injection.is_at_end() {
                 rank = priority::OF_DECIDING_COPY;
             }
 
@@ -318,7 +313,7 @@ impl Listing<'_> {
         items
     }
 
-    /// The events that a run must show to prove that it reached the situation: those peculiar to it that came before
+    /// The events that a run must show to prove that it reached the situation: those specific to it that came before
     /// the fault's step in the recording.
     fn proofs(&self, candidate: &Candidate<'_>, injection: &Injection) -> Vec<String> {
         // `ends_the_wait` is false only for an action. Its step is not one of the situation, and holding it may keep
@@ -329,17 +324,20 @@ impl Listing<'_> {
 
         let steps = candidate.steps.unwrap_or_default();
         let count = match &injection.step {
-            Some(own) => steps.iter().position(|step| step.event == own.event).unwrap_or(0),
+            Some(fault_step) => steps.iter().position(|step| step.event == fault_step.event).unwrap_or(0),
             None => steps.len(),
         };
 
         let events = steps[..count].iter().map(|step| &step.event);
         // `proof()` is the event that the state itself requires: becoming leader, for `IsElected`.
-        events.filter(|event| candidate.situation.proof() == Some(event) || self.is_peculiar(event)).cloned().collect()
+        events
+            .filter(|event| candidate.situation.proof() == Some(event) || self.is_specific_event(event))
+            .cloned()
+            .collect()
     }
 
-    /// Whether an event is declared, and needs more than mere requests to come about.
-    fn is_peculiar(&self, event: &str) -> bool {
+    /// Whether an event is declared, and does not occur in ordinary service.
+    fn is_specific_event(&self, event: &str) -> bool {
         let is_declared = self.planner.roles[self.role].features.events.iter().any(|declared| declared == event);
         is_declared && !self.situations_with(event).any(|other| matches!(other.state, State::Follows | State::Leads))
     }
@@ -361,10 +359,10 @@ impl Listing<'_> {
         // The occurrences come most promising first, and `depth` penalizes the later ones.
         let mut faults = Vec::new();
         for (depth, nth) in (0..).zip(step.occurrences()) {
-            for mode in Mode::ALL {
+            for mode in FaultMode::ALL {
                 let penalty = match mode {
                     // `PartialLoss` is a power failure that keeps some unsynced data. A directory has no file data.
-                    Mode::PartialLoss if syncs_directory => priority::ORDINARY,
+                    FaultMode::PartialLoss if syncs_directory => priority::ORDINARY,
                     _ => commonness,
                 };
                 let injection = Injection { mode, step: Some(step.clone()), nth };
@@ -374,7 +372,7 @@ impl Listing<'_> {
         faults
     }
 
-    /// The actions that can be held open during a situation.
+    /// The actions that can be stalled at one of their disk calls during a situation.
     fn held_actions(&self, situation: &Situation) -> Vec<RankedInjection> {
         if situation.is_start() {
             return Vec::new();
@@ -398,7 +396,7 @@ impl Listing<'_> {
                 if !seen.insert((&action.name, step.map(|step| &step.event))) {
                     continue;
                 }
-                let injection = Injection { mode: Mode::Action(action.name.clone()), step: step.cloned(), nth: 1 };
+                let injection = Injection { mode: FaultMode::Action(action.name.clone()), step: step.cloned(), nth: 1 };
                 let commonness = step.map_or(0, |step| self.commonness(acting, step));
                 actions.push(RankedInjection {
                     rank: priority::of(&injection, 0) + HELD_STEP_WEIGHT * commonness,
@@ -411,7 +409,7 @@ impl Listing<'_> {
 
     /// An item, with the penalties for its prelude and its role.
     fn item(&self, situation: &Situation, fault: &'static str, text: String, mut rank: u32, task: Task) -> Item {
-        let writing_seconds = situation.prelude.writes / u64::from(self.planner.wishes.rate);
+        let writing_seconds = situation.prelude.writes / u64::from(self.planner.options.rate);
         rank += writing_seconds as u32 * PER_SECOND;
         if self.planner.is_dependency(self.role) {
             rank += OTHER_ROLE;
@@ -419,8 +417,8 @@ impl Listing<'_> {
         Item::new(situation.name(self.planner), fault, text, rank, situation.clone(), task)
     }
 
-    /// The penalty for a step that is not peculiar to its situation: large if ordinary service has it too, and small
-    /// (`SHARED`) if just another state has.
+    /// The penalty for a step that is not specific to its situation: large if ordinary service has it too, and small if
+    /// just another state has.
     fn commonness(&self, situation: &Situation, step: &Step) -> u32 {
         // These situations exist to test the ordinary steps.
         if is_service(situation) || situation.state == State::BacksUp {

@@ -4,8 +4,8 @@
 //! requests ─▶ prelude ─▶ situation ─▶ one fault at one step ─▶ ending
 //! ```
 //!
-//! A *recording* brings one node, the victim, into a situation and shows its steps there. Each further item repeats that with one
-//! fault at one step. Nothing here knows a system, a file or a bug by name.
+//! A recording brings one node, the victim, into a situation and shows its steps there. Each further item repeats that
+//! with one fault at one step. Nothing here knows a system, a file or a bug by name.
 
 mod aims;
 mod calls;
@@ -14,6 +14,7 @@ mod connections;
 mod ending;
 mod injection;
 mod listing;
+mod playback;
 mod preludes;
 mod priority;
 mod remote;
@@ -26,9 +27,9 @@ mod sweep;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::breaks::{Connection, Shape};
+use super::breaks::{BreakPattern, Connection};
 use super::requested::selection;
-use super::requested::targets::Target;
+use super::requested::targets::{self, Target};
 use super::{DrawError, Wishes};
 use crate::faults::VERSION;
 use crate::plan::Plan;
@@ -36,7 +37,7 @@ use crate::setting::Setting;
 use crate::validity;
 use crate::workloads::Workload;
 pub use chain::{ChainPosition, Episode};
-use injection::{Injection, Mode};
+use injection::{FaultMode, Injection};
 pub use remote::{Access, Occurrence, RemoteCall};
 use script::Script;
 use situations::{Situation, State};
@@ -51,7 +52,7 @@ pub type Recordings = BTreeMap<String, Vec<Step>>;
 pub struct ItemPlanner {
     setting: Setting,
     roles: Vec<Setting>,
-    wishes: Wishes,
+    options: Wishes,
     workload: &'static Workload,
     targets: Vec<Target>,
     /// Whether the host can serve disks, so that calls can be seen and hit.
@@ -70,37 +71,40 @@ pub struct ItemPlanner {
     pub screened: BTreeSet<String>,
 }
 
-/// One thing to try.
+/// One test of a situation: its recording, or one fault.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Item {
-    /// The state of its victim: `is far behind (250 writes)`.
+    /// The name of the situation: `is far behind (250 writes)`.
     pub situation: String,
-    /// The kind of its fault: `crash before`.
+    /// The kind of fault: `crash before`.
     pub fault: &'static str,
     /// The fault with its step. It is unique within the situation.
     pub text: String,
     /// Lower ranks are more likely to find something.
     pub rank: u32,
-    /// Where it may stand in a chain.
+    /// Where the item may stand in a chain.
     pub position: ChainPosition,
-    /// The events without which its situation has not come about.
+    /// The events that a run must show to prove that it reached the situation.
     pub proofs: Vec<String>,
-    /// The ids of the ever narrower classes that it covers: its fault and step, also its victim's role, also its state, and also
-    /// whether it is the step's first occurrence or its last. Empty for other occurrences, and if it is not aimed at a step.
+    /// The ids of the four coverage classes of the item, from wide to narrow. The first depends on its fault and step.
+    /// The others add the victim's role, its state, and whether this is the step's first occurrence or its last. Empty
+    /// for other occurrences, and if the item is not aimed at a step.
     pub classes: Vec<u32>,
-    place: Situation,
+    /// The situation that `situation` names.
+    victim_situation: Situation,
     task: Task,
 }
 
+/// What an item's plan does.
 #[derive(Clone, Debug)]
 enum Task {
     Record,
     Inject(Injection),
     /// The fault of a remote call, or the recording of all such calls.
-    Call(Option<calls::Aimed>, calls::Requests),
+    Call(Option<calls::CallFault>, calls::Requests),
     /// The faults of one client's connections.
-    Break(Connection, Shape),
+    Break(Connection, BreakPattern),
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
@@ -115,110 +119,116 @@ pub struct ItemPlan {
     pub plan: Plan,
     /// For each item, the ids of the faults that have to take effect.
     pub faults: Vec<Vec<u32>>,
-    /// For each item, its part of the plan. `victim`, `scenes`, `ending` and `counts_from_start` repeat those of the first.
+    /// For each item, its part of the plan. `victim`, `scenes`, `ending` and `counts_from_start` repeat those of the
+    /// first.
     pub episodes: Vec<Episode>,
     /// The name of the victim in the plan.
     pub victim: String,
-    /// How many scenes have begun while it is in its situation.
+    /// The indices of the scenes that begin while the victim is in its situation.
     pub scenes: Range<usize>,
-    /// An event of the victim without which the situation has not come about.
+    /// An event that the victim must show to prove that it reached the situation.
     pub proof: Option<&'static str>,
     /// The positions of the scenes whose conditions have to hold, or else healthy copies may have hidden the damage.
     pub ending: Vec<usize>,
     /// Whether the victim's calls are counted from its next start.
     pub counts_from_start: bool,
-    /// Whether its fault may hit another call than the recorded one, so that the item can fail, but not hold.
+    /// Whether the fault may hit another call than the recorded one, so that the item can fail, but not hold.
     pub is_approximate: bool,
 }
 
 impl Item {
-    fn new(situation: String, fault: &'static str, text: String, rank: u32, place: Situation, task: Task) -> Self {
+    fn new(
+        situation: String,
+        fault: &'static str,
+        text: String,
+        rank: u32,
+        victim_situation: Situation,
+        task: Task,
+    ) -> Self {
         let position = ChainPosition::Alone;
-        Self { situation, fault, text, rank, position, proofs: Vec::new(), classes: Vec::new(), place, task }
+        Self { situation, fault, text, rank, position, proofs: Vec::new(), classes: Vec::new(), victim_situation, task }
     }
 
-    /// Whether its prelude has at most a few hundred writes.
+    /// Whether the item's prelude has at most a few hundred writes.
     pub fn is_short(&self) -> bool {
-        self.place.prelude.is_short()
+        self.victim_situation.prelude.is_short()
     }
 
-    /// Whether its run shows the steps of its situation.
+    /// Whether the item's run shows the steps of its situation.
     pub fn is_recording(&self) -> bool {
         matches!(self.task, Task::Record | Task::Call(None, _))
     }
 
-    /// Whether it is one of the few best items, which even the shortest search should try.
+    /// Whether this is one of the few best items, which even the shortest search should try.
     pub fn is_promising(&self) -> bool {
         self.rank < if self.is_recording() { priority::PROMISING_RECORDING } else { priority::PROMISING }
     }
 
-    /// Whether it is about remote calls.
+    /// Whether the item records or disturbs remote calls.
     pub fn is_of_calls(&self) -> bool {
         matches!(self.task, Task::Call(..))
     }
 
-    /// Whether it breaks a kind of connection.
+    /// Whether the item breaks a kind of connection.
     pub fn is_of_connection(&self) -> bool {
         matches!(self.task, Task::Break(..))
     }
 
-    /// Whether it is a plain fault at no particular step, which every search should try.
+    /// Whether the item is a plain fault at no particular step, which every search should try.
     pub fn is_sweep(&self) -> bool {
         matches!(self.task, Task::Sweep { .. })
     }
 
-    /// The step at which its fault is aimed.
+    /// The step at which the item's fault is aimed.
     pub fn step(&self) -> Option<&Step> {
         if let Task::Inject(injection) = &self.task { injection.step.as_ref() } else { None }
     }
 
-    /// Whether it is aimed at a later occurrence of its step. Other requests than the recorded ones may never get that far.
+    /// Whether the item is aimed at a later occurrence of its step. Other requests than the recorded ones may never get
+    /// that far.
     pub fn counts_steps(&self) -> bool {
         matches!(&self.task, Task::Inject(injection) if injection.nth > 1)
     }
 
-    /// The position of its victim's role.
+    /// The index of the victim's role.
     pub fn role(&self) -> usize {
-        self.place.role
+        self.victim_situation.role
     }
 
-    /// Whether its victim is a member afterwards, and so has to start on what a crash leaves.
+    /// Whether the victim is still a member afterwards, and so has to start on the files that a crash leaves.
     pub fn keeps_its_victim(&self) -> bool {
-        self.place.state != State::Leaves
+        self.victim_situation.state != State::Leaves
     }
 
-    /// Whether it comes during the first start.
+    /// Whether the item tests the first start.
     pub fn is_of_first_start(&self) -> bool {
-        self.place.state == State::FirstStart
+        self.victim_situation.state == State::FirstStart
     }
 
-    /// Whether its fault has only happened if it has torn or damaged a file.
+    /// Whether the item's fault only counts if it has torn or damaged a file.
     pub fn changes_files(&self) -> bool {
         match &self.task {
-            Task::Inject(Injection { mode: Mode::Exact(state), .. }) => state.changes_files(),
+            Task::Inject(Injection { mode: FaultMode::Exact(state), .. }) => state.changes_files(),
             _ => false,
         }
     }
 
-    /// Whether one plan can try both, in either order.
+    /// Whether one plan can try both items, in either order.
     pub fn combines_with(&self, other: &Self) -> bool {
         self.role() == other.role() && [self, other].iter().all(|item| item.position == ChainPosition::Anywhere)
     }
 }
 
 impl ItemPlanner {
-    /// A planner for the faults and the workload of these wishes.
-    ///
-    /// # Errors
-    /// As for [`super::draw`].
-    pub fn new(setting: Setting, wishes: Wishes) -> Result<Self, DrawError> {
-        let workload = selection::workload(&wishes.workload, &setting)?;
-        let (mut targets, _) = selection::choose(&setting, &wishes)?;
-        targets.retain(|target| target.fault.class != VERSION && setting.is_real() && wishes.rate > 0);
+    /// A planner for the faults and the workload in these options.
+    pub fn new(setting: Setting, options: Wishes) -> Result<Self, DrawError> {
+        let workload = selection::workload(&options.workload, &setting)?;
+        let (mut targets, _) = targets::choose(&setting, &options)?;
+        targets.retain(|target| target.fault.class != VERSION && setting.is_real() && options.rate > 0);
         Ok(Self {
             roles: setting.by_role(),
             setting,
-            wishes,
+            options,
             workload,
             targets,
             has_disks: false,
@@ -233,7 +243,7 @@ impl ItemPlanner {
 
     /// The names of the faults that plans may have.
     pub fn faults(&self) -> Vec<&'static str> {
-        selection::faults_of(self.targets.iter()).into_iter().map(|fault| fault.name).collect()
+        targets::faults_of(self.targets.iter()).into_iter().map(|fault| fault.name).collect()
     }
 
     /// Whether the system is a single node.
@@ -251,20 +261,21 @@ impl ItemPlanner {
         !self.has_tests && super::has_no_requests(self.workload, &self.setting)
     }
 
-    /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for its run.
+    /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for
+    /// its run.
     pub fn records_early(&self, item: &Item) -> bool {
-        let prelude = item.place.prelude;
+        let prelude = item.victim_situation.prelude;
         let is_short = if self.setting.nodes.len() > 1 { prelude.is_short() } else { prelude.writes == 0 };
         matches!(item.task, Task::Record) && is_short
     }
 
-    /// The plan for one item, or for a chain of items of one role; `None` if the model does not allow it. In round 0 it has the same
-    /// requests as the recording.
+    /// The plan for one item, or for a chain of items of one role. `None` if the model does not allow it. `round`
+    /// counts the earlier tries of the item. In round 0 the plan has the same requests as the recording.
     pub fn draw(&self, items: &[Item], round: u32, seed: u64) -> Option<ItemPlan> {
         let first = items.first()?;
         let is_approximate = matches!(first.task, Task::Call(Some(_), _)) && round == calls::BY_POSITION;
         // Calls are counted, so their requests stay the same.
-        let mut script = Script::new(self, &first.place, if first.is_of_calls() { 0 } else { round }, seed);
+        let mut script = Script::new(self, &first.victim_situation, if first.is_of_calls() { 0 } else { round }, seed);
         let episodes = script.play_all(items, round);
         let mut plan = script.finish();
         if first.is_of_calls() {
@@ -283,7 +294,7 @@ impl ItemPlanner {
             ending,
             counts_from_start,
             is_approximate,
-            proof: first.place.proof().filter(|_| first.is_recording()),
+            proof: first.victim_situation.proof().filter(|_| first.is_recording()),
         })
     }
 }

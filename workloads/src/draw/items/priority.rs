@@ -1,12 +1,12 @@
 //! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
 //!
-//! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
-//! to reach. Don't add a rule for one particular bug: it pushes others back.
+//! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are
+//! common, late or slow to reach. Don't add a rule for one particular bug: it pushes others back.
 
 use std::collections::BTreeSet;
 
 use super::Step;
-use super::injection::{Injection, Mode};
+use super::injection::{FaultMode, Injection};
 use super::situations::{Situation, State};
 use crate::chance::{mix, of_bytes};
 use crate::plan::Call;
@@ -34,8 +34,9 @@ const AT_OTHER_CALL: u32 = 34;
 /// Logs are read at intervals, so a fault hits a line less precisely than a call.
 const AT_OTHER_EVENT: u32 = 40;
 
-/// The items below the first rank come before random plans catch up, and so do the recordings below the second.
+/// Items below this rank come before random plans catch up.
 pub(super) const PROMISING: u32 = FAILED_SYNC;
+/// Recordings below this rank come before random plans catch up.
 pub(super) const PROMISING_RECORDING: u32 = AT_MILESTONE;
 
 /// The penalty for a step that a node also takes in ordinary service, where random plans hit it.
@@ -65,29 +66,33 @@ pub(super) fn of(injection: &Injection, depth: u32) -> u32 {
 fn base(injection: &Injection) -> u32 {
     let is_line = injection.step.as_ref().is_some_and(Step::is_line);
     match (&injection.mode, injection.call()) {
-        (Mode::Exact(_), Some(Call::Sync) | None) => AT_MILESTONE,
-        (Mode::Exact(_), _) => PARTIAL_WRITE,
-        (Mode::CrashAfter, Some(Call::Rename)) => AFTER_COMMIT,
-        (Mode::CrashBefore, Some(Call::Create)) | (Mode::Action(_), Some(Call::Sync)) => BETWEEN_PARTS,
-        (Mode::CrashAfter, Some(Call::Unlink | Call::Truncate)) => AFTER_REMOVAL,
-        (Mode::Error, Some(Call::Sync)) => FAILED_SYNC,
-        (Mode::CrashBefore, Some(Call::Rename))
-        | (Mode::CrashAfter, Some(Call::Create))
-        | (Mode::PowerLoss, Some(Call::Sync)) => UNFINISHED_FILE,
-        (Mode::CrashBefore | Mode::Stall, Some(Call::Sync)) | (Mode::PowerLoss, Some(Call::Rename)) => AT_MILESTONE,
-        (Mode::CrashAfter | Mode::PowerLoss | Mode::Blackout, None) if !is_line => AT_MILESTONE,
-        (Mode::CrashAfter, Some(Call::Write)) | (Mode::PartialLoss, Some(Call::Rename | Call::Sync)) => PARTIAL_WRITE,
-        (Mode::Cut(_) | Mode::Stall, None) if !is_line => DELAY_AT_MILESTONE,
-        (Mode::CrashAfter | Mode::Action(_), None)
-        | (Mode::Error | Mode::PowerLoss, Some(Call::Write))
-        | (Mode::Cut(_), Some(Call::Sync)) => NEAR_BETTER_ITEM,
+        (FaultMode::Exact(_), Some(Call::Sync) | None) => AT_MILESTONE,
+        (FaultMode::Exact(_), _) => PARTIAL_WRITE,
+        (FaultMode::CrashAfter, Some(Call::Rename)) => AFTER_COMMIT,
+        (FaultMode::CrashBefore, Some(Call::Create)) | (FaultMode::Action(_), Some(Call::Sync)) => BETWEEN_PARTS,
+        (FaultMode::CrashAfter, Some(Call::Unlink | Call::Truncate)) => AFTER_REMOVAL,
+        (FaultMode::Error, Some(Call::Sync)) => FAILED_SYNC,
+        (FaultMode::CrashBefore, Some(Call::Rename))
+        | (FaultMode::CrashAfter, Some(Call::Create))
+        | (FaultMode::PowerLoss, Some(Call::Sync)) => UNFINISHED_FILE,
+        (FaultMode::CrashBefore | FaultMode::Stall, Some(Call::Sync)) | (FaultMode::PowerLoss, Some(Call::Rename)) => {
+            AT_MILESTONE
+        }
+        (FaultMode::CrashAfter | FaultMode::PowerLoss | FaultMode::Blackout, None) if !is_line => AT_MILESTONE,
+        (FaultMode::CrashAfter, Some(Call::Write)) | (FaultMode::PartialLoss, Some(Call::Rename | Call::Sync)) => {
+            PARTIAL_WRITE
+        }
+        (FaultMode::Cut(_) | FaultMode::Stall, None) if !is_line => DELAY_AT_MILESTONE,
+        (FaultMode::CrashAfter | FaultMode::Action(_), None)
+        | (FaultMode::Error | FaultMode::PowerLoss, Some(Call::Write))
+        | (FaultMode::Cut(_), Some(Call::Sync)) => NEAR_BETTER_ITEM,
         (_, Some(_)) => AT_OTHER_CALL,
         (_, None) => AT_OTHER_EVENT,
     }
 }
 
-/// See [`super::Item::classes`]. `events` are those that set the situation apart from ordinary service. A prelude that brings another
-/// one makes another state: a lagging node may catch up from a peer's log, or from its snapshot.
+/// See [`super::Item::classes`]. `events` are those that set the situation apart from ordinary service. A prelude that
+/// brings another one makes another state: a lagging node may catch up from a peer's log, or from its snapshot.
 pub(super) fn classes(situation: &Situation, events: &BTreeSet<&str>, injection: &Injection) -> Vec<u32> {
     if injection.nth > 1 && injection.step.as_ref().is_some_and(|step| injection.nth < step.times) {
         return Vec::new();
@@ -95,8 +100,8 @@ pub(super) fn classes(situation: &Situation, events: &BTreeSet<&str>, injection:
 
     let mut first = Injection { nth: 1, ..injection.clone() };
     // A kill leaves the same files on both sides of a sync.
-    if first.mode == Mode::CrashAfter && first.call() == Some(Call::Sync) {
-        first.mode = Mode::CrashBefore;
+    if first.mode == FaultMode::CrashAfter && first.call() == Some(Call::Sync) {
+        first.mode = FaultMode::CrashBefore;
     }
 
     let Situation { role, state, .. } = situation;

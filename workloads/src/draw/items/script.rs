@@ -1,25 +1,20 @@
-//! The building blocks from which the plan of an *item* (an entry of a search's worklist) is written, in order of time.
+//! The building blocks from which an item's plan is written, in order of time.
 //!
-//! An item brings one node, the *victim*, into a *situation* such as recovering, and injects one fault. A plan may
-//! chain several items, each as an *episode*. Plans don't guess how long the system takes: they have *scenes*, which
-//! are points where the run waits for a condition, and may *lift* (end) faults. A *target* is a fault that the user
-//! allows for the victim's *role* (kind of node), perhaps with an *aim* such as one process. The *patience* is how long
-//! a node must be silent before the others react.
+//! Plans don't guess how long the system takes. Instead they have scenes, at which the run waits for a condition and
+//! may heal faults.
 //!
-//! The caller creates a `Script`, calls `begin_episode` and then these building blocks for each item, and takes the
-//! plan from `finish`. Nothing runs here: "waits" and "crashes" mean that such an entry is added. The `draft` holds the
-//! plan and the *setting*, which describes the system. `draft.recovers()` means that crashed nodes restart,
-//! `limits_crashes()` that only some may crash, and `percent(n)` is n % of the patience.
+//! The caller creates a [`Script`], calls `begin_episode` and then these building blocks for each item, and takes the
+//! plan from `finish`. Nothing runs here: "waits" and "crashes" mean that such an entry is added to the plan.
 
 mod requests;
 
 use super::ItemPlanner;
 use super::situations::Situation;
 use crate::chance::mix;
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
+use crate::draw::links::{links_between, partition_of};
 use crate::draw::requested::selection;
 use crate::draw::requested::targets::Target;
-use crate::draw::scenes::links::{cut, links};
 use crate::generator::Generator;
 use crate::plan::{Aim, Ask, Condition, Direction, Disk, Kind, PartitionMode, Plan, Scene, When};
 use crate::setting::RoleSetting;
@@ -28,35 +23,37 @@ use crate::setting::RoleSetting;
 const TICK_US: u64 = 1_000;
 /// The longest wait for an election or for a node to catch up, in percent of the patience.
 pub(super) const ELECTION: u64 = 800;
-/// The time after which the others have given a node up, in percent of the patience.
-pub(super) const ABSENCE: u64 = 300;
+/// The time after which the others have given up on a node, in percent of the patience.
+pub(super) const FAILURE_DETECTED: u64 = 300;
 
-/// A fault that keeps some nodes away from the others.
-pub(super) struct Absence {
+/// A fault that isolates some nodes from the others.
+pub(super) struct Isolation {
     pub fault_id: u32,
     pub nodes: Vec<String>,
 }
 
-/// A plan in the making. Its draft has the setting of the victim's role, whose first node stands for the leader.
+/// Writes the plan of some items. Its builder has the setting of the victim's role, whose first node stands for the
+/// leader.
 pub(super) struct Script<'a> {
     pub planner: &'a ItemPlanner,
     pub situation: &'a Situation,
-    pub draft: Draft<'a>,
+    pub builder: PlanBuilder<'a>,
     pub victim: String,
     /// The time of the next entry, us.
     pub now_us: u64,
-    /// The faults in force that keep nodes away.
-    pub absences: Vec<Absence>,
+    /// The faults in force that isolate nodes.
+    pub isolations: Vec<Isolation>,
     /// How often the item has been tried before.
     pub round: u32,
-    /// The positions of the scenes that wait for service in the *ending*, the checks that follow the item's fault.
+    /// The indices of the scenes that wait for service in the checks after the item's fault.
     pub ending: Vec<usize>,
     /// For a fault at the victim's n-th I/O call: whether counting begins at its start, rather than with its situation.
     pub counts_from_start: bool,
     /// How many episodes came before the present one.
     pub episode: usize,
-    /// The first key and the position of the first operation of that episode.
+    /// The first key of the present episode.
     first_key: u64,
+    /// The index of the present episode's first operation.
     first_operation: usize,
     /// The first key that no request has used.
     next_key: u64,
@@ -64,27 +61,27 @@ pub(super) struct Script<'a> {
 
 impl<'a> Script<'a> {
     pub fn new(planner: &'a ItemPlanner, situation: &'a Situation, round: u32, seed: u64) -> Self {
-        let ItemPlanner { setting, roles, wishes: options, workload, .. } = planner;
+        let ItemPlanner { setting, roles, options, workload, .. } = planner;
         let targets = planner.targets.iter().filter(|target| target.role == situation.role).cloned().collect();
-        let mut draft = Draft::new((setting, roles), options, workload, targets, seed);
-        draft.add_base_latency();
+        let mut builder = PlanBuilder::new((setting, roles), options, workload, targets, seed);
+        builder.add_base_latency();
         // Raise the plan's limit on concurrent requests.
-        draft.allow_open_requests();
+        builder.allow_open_requests();
 
-        // Until `finish`, the draft sees only the victim's role.
+        // Until `finish`, the builder sees only the victim's role.
         let role = &roles[situation.role];
-        draft.setting = role;
-        draft.plan.nodes = role.nodes.clone();
-        draft.actions = selection::actions(role, options);
+        builder.setting = role;
+        builder.plan.nodes = role.nodes.clone();
+        builder.actions = selection::actions(role, options);
 
         let victim = situation.victim(&role.nodes);
         Self {
             planner,
             situation,
-            draft,
+            builder,
             victim,
             now_us: 0,
-            absences: Vec::new(),
+            isolations: Vec::new(),
             round,
             ending: Vec::new(),
             counts_from_start: false,
@@ -101,78 +98,79 @@ impl<'a> Script<'a> {
         self.victim = situation.victim(self.nodes());
         self.episode = number;
         self.first_key = self.next_key;
-        self.first_operation = self.draft.plan.operations.len();
+        self.first_operation = self.builder.plan.operations.len();
         // Reseed from the round alone, so that neither the plan's seed nor earlier episodes affect the requests.
-        self.draft.chance = Generator::new(mix(0, &[self.round.into()]));
+        self.builder.rng = Generator::new(mix(0, &[self.round.into()]));
     }
 
     /// The first of these faults that the user allows for this role, without an aim if possible.
-    pub fn allowed(&self, names: &[&str]) -> Option<Target> {
+    pub fn first_allowed(&self, names: &[&str]) -> Option<Target> {
         names.iter().find_map(|name| {
-            let targets = self.draft.targets.iter().filter(|target| target.fault.name == *name);
+            let targets = self.builder.targets.iter().filter(|target| target.fault.name == *name);
             targets.min_by_key(|target| target.aim.is_some()).cloned()
         })
     }
 
     /// The fault that permits a plain crash with a restart.
-    pub fn crash(&self) -> Option<Target> {
-        if self.draft.recovers() { self.allowed(&["kill", "restart"]) } else { None }
+    pub fn crash_target(&self) -> Option<Target> {
+        if self.builder.setting.nodes_restart() { self.first_allowed(&["kill", "restart"]) } else { None }
     }
 
     /// The fault that permits a crash at an I/O call. A kill may come at any moment, so it does too, unless it is aimed
     /// at a single process.
     pub fn crash_at_call(&self) -> Option<Target> {
         let is_of_node = |target: &Target| target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
-        self.allowed(&["crash-at-io"]).or_else(|| self.crash().filter(is_of_node))
+        self.first_allowed(&["crash-at-io"]).or_else(|| self.crash_target().filter(is_of_node))
     }
 
-    pub fn power_failure(&self) -> Option<Target> {
-        self.allowed(&["power-failure", "lose-unsynced"])
+    pub fn power_failure_target(&self) -> Option<Target> {
+        self.first_allowed(&["power-failure", "lose-unsynced"])
     }
 
-    /// The fault that takes a node away from its peers.
-    pub fn isolation(&self) -> Option<Target> {
+    /// The fault that isolates a node from its peers.
+    pub fn isolating_target(&self) -> Option<Target> {
         // A partition is of no use if it is limited to the links with another role.
-        if let Some(partition) = self.allowed(&["partition"])
+        if let Some(partition) = self.first_allowed(&["partition"])
             && partition.aim.as_ref().is_none_or(|aim| aim.peer.as_ref().is_none_or(|peer| *peer == aim.role))
         {
             return Some(partition);
         }
 
-        let may_kill_any = self.draft.recovers() && !self.draft.limits_crashes();
-        self.allowed(if may_kill_any { &["pause", "kill"] } else { &["pause"] })
+        let may_kill_any = self.builder.setting.nodes_restart() && !self.builder.limits_crashes();
+        self.first_allowed(if may_kill_any { &["pause", "kill"] } else { &["pause"] })
     }
 
     pub fn nodes(&self) -> &'a [String] {
         &self.planner.roles[self.situation.role].nodes
     }
 
-    /// The nodes that are not away.
-    pub fn present(&self) -> Vec<String> {
-        let is_present = |node: &&String| self.absences.iter().all(|absence| !absence.nodes.contains(node));
+    /// The nodes that are not isolated.
+    pub fn connected_nodes(&self) -> Vec<String> {
+        let is_present = |node: &&String| self.isolations.iter().all(|isolation| !isolation.nodes.contains(node));
         self.nodes().iter().filter(is_present).cloned().collect()
     }
 
-    /// The nodes that are not away, except the victim.
-    pub fn others(&self) -> Vec<String> {
-        self.present().into_iter().filter(|node| *node != self.victim).collect()
+    /// The nodes that are not isolated, except the victim.
+    pub fn connected_peers(&self) -> Vec<String> {
+        self.connected_nodes().into_iter().filter(|node| *node != self.victim).collect()
     }
 
-    /// The nodes from which `near` is cut off: those of the target's peer role, or else its peers and all servers. Clients
-    /// keep their links to a server if possible, so that they see what it does alone.
+    /// The nodes from which `near` is cut off: those of the target's peer role, or else its peers and all servers.
+    /// Clients keep their links to a server if possible, so that they see what it does alone.
     pub fn far_ends(&self, target: &Target, near: &[String]) -> Vec<String> {
-        let whole = &self.planner.setting;
-        let own = &whole.features.roles[self.situation.role];
+        let system = &self.planner.setting;
+        let own_role = &system.features.roles[self.situation.role];
         let nodes_of = |roles: &[&RoleSetting]| {
             Vec::from_iter(roles.iter().flat_map(|role| &role.nodes).filter(|node| !near.contains(node)).cloned())
         };
-        if let Some(peer) = target.aim.as_ref().and_then(|aim| whole.role(aim.peer.as_ref()?).ok()) {
+        if let Some(peer) = target.aim.as_ref().and_then(|aim| system.role(aim.peer.as_ref()?).ok()) {
             return nodes_of(&[peer]);
         }
 
-        let reachable = whole.reachable_from(own);
-        let inner = Vec::from_iter(reachable.iter().copied().filter(|role| role.is_server() || role.name == own.name));
-        let talking = Vec::from_iter(inner.iter().copied().filter(|role| whole.talk(own, role)));
+        let reachable = system.reachable_from(own_role);
+        let inner =
+            Vec::from_iter(reachable.iter().copied().filter(|role| role.is_server() || role.name == own_role.name));
+        let talking = Vec::from_iter(inner.iter().copied().filter(|role| system.roles_communicate(own_role, role)));
         nodes_of(if nodes_of(&talking).is_empty() { &reachable } else { &inner })
     }
 
@@ -180,28 +178,29 @@ impl<'a> Script<'a> {
     pub fn partition(&self, target: &Target, near: &[String], direction: Direction, mode: PartitionMode) -> Kind {
         let far = self.far_ends(target, near);
         // If the system assumes reliable links, the cut holds messages instead of losing them. It has no label.
-        let mode = if self.draft.may_drop_frames() { mode } else { PartitionMode::Hold };
-        cut("", mode, near.iter().flat_map(|node| links(node, &far, direction)).collect())
+        let mode = if self.builder.may_drop_frames() { mode } else { PartitionMode::Hold };
+        partition_of("", mode, near.iter().flat_map(|node| links_between(node, &far, direction)).collect())
     }
 
     pub fn now(&self) -> When {
         When::AtUs(self.now_us)
     }
 
-    /// Adds a fault without a duration, which lasts until it is lifted. Returns its id.
-    pub fn add(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
-        let id = self.draft.add(when, None, kind);
-        // The default aim is the victim's role, the only one in the draft's setting.
-        let role = if self.planner.setting.has_roles() { self.draft.setting.features.roles.first() } else { None };
-        self.draft.plan.faults.last_mut().expect("it was just added").on = aim.or(role.map(|role| Aim::at(&role.name)));
+    /// Adds a fault without a duration, which lasts until it is healed. Returns its id.
+    pub fn add_fault(&mut self, when: When, aim: Option<Aim>, kind: Kind) -> u32 {
+        let id = self.builder.add_fault(when, None, kind);
+        // The default aim is the victim's role, the only one in the builder's setting.
+        let role = if self.planner.setting.has_roles() { self.builder.setting.features.roles.first() } else { None };
+        self.builder.plan.faults.last_mut().expect("it was just added").on =
+            aim.or(role.map(|role| Aim::at(&role.name)));
         id
     }
 
-    /// Takes these nodes away.
+    /// Isolates `nodes` by a partition, pauses or kills.
     pub fn isolate(&mut self, nodes: &[String], mode: PartitionMode) {
-        let Some(target) = self.isolation() else { return };
+        let Some(target) = self.isolating_target() else { return };
 
-        // One partition takes all of them away, but each needs its own pause or kill.
+        // One partition isolates all of them, but each needs its own pause or kill.
         let is_cut = target.fault.is_of_links();
         for group in nodes.chunks(if is_cut { nodes.len().max(1) } else { 1 }) {
             let kind = match target.fault.name {
@@ -209,34 +208,34 @@ impl<'a> Script<'a> {
                 "pause" => Kind::Pause { node: group[0].clone() },
                 _ => Kind::Kill { node: group[0].clone() },
             };
-            let id = self.add(self.now(), target.aim.clone(), kind);
-            self.absences.push(Absence { fault_id: id, nodes: group.to_vec() });
+            let id = self.add_fault(self.now(), target.aim.clone(), kind);
+            self.isolations.push(Isolation { fault_id: id, nodes: group.to_vec() });
         }
     }
 
-    /// Takes just these nodes away, and lets all others come back.
+    /// Isolates just these nodes, and lets all others come back.
     pub fn isolate_only(&mut self, nodes: &[String]) {
-        let (kept, lifted): (Vec<_>, Vec<_>) = std::mem::take(&mut self.absences)
+        let (remaining, healed): (Vec<_>, Vec<_>) = std::mem::take(&mut self.isolations)
             .into_iter()
-            .partition(|absence| absence.nodes.iter().all(|node| nodes.contains(node)));
-        self.absences = kept;
+            .partition(|isolation| isolation.nodes.iter().all(|node| nodes.contains(node)));
+        self.isolations = remaining;
 
         // After a reset, no old packets arrive, and no connection waits for its next retransmission.
         self.isolate(
-            &Vec::from_iter(self.present().into_iter().filter(|node| nodes.contains(node))),
+            &Vec::from_iter(self.connected_nodes().into_iter().filter(|node| nodes.contains(node))),
             PartitionMode::Reset,
         );
-        for absence in lifted {
-            self.lift(absence.fault_id);
+        for isolation in healed {
+            self.heal(isolation.fault_id);
         }
     }
 
     /// Crashes a node in the mildest way that is allowed, and starts it again at once.
     pub fn restart(&mut self, node: &str) {
-        if !self.draft.recovers() {
+        if !self.builder.setting.nodes_restart() {
             return;
         }
-        let Some(target) = self.crash().or_else(|| self.power_failure()) else { return };
+        let Some(target) = self.crash_target().or_else(|| self.power_failure_target()) else { return };
 
         // A power failure that keeps all unsynced data can stand in for a kill.
         let node = node.to_owned();
@@ -248,30 +247,30 @@ impl<'a> Script<'a> {
         };
         // A crash that does not restart its node by itself needs a length.
         let for_us = kind.leaves_down().then_some(TICK_US / 2);
-        self.add(self.now(), target.aim, kind);
-        self.draft.plan.faults.last_mut().expect("it was just added").for_us = for_us;
+        self.add_fault(self.now(), target.aim, kind);
+        self.builder.plan.faults.last_mut().expect("it was just added").for_us = for_us;
     }
 
     /// Runs an action on a node.
-    pub fn act(&mut self, name: &str, node: &str) -> u32 {
-        self.add(self.now(), None, Kind::Action { name: name.to_owned(), node: node.to_owned(), peer: None })
+    pub fn add_action(&mut self, name: &str, node: &str) -> u32 {
+        self.add_fault(self.now(), None, Kind::Action { name: name.to_owned(), node: node.to_owned(), peer: None })
     }
 
     /// Ends a fault.
-    pub fn lift(&mut self, id: u32) {
-        // Only a scene can lift a fault. A new one is needed if there is none at this time, or the fault is just due.
-        let plan = &self.draft.plan;
+    pub fn heal(&mut self, id: u32) {
+        // Only a scene can heal a fault. A new one is needed if there is none at this time, or the fault is just due.
+        let plan = &self.builder.plan;
         let has_just_begun =
             plan.faults.iter().any(|fault| fault.id == id && fault.when.earliest_us() == Some(self.now_us));
         if has_just_begun || plan.scenes.last().is_none_or(|scene| scene.at_us < self.now_us) {
             self.wait_for(Vec::new(), 0);
         }
-        self.draft.plan.scenes.last_mut().expect("one has begun").lifts.push(id);
+        self.builder.plan.scenes.last_mut().expect("one has begun").lifts.push(id);
     }
 
     /// The time that the model gives the system to recover.
     pub fn settle_us(&self) -> u64 {
-        self.draft.setting.bound_ms.saturating_mul(1_000)
+        self.builder.setting.bound_ms.saturating_mul(1_000)
     }
 
     /// Waits until the whole system works, for at most `settle_us`. With `names_leader`, the first node's name then
@@ -280,71 +279,73 @@ impl<'a> Script<'a> {
         if self.now_us > 0 {
             self.now_us += TICK_US;
         }
-        let leader = if names_leader && self.draft.setting.leader { self.nodes().first().cloned() } else { None };
-        self.draft.plan.scenes.push(Scene::new(self.now_us, self.settle_us(), leader));
+        let leader = if names_leader && self.builder.setting.leader { self.nodes().first().cloned() } else { None };
+        self.builder.plan.scenes.push(Scene::new(self.now_us, self.settle_us(), leader));
     }
 
-    /// Waits until one of these holds, for at most this time.
+    /// Waits until one of the conditions holds, for at most `wait_us`. Without conditions, it waits for the whole time.
     pub fn wait_for(&mut self, until: Vec<Condition>, wait_us: u64) {
         self.now_us += TICK_US;
-        self.draft.plan.scenes.push(Scene { until: Some(until), ..Scene::new(self.now_us, wait_us, None) });
+        self.builder.plan.scenes.push(Scene { until: Some(until), ..Scene::new(self.now_us, wait_us, None) });
     }
 
-    /// Waits until this holds, or this fault has struck, for as long as that may take on a healthy system.
+    /// Waits until `condition` holds or `or_fault` has struck, for as long as that may take on a healthy system.
     pub fn wait(&mut self, condition: Condition, or_fault: Option<u32>) {
         // `Served`: one of the nodes has acknowledged another write. `Answered`: all requests to them have ended.
         // `Ready`: no node is starting. `Tested`: each of the user's tests has ended once.
-        let election_us = self.draft.percent(ELECTION).max(1_000_000).min(self.settle_us());
+        let election_us = self.builder.percent_of_patience(ELECTION).max(1_000_000).min(self.settle_us());
         let (condition, wait_us) = match condition {
             // If tests make the load, nothing shows which node serves them, so the wait has a fixed length.
-            Condition::Served(_) if self.draft.has_no_requests() => (None, self.draft.percent(ABSENCE)),
-            Condition::Answered(_) if self.draft.has_no_requests() => (None, self.draft.percent(30)),
-            Condition::Served(nodes) => (Some(Condition::Served(self.addressees(&nodes))), election_us),
-            Condition::Answered(nodes) => (Some(Condition::Answered(self.addressees(&nodes))), election_us),
-            Condition::Ready if !self.absences.is_empty() => (Some(condition), election_us),
+            Condition::Served(_) if self.builder.has_no_requests() => {
+                (None, self.builder.percent_of_patience(FAILURE_DETECTED))
+            }
+            Condition::Answered(_) if self.builder.has_no_requests() => (None, self.builder.percent_of_patience(30)),
+            Condition::Served(nodes) => (Some(Condition::Served(self.serving_among(&nodes))), election_us),
+            Condition::Answered(nodes) => (Some(Condition::Answered(self.serving_among(&nodes))), election_us),
+            Condition::Ready if !self.isolations.is_empty() => (Some(condition), election_us),
             _ => (Some(condition), self.settle_us()),
         };
         self.wait_for(condition.into_iter().chain(or_fault.map(Condition::Fault)).collect(), wait_us);
     }
 
     /// Those of `nodes` that serve clients or, if none does, all nodes that do.
-    pub fn addressees(&self, nodes: &[String]) -> Vec<String> {
-        let serving = self.planner.setting.serving();
-        let own = Vec::from_iter(nodes.iter().filter(|node| serving.contains(node)).cloned());
-        if own.is_empty() { serving } else { own }
+    pub fn serving_among(&self, nodes: &[String]) -> Vec<String> {
+        let serving = self.planner.setting.serving_nodes();
+        let own_serving = Vec::from_iter(nodes.iter().filter(|node| serving.contains(node)).cloned());
+        if own_serving.is_empty() { serving } else { own_serving }
     }
 
-    /// The whole plan.
+    /// Completes the plan.
     pub fn finish(self) -> Plan {
-        let Self { mut draft, planner, now_us, .. } = self;
-        draft.setting = &planner.setting;
-        draft.plan.length_us = now_us + TICK_US;
-        // The requests with numbers up to `steady` are the background load: here, all so far.
-        draft.steady = draft.request_count;
+        let Self { mut builder, planner, now_us, .. } = self;
+        builder.setting = &planner.setting;
+        builder.plan.length_us = now_us + TICK_US;
+        // All requests so far count as the steady load.
+        builder.steady_count = builder.request_count;
         // A scene without `until` waits for the whole system to work.
-        let begin_us = draft.plan.scenes.iter().find(|scene| scene.until.is_none()).map_or(0, |scene| scene.at_us);
+        let begin_us = builder.plan.scenes.iter().find(|scene| scene.until.is_none()).map_or(0, |scene| scene.at_us);
 
         // The watch workload, whose writes are `Put`, gets its watchers at the nodes that serve clients.
-        draft.plan.nodes = planner.setting.serving();
-        if draft.setting.asks == Ask::Put {
-            draft.draw_watches();
+        builder.plan.nodes = planner.setting.serving_nodes();
+        if builder.setting.main_request() == Ask::Put {
+            builder.draw_watches();
         }
 
         // Watchers begin at 0, when the first start may be under way. Postpone them until the system first works.
-        for at_us in draft.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut()) {
+        for at_us in builder.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut()) {
             *at_us = begin_us.max(*at_us);
         }
 
         // Add the large values, the bodies of the requests and the run's settings, as for a random plan.
-        draft.plan.nodes.clone_from(&planner.setting.nodes);
-        draft.sort();
-        draft.enlarge_scene_values();
-        draft.add_details();
+        builder.plan.nodes.clone_from(&planner.setting.nodes);
+        builder.sort();
+        builder.enlarge_scene_values();
+        builder.add_details();
         // End the run as soon as the system has settled.
-        draft.plan.surroundings.short_drain = true;
+        builder.plan.surroundings.short_drain = true;
         if planner.has_disks {
-            draft.plan.surroundings.disk = Some(Disk::default());
+            builder.plan.surroundings.disk = Some(Disk::default());
         }
-        draft.plan
+        builder.plan
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::injection::{Injection, Mode};
+use super::injection::{FaultMode, Injection};
 use super::script::Script;
 use super::{Item, ItemPlanner, Step, Task};
 use crate::draw::requested::targets::Target;
@@ -12,8 +12,9 @@ use crate::plan::{Aim, Behaviour, Call, Crash, IoPoint, Kind};
 
 /// The faults that damage a single file.
 const DAMAGES: [&str; 3] = ["bitflip", "truncate-tail", "torn-write"];
-/// Where a bit flips, in millionths of the file, and how many bytes go at its end. Headers and last records are handled apart.
+/// Where a bit flips, in millionths of the file. Programs treat headers and last records specially.
 const FLIPS_PPM: [u32; CrashState::VARIANTS as usize] = [500_000, 0, 999_999, 130_000, 870_000];
+/// How many bytes are lost at the end of a file.
 const TAILS: [u64; CrashState::VARIANTS as usize] = [150, 1, 5_000, 23, 700];
 
 /// One fault on the victim's files.
@@ -44,7 +45,7 @@ pub enum CrashState {
 #[serde(default)]
 #[non_exhaustive]
 pub struct DiskSummary {
-    /// The patterns of those that have data in the end.
+    /// The patterns of the files that have data in the end.
     pub files: BTreeSet<String>,
     /// The first call of each kind at which a write could be torn.
     pub tearable: Vec<IoPoint>,
@@ -66,7 +67,7 @@ impl CrashState {
         DAMAGES.into_iter().map(move |fault| Self::Damaged { fault: fault.to_owned(), file: file.to_owned(), variant })
     }
 
-    /// Its fault. Later rounds tear or damage other places.
+    /// The fault that leaves this state on `node`. Later rounds tear or damage other places.
     pub fn fault(&self, node: &str, round: u32) -> Kind {
         let node = node.to_owned();
         match self {
@@ -90,7 +91,7 @@ impl CrashState {
         }
     }
 
-    /// The kind of its fault: `torn write`.
+    /// The kind of fault that leaves this state: `torn write`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Damaged { .. } => "damage",
@@ -100,7 +101,7 @@ impl CrashState {
         }
     }
 
-    /// `crash after rename *.snap`
+    /// Describes the state: `crash after rename *.snap`.
     pub fn in_words(&self) -> String {
         match self {
             Self::Damaged { fault, file, .. } => format!("{fault} in {file}"),
@@ -122,7 +123,7 @@ impl CrashState {
 
     pub(super) fn injection(&self) -> Injection {
         let at = if let Self::AtCall { at, .. } = self { Some(at) } else { None };
-        Injection { mode: Mode::Exact(self.clone()), step: at.map(step_of), nth: at.map_or(1, |at| at.nth) }
+        Injection { mode: FaultMode::Exact(self.clone()), step: at.map(step_of), nth: at.map_or(1, |at| at.nth) }
     }
 }
 
@@ -142,26 +143,26 @@ fn step_of(at: &IoPoint) -> Step {
 impl ItemPlanner {
     /// The item that brings about a state in the situation of a recording; `None` if the user's faults don't allow it.
     pub fn item_for(&self, recording: &Item, state: &CrashState) -> Option<Item> {
-        Script::new(self, &recording.place, 0, 0).permit_state(state)?;
+        Script::new(self, &recording.victim_situation, 0, 0).target_permitting_state(state)?;
         let task = Task::Inject(state.injection());
         Some(Item { fault: state.name(), text: state.in_words(), task, ..recording.clone() })
     }
 
-    /// Whether they allow such a crash at a call there.
+    /// Whether the user's faults allow `crash` at a disk call in the situation of `recording`.
     pub fn allows(&self, recording: &Item, crash: Crash) -> bool {
         self.item_for(recording, &CrashState::AtCall { at: IoPoint::after(Call::Write), crash }).is_some()
     }
 }
 
 impl Script<'_> {
-    pub fn permit_state(&self, state: &CrashState) -> Option<Target> {
+    pub fn target_permitting_state(&self, state: &CrashState) -> Option<Target> {
         match state {
             _ if !self.planner.has_disks => None,
             CrashState::AtCall { crash: Crash::Kill, .. } => self.crash_at_call(),
-            CrashState::AtCall { .. } => self.power_failure(),
+            CrashState::AtCall { .. } => self.power_failure_target(),
             CrashState::Damaged { fault, .. } if self.situation.allows_damage() && DAMAGES.contains(&&**fault) => {
                 // A user who names the files has excluded the others.
-                self.allowed(&[fault]).filter(|target| target.aim.as_ref().is_none_or(|aim| aim.file.is_none()))
+                self.first_allowed(&[fault]).filter(|target| target.aim.as_ref().is_none_or(|aim| aim.file.is_none()))
             }
             CrashState::Damaged { .. } => None,
         }
@@ -171,10 +172,10 @@ impl Script<'_> {
     pub fn inject_state(&mut self, state: &CrashState, target: Target) -> u32 {
         let kind = state.fault(&self.victim, self.round);
         match state {
-            CrashState::AtCall { .. } => self.add(self.at_first_call(), target.aim, kind),
+            CrashState::AtCall { .. } => self.add_fault(self.at_first_call(), target.aim, kind),
             CrashState::Damaged { file, .. } => {
                 let aim = Aim { file: Some(anchored(file)), ..target.aim.unwrap_or_else(|| Aim::at("")) };
-                self.add(self.now(), Some(aim), kind)
+                self.add_fault(self.now(), Some(aim), kind)
             }
         }
     }

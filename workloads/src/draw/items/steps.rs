@@ -1,4 +1,4 @@
-//! Steps: what a node did in a situation, as far as a fault can be aimed at it.
+//! The steps of a recording: what a node did in a situation, as far as a fault can be aimed at it.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,18 +15,18 @@ const LINES_MAX: usize = 40;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Step {
-    /// Its name as an event of plans.
+    /// The step's name as an event in a plan.
     pub event: String,
-    /// How often it came.
+    /// How often the step occurred.
     pub times: u32,
-    /// For a kind of remote call, each of those times.
+    /// For a kind of remote call, each of its occurrences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<Occurrence>,
 }
 
 impl Step {
-    /// The steps of a node that showed these events: each with its first time, in us, and its count. Lines that come together count
-    /// once, and packets only count if there is nothing else.
+    /// The steps of a node that showed these events: each with its first time, in us, and its count. Lines that come
+    /// together count once, and packets only count if there is nothing else.
     pub fn of_events<'a>(events: impl Iterator<Item = (u64, &'a str, u32)>) -> Vec<Self> {
         let mut events = Vec::from_iter(events);
         events.sort_by_key(|(at_us, ..)| *at_us);
@@ -37,8 +37,11 @@ impl Step {
                 None => steps.push((at_us, Self { event: event.to_owned(), times, calls: Vec::new() })),
             }
         }
+
         let is_silent = !steps.iter().any(|(_, step)| step.call().is_some() || step.is_line());
-        let (mut line_us, mut lines, mut calls) = (None, 0, 0);
+        let mut line_us = None;
+        let mut lines = 0;
+        let mut calls = 0;
         steps.retain(|(at_us, step)| match Behaviour::parse(&step.event) {
             Some(Behaviour::Logs(_)) => {
                 let is_apart = line_us.replace(*at_us).is_none_or(|before_us| at_us - before_us > TOGETHER_US);
@@ -76,7 +79,7 @@ impl Step {
         all
     }
 
-    /// `rename *.snap`, `sync *.wal #3`, `the line "saved *"`.
+    /// Describes the `nth` occurrence: `rename *.snap`, `sync *.wal #3`, `the line "saved *"`.
     pub(super) fn in_words(&self, nth: u32) -> String {
         match Behaviour::parse(&self.event) {
             Some(Behaviour::Calls(call, file)) if nth > 1 => format!("{} {file} #{nth}", call.name()),

@@ -1,13 +1,13 @@
-//! The sweep: each allowed fault once on each kind of node, at no particular step.
+//! Writes the plans of sweep items, which try each allowed fault once on each kind of node, at no particular step.
 
 use super::ChainPosition;
 use super::ending::PAGE_OF_WRITES;
-use super::script::{ABSENCE, Script};
-use super::situations::FEW;
+use super::script::{FAILURE_DETECTED, Script};
+use super::situations::FEW_WRITES;
 use crate::chance::mix;
-use crate::draw::faults::links::Sure;
+use crate::draw::faults::links::Strength;
+use crate::draw::links::links_between;
 use crate::draw::requested::targets::Target;
-use crate::draw::scenes::links::links;
 use crate::faults::traits::{ISOLATES, ON_MEMBERS};
 use crate::generator::Generator;
 use crate::plan::{Condition, Direction, Kind, PartitionMode};
@@ -16,7 +16,8 @@ impl Script<'_> {
     /// Where a plain fault may stand in a chain. One that uses up what the model allows needs a plan of its own.
     pub fn plain_position(&self, Target { fault, .. }: &Target) -> ChainPosition {
         let is_error = ["read-error", "fsync-error", "disk-full"].contains(&fault.name);
-        let is_counted = (fault.ends_lives() || is_error) && (self.draft.limits_crashes() || !self.draft.recovers());
+        let is_counted =
+            (fault.is_crash() || is_error) && (self.builder.limits_crashes() || !self.builder.setting.nodes_restart());
         if fault.damages() || fault.has(ON_MEMBERS) || is_counted {
             ChainPosition::Alone
         } else if is_error {
@@ -28,41 +29,50 @@ impl Script<'_> {
 
     /// Writes the episode of the fault at this position among the targets, and returns its id.
     pub fn play_plain(&mut self, target: usize) -> u32 {
-        self.draft.chance = Generator::new(mix(self.draft.plan.seed, &[self.episode as u64]));
-        self.open();
+        self.builder.rng = Generator::new(mix(self.builder.plan.seed, &[self.episode as u64]));
+        self.warm_up();
         let id = self.add_plain(&self.planner.targets[target]);
 
-        self.contend();
+        self.contend_for_locks();
         self.wait_until_it_works(false);
-        self.send(self.nodes(), 3 * FEW, None, false);
+        self.send(self.nodes(), 3 * FEW_WRITES, None, false);
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
         id
     }
 
     fn add_plain(&mut self, target: &Target) -> u32 {
-        let (fault, victim) = (target.fault, [self.victim.clone()]);
-        let lasts_us =
-            self.draft.percent(if fault.has(ISOLATES) && self.situation.is_of_leader() { ABSENCE } else { 100 });
+        let fault = target.fault;
+        let victim = [self.victim.clone()];
+        let lasts_us = self.builder.percent_of_patience(if fault.has(ISOLATES) && self.situation.is_of_leader() {
+            FAILURE_DETECTED
+        } else {
+            100
+        });
         let is_full_disk = fault.name == "disk-full";
-        let requests = if is_full_disk { PAGE_OF_WRITES } else { 3 * FEW };
-        let filling_us = if is_full_disk { requests * 1_000_000 / u64::from(self.draft.options.rate) } else { 0 };
+        let requests = if is_full_disk { PAGE_OF_WRITES } else { 3 * FEW_WRITES };
+        let filling_us = if is_full_disk { requests * 1_000_000 / u64::from(self.builder.options.rate) } else { 0 };
         let lasts_us = lasts_us.max(filling_us);
+
         let mut kind = match fault.name {
             "partition" => self.partition(target, &victim, Direction::Both, PartitionMode::Drop),
             name if fault.is_of_links() => {
-                let links = links(&victim[0], &self.far_ends(target, &victim), Direction::Both);
-                self.draft.disturbance(name, links, lasts_us, Some(Sure { overtaken_us: lasts_us / 2 }))
+                let links = links_between(&victim[0], &self.far_ends(target, &victim), Direction::Both);
+                self.builder.draw_link_fault(name, links, lasts_us, Strength::Fixed { reorder_delay_us: lasts_us / 2 })
             }
-            _ => self.draft.fault_of_node(fault, &victim[0], lasts_us, true),
+            _ => self.builder.fault_of_node(fault, &victim[0], lasts_us, true),
         };
-        self.draft.ensure_effect(&mut kind, lasts_us);
+
+        self.builder.ensure_effect(&mut kind, lasts_us);
         if let Kind::StallAtIo { crash, .. } = &mut kind {
             *crash = None;
         }
-        let for_us = if kind.is_instant() && !kind.ends_lives() { None } else { self.draft.down_us(&kind, lasts_us) };
-        let id = self.add(self.now(), target.aim.clone(), kind);
-        self.draft.plan.faults.last_mut().expect("it was just added").for_us = for_us;
-        self.draft.add_restart_for(id);
+
+        let for_us =
+            if kind.is_instant() && !kind.is_crash() { None } else { self.builder.fault_length_us(&kind, lasts_us) };
+        let id = self.add_fault(self.now(), target.aim.clone(), kind);
+        self.builder.plan.faults.last_mut().expect("it was just added").for_us = for_us;
+        self.builder.add_restart_for(id);
+
         self.now_us += lasts_us / 20;
         self.send(self.nodes(), requests, Some(lasts_us), is_full_disk);
         id

@@ -1,72 +1,22 @@
 //! Resolves the names in `--nemesis` and `--workload`, and explains why a system can't have one.
 //!
-//! A name stands for a fault, a *class* of faults such as `disk`, an *action* (an operator's command) or `all`. It may
-//! have an *aim*, as in `kill:db`. A *target* is a fault with the role (kind of node) that it may hit. The *setting*
-//! describes the system and its fault model; a *real* system is one that a description file defines. The fault `bites`,
-//! which lists single messages, can't be requested.
+//! A name stands for a fault, a class of faults such as `disk`, an action or `all`. It may have an aim, as in
+//! `kill:db`. The fault `bites`, which lists single messages, can't be requested.
 //!
-//! `choose` passes each name to `targets::meant`, which handles the aim and uses `meant` in this file for the faults.
-//! `Wishes` are the user's options. A fault `ends_lives` if it crashes nodes, and `damages` if it corrupts synced data.
-//! `ADMIN` is the class of operator commands, and `VERSION` that of upgrades and downgrades.
+//! [`resolve_faults`] finds the faults of a name. The module `targets` adds the roles that they may hit.
 
 use std::collections::BTreeSet;
 
-use crate::draw::requested::targets::{self, Target};
 use crate::draw::{DrawError, Wishes, nearest};
 use crate::faults::{ACTION, ADMIN, BITES, FAULTS, FaultEntry, MEMBERSHIP, VERSION, find, matters};
 use crate::plan::{Aim, Ask};
 use crate::setting::{Action, Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
 
-/// The targets to draw from, and the names that are *requested*: each of those must have an effect in the run.
-pub(in crate::draw) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<Target>, Vec<String>), DrawError> {
-    let names: Vec<&str> = wishes.nemesis.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
-    if names.contains(&"none") {
-        return match names.as_slice() {
-            ["none"] => Ok((Vec::new(), Vec::new())),
-            _ => Err(DrawError("--nemesis none can't be combined with faults".to_owned())),
-        };
-    }
-
-    let mut chosen = Vec::new();
-    let mut requested = Vec::new();
-    for name in names {
-        let targets = targets::meant(name, setting, wishes)?;
-        // Nodes that only echo or generate ids need not communicate, so only process faults must have an effect.
-        let may_be_idle = matches!(setting.asks, Ask::Echo | Ask::Generate)
-            && !targets.iter().all(|target| is_of_processes(target.fault));
-        let must_hit = Aim::split(name).0 != "all" && !may_be_idle;
-        if must_hit
-            && let Some(target) = targets.first()
-            && !requested.contains(&target.name)
-        {
-            requested.push(target.name.clone());
-        }
-        chosen.extend(targets);
-    }
-
-    // Membership changes rule out damage to files, because a damaged node and a replaced one could be a majority.
-    if !wishes.beyond_model && chosen.iter().any(|target| target.fault.class == MEMBERSHIP) {
-        chosen.retain(|target| !target.fault.damages());
-        if let Some(name) = requested.iter().find(|name| chosen.iter().all(|target| target.name != **name)) {
-            let what =
-                format!("combining {name} with membership changes could destroy the data on a majority of nodes");
-            return Err(DrawError(format!("{what}; choose one of them, or add --beyond-model")));
-        }
-    }
-    Ok((chosen, requested))
-}
-
-/// The faults of some targets, each once.
-pub(in crate::draw) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<&'static FaultEntry> {
-    let mut seen = BTreeSet::new();
-    targets.map(|target| target.fault).filter(|fault| seen.insert(fault.name)).collect()
-}
-
 /// The actions to draw from: those that were named, or all if `ACTION` (the fault that runs them) or its class was.
-pub(in crate::draw) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
+pub(in crate::draw) fn actions(setting: &Setting, options: &Wishes) -> Vec<Action> {
     let mut actions = setting.features.actions.clone();
-    actions.retain(|action| wishes.nemesis.iter().any(|name| selects_action(name.trim(), action, setting)));
+    actions.retain(|action| options.nemesis.iter().any(|name| selects_action(name.trim(), action, setting)));
     actions
 }
 
@@ -79,37 +29,37 @@ fn selects_action(name: &str, action: &Action, setting: &Setting) -> bool {
 
 /// The workload of this name, if it is one of this system's.
 pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
-    if setting.asks == Ask::Own {
+    if setting.main_request() == Ask::Own {
         // `Own` requests have free-form bodies. Some bundled workloads use them, but if the description defines its own
         // `requests`, its workload takes precedence over a bundled one of the same name.
-        let bundled =
-            workloads::find(name).filter(|found| found.asks == Ask::Own && setting.features.requests.is_empty());
+        let bundled = workloads::find(name)
+            .filter(|workload_entry| workload_entry.asks == Ask::Own && setting.features.requests.is_empty());
         return Ok(bundled.unwrap_or_else(|| workloads::own(name)));
     }
 
     // A workload applies if its main kind of request (`asks`) is the system's.
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
-    let found = workloads::find(name).ok_or_else(|| unknown("workload", name, &known))?;
-    if found.asks == setting.asks {
-        return Ok(found);
+    let workload_entry = workloads::find(name).ok_or_else(|| unknown_error("workload", name, &known))?;
+    if workload_entry.asks == setting.main_request() {
+        return Ok(workload_entry);
     }
-    let fit: Vec<&str> = workloads::of(setting.asks).map(|workload| workload.name).collect();
+    let fit: Vec<&str> = workloads::of(setting.main_request()).map(|workload| workload.name).collect();
     let system = &setting.algorithm;
     Err(DrawError(format!("the workload {name} does not apply to {system}, which supports: {}", fit.join(", "))))
 }
 
 /// The faults that a name, a class or `all` means, as far as they are possible here.
-pub(in crate::draw) fn meant(
+pub(in crate::draw) fn resolve_faults(
     name: &str,
     setting: &Setting,
-    wishes: &Wishes,
+    options: &Wishes,
 ) -> Result<Vec<&'static FaultEntry>, DrawError> {
     let name = if setting.features.action(name).is_some() { ACTION } else { name };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
-    let meant = drawn.filter(|fault| fault.name == name || is_among(fault, name, setting));
-    let meant: Vec<&'static FaultEntry> = meant.collect();
-    if meant.is_empty() {
-        return Err(unknown("fault", name, &nameable(setting)));
+    let matching = drawn.filter(|fault| fault.name == name || is_among(fault, name, setting));
+    let matching: Vec<&'static FaultEntry> = matching.collect();
+    if matching.is_empty() {
+        return Err(unknown_error("fault", name, &valid_names(setting)));
     }
     // This fault hits one remote call, such as an HTTP request.
     if name == crate::faults::Call::NAME && !setting.is_real() {
@@ -117,16 +67,16 @@ pub(in crate::draw) fn meant(
     }
 
     // Keep the faults that can disturb this system at all.
-    let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
-    if meant.is_empty() {
-        return Err(irrelevant(name, setting));
+    let matching: Vec<&'static FaultEntry> = matching.into_iter().filter(|fault| matters(fault, setting)).collect();
+    if matching.is_empty() {
+        return Err(irrelevant_error(name, setting));
     }
 
     // Of those, keep the ones that it can have and that are `within` its fault model.
-    let mut allowed = meant.clone();
-    allowed.retain(|fault| is_possible(fault, setting) && (wishes.beyond_model || (fault.within)(setting)));
+    let mut allowed = matching.clone();
+    allowed.retain(|fault| is_possible(fault, setting) && (options.beyond_model || (fault.within)(setting)));
     if allowed.is_empty() && name != "all" {
-        return Err(none_allowed(name, &meant, setting));
+        return Err(none_allowed_error(name, &matching, setting));
     }
     Ok(allowed)
 }
@@ -135,12 +85,12 @@ pub(in crate::draw) fn meant(
 fn is_possible(fault: &FaultEntry, setting: &Setting) -> bool {
     let has_peers = setting.nodes.len() > 1 || works_alone(fault, setting);
     let has_files = !matches!(fault.class, "disk" | "io") || setting.stores();
-    let restarts = (fault.ends_lives() && fault.name != "kill") || matches!(fault.class, MEMBERSHIP | VERSION);
+    let restarts = (fault.is_crash() && fault.name != "kill") || matches!(fault.class, MEMBERSHIP | VERSION);
     has_peers && has_files && (!restarts || setting.crashes == Crashes::Recover)
 }
 
 /// The error for a name whose faults have nothing to act on in this system.
-fn irrelevant(name: &str, setting: &Setting) -> DrawError {
+fn irrelevant_error(name: &str, setting: &Setting) -> DrawError {
     let system = &setting.algorithm;
     let missing = if [ADMIN, ACTION, "shutdown"].contains(&name) {
         "its description has no [[action]]"
@@ -155,10 +105,10 @@ fn irrelevant(name: &str, setting: &Setting) -> DrawError {
 }
 
 /// The error for a name whose faults are all impossible or outside the model.
-fn none_allowed(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawError {
+fn none_allowed_error(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawError {
     if setting.nodes.len() < 2 && needs_peers(name, setting) {
         // Suggest another crash model only if all these faults are crashes. Disk faults count only for real systems.
-        let are_crashes = faults.iter().all(|fault| fault.ends_lives() && (fault.class != "disk" || setting.is_real()));
+        let are_crashes = faults.iter().all(|fault| fault.is_crash() && (fault.class != "disk" || setting.is_real()));
         return DrawError(if are_crashes {
             format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover")
         } else {
@@ -166,9 +116,9 @@ fn none_allowed(name: &str, faults: &[&FaultEntry], setting: &Setting) -> DrawEr
         });
     }
     if faults.iter().any(|fault| is_possible(fault, setting)) {
-        outside(name, setting)
+        outside_model_error(name, setting)
     } else {
-        impossible(name, setting)
+        impossible_error(name, setting)
     }
 }
 
@@ -191,22 +141,18 @@ fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
 
 /// Whether this is the name of a fault or a class that can't happen to a single node of this system.
 pub fn needs_peers(name: &str, setting: &Setting) -> bool {
-    let mut meant = FAULTS.iter().filter(|fault| fault.name == name || fault.class == name).peekable();
-    meant.peek().is_some() && !meant.any(|fault| works_alone(fault, setting))
+    let mut matching = FAULTS.iter().filter(|fault| fault.name == name || fault.class == name).peekable();
+    matching.peek().is_some() && !matching.any(|fault| works_alone(fault, setting))
 }
 
 /// Whether a fault can hit a single node. That has no links, and after a crash nothing is left unless it restarts.
 /// `faulty_max` is the number of nodes that the model lets fail.
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
-    if fault.ends_lives() {
+    if fault.is_crash() {
         setting.crashes == Crashes::Recover && setting.faulty_max > 0
     } else {
         matches!(fault.class, "pause" | ADMIN | VERSION) || fault.is_of_machines()
     }
-}
-
-fn is_of_processes(fault: &FaultEntry) -> bool {
-    matches!(fault.class, "kill" | "pause" | "clock" | ADMIN | MEMBERSHIP | VERSION)
 }
 
 /// Whether this is the name of the class, or of one of its faults.
@@ -215,7 +161,7 @@ fn is_of_class(name: &str, class: &str) -> bool {
 }
 
 /// Everything that `--nemesis` takes, in alphabetical order.
-fn nameable(setting: &Setting) -> Vec<&str> {
+fn valid_names(setting: &Setting) -> Vec<&str> {
     let names = FAULTS
         .iter()
         .filter(|fault| fault.name != BITES && (![ADMIN, MEMBERSHIP].contains(&fault.class) || matters(fault, setting)))
@@ -226,18 +172,18 @@ fn nameable(setting: &Setting) -> Vec<&str> {
 }
 
 /// The error for a fault outside the system's model, with the ways to allow it.
-fn outside(name: &str, setting: &Setting) -> DrawError {
+fn outside_model_error(name: &str, setting: &Setting) -> DrawError {
     if let Some(members_min) = setting.min_members()
         && is_of_class(name, MEMBERSHIP)
     {
         // Replacing a node takes three, because the others must be a majority to remove it. Other changes need one
         // spare member. For the whole class, either is enough.
-        let least = match name {
+        let min = match name {
             "replace" => 3,
             MEMBERSHIP => 3.min(members_min + 1),
             _ => members_min + 1,
         };
-        return DrawError(format!("{name} needs at least {least} nodes, so that {} keeps a quorum", setting.algorithm));
+        return DrawError(format!("{name} needs at least {min} nodes, so that {} keeps a quorum", setting.algorithm));
     }
 
     // `over` is the protocol below the algorithm, such as `best-effort`.
@@ -257,10 +203,10 @@ fn outside(name: &str, setting: &Setting) -> DrawError {
 }
 
 /// The error for a fault that needs files or restarts, which the system lacks.
-fn impossible(name: &str, setting: &Setting) -> DrawError {
+fn impossible_error(name: &str, setting: &Setting) -> DrawError {
     let system = &setting.algorithm;
     let needs_no_restart =
-        find(name).is_some_and(|fault| !fault.ends_lives() && ![MEMBERSHIP, VERSION].contains(&fault.class));
+        find(name).is_some_and(|fault| !fault.is_crash() && ![MEMBERSHIP, VERSION].contains(&fault.class));
     DrawError(if setting.crashes == Crashes::Recover || needs_no_restart {
         format!("{name} would have no effect: {system} nodes store nothing")
     } else {
@@ -268,7 +214,7 @@ fn impossible(name: &str, setting: &Setting) -> DrawError {
     })
 }
 
-fn unknown(what: &str, name: &str, known: &[&str]) -> DrawError {
+fn unknown_error(what: &str, name: &str, known: &[&str]) -> DrawError {
     let hint = nearest(name, known.iter().copied()).map_or(String::new(), |known| format!("; did you mean {known}?"));
     DrawError(format!("unknown {what} {name}{hint} (known: {})", known.join(", ")))
 }

@@ -1,23 +1,25 @@
-//! The grammar: a scene is a point in a space with independent axes. One axis is its main fault.
+//! The choices that define a scene. A [`SceneSpec`] has a main fault, and one value on each of the independent
+//! [`AXES`], such as the fault's trigger, target and length.
 //!
-//! Any two values may meet, unless [`EXCLUSIONS`] says why not. Faults are only known by their traits here.
+//! Any two values may be combined, unless [`EXCLUSIONS`] says why not. Faults are only known by their traits here.
 
 use serde::{Deserialize, Serialize};
 
 use crate::faults::FaultEntry;
 use crate::faults::traits::{
-    AT_CALL, AT_FILE, CRASHES, DAMAGES, FORGETS, HOLDS_UP, IS_ACTION, LASTS, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER,
-    Traits,
+    AT_CALL, AT_FILE, CRASHES, DAMAGES, IS_ACTION, LASTS, LOSES_UNSYNCED, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER,
+    STALLS, Traits,
 };
+use AxisValue::*;
 use Side::{Is, With, Without};
-use Value::*;
 
-/// A value of some axis.
+/// One of the choices on one of the [`AXES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Value {
+pub(crate) enum AxisValue {
     InService,
     Quiet,
+    /// A minority misses some writes.
     CopyLags,
     CatchingUp,
     Recovering,
@@ -35,13 +37,17 @@ pub(crate) enum Value {
     Follower,
     Leader,
     FormerLeader,
+    /// A replica that has missed writes.
     LaggingCopy,
+    /// A replica that has the writes that a minority missed.
     CompleteCopy,
     Majority,
     AllNodes,
 
     WholeNode,
+    /// A disk fault is limited to one kind of file.
     OneFile,
+    /// A second role has a fault at the same time.
     TwoRoles,
     OneLink,
     OneWay,
@@ -50,9 +56,11 @@ pub(crate) enum Value {
     NearPatience,
     Long,
     VeryLong,
+    /// About as long as the lease of a lock.
     NearLease,
     BeyondLease,
 
+    /// The links of the focus are undisturbed.
     WholeLinks,
     SlowBefore,
     CutAround,
@@ -60,19 +68,23 @@ pub(crate) enum Value {
 
     OthersGoOn,
     OthersRestart,
+    /// Another node runs an action.
     OthersAct,
 
     NoSequel,
     SameNodeAgain,
     AnotherNode,
     DuringRecovery,
+    /// The leader is removed, so that the focus can take over.
     GetsToLead,
+    /// Every replica is read.
     AllAreAsked,
 
     SteadyClients,
     Burst,
     ManyClients,
     LargeValues,
+    /// Clients hold their locks beyond the scene.
     LongHolders,
 
     UsualRate,
@@ -80,8 +92,9 @@ pub(crate) enum Value {
     SaturatingRate,
 }
 
-/// The values of each axis with their odds, in the order in which they are drawn. The first value needs nothing of a system.
-pub(crate) const AXES: [&[(Value, u32)]; 10] = [
+/// The values of each axis with their odds, in the order in which they are drawn. The first value needs nothing of a
+/// system.
+pub(crate) const AXES: [&[(AxisValue, u32)]; 10] = [
     // The rate of the whole run.
     &[(UsualRate, 1), (LowRate, 1), (SaturatingRate, 1)],
     // The situation in which the main fault comes.
@@ -96,9 +109,9 @@ pub(crate) const AXES: [&[(Value, u32)]; 10] = [
         (NoLeader, 1),
         (FirstStart, 0),
     ],
-    // Its moment.
+    // The main fault's trigger.
     &[(ByClock, 10), (AtWrite, 3), (AtEvent, 2), (AtLogLine, 1), (AtCall, 1)],
-    // Its target.
+    // The main fault's target.
     &[
         (Follower, 3),
         (Leader, 12),
@@ -108,47 +121,47 @@ pub(crate) const AXES: [&[(Value, u32)]; 10] = [
         (Majority, 2),
         (AllNodes, 1),
     ],
-    // Its reach.
+    // The main fault's reach.
     &[(WholeNode, 5), (OneFile, 10), (TwoRoles, 2), (OneLink, 2), (OneWay, 2)],
-    // Its length.
+    // The main fault's length.
     &[(Short, 2), (NearPatience, 1), (Long, 8), (VeryLong, 1), (NearLease, 3), (BeyondLease, 3)],
-    // The links of its node: repeated requests before it, and old packets after it.
+    // The links of the focus: repeated requests before the main fault, and old packets after it.
     &[(WholeLinks, 3), (SlowBefore, 1), (CutAround, 1), (SlowThenCut, 6)],
-    // The others meanwhile.
+    // What the other nodes do meanwhile.
     &[(OthersGoOn, 5), (OthersRestart, 3), (OthersAct, 1)],
-    // What follows.
+    // What follows the main fault.
     &[(NoSequel, 7), (SameNodeAgain, 1), (AnotherNode, 1), (DuringRecovery, 2), (GetsToLead, 2), (AllAreAsked, 3)],
     // The clients.
     &[(SteadyClients, 5), (Burst, 3), (ManyClients, 1), (LargeValues, 1), (LongHolders, 2)],
 ];
 
 /// Factors for the odds of a value, if the main fault has one of these traits.
-const AFFINITIES: &[(Traits, Value, u32)] = &[
+const AFFINITIES: &[(Traits, AxisValue, u32)] = &[
     // Just after an acknowledgement, a loss of data shows whether it came too early.
-    (FORGETS, AtWrite, 4),
-    (FORGETS.or(DAMAGES).or(ON_MEMBERS), CopyLags, 2),
-    (FORGETS, GetsToLead, 2),
+    (LOSES_UNSYNCED, AtWrite, 4),
+    (LOSES_UNSYNCED.or(DAMAGES).or(ON_MEMBERS), CopyLags, 2),
+    (LOSES_UNSYNCED, GetsToLead, 2),
     (DAMAGES, GetsToLead, 4),
     // Among replicas, the loss of one is repaired.
     (ON_POWER, AllNodes, 12),
     (ON_POWER, Majority, 4),
-    // What counts in a crash is the moment.
+    // For a crash, the moment matters more than the length.
     (CRASHES, Short, 4),
-    (HOLDS_UP, ByClock, 3),
+    (STALLS, ByClock, 3),
 ];
 
 /// One side of an exclusion.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Side {
     /// One of these values.
-    Is(&'static [Value]),
+    Is(&'static [AxisValue]),
     /// A main fault with any of these traits, or with none of them.
     With(Traits),
     Without(Traits),
 }
 
-const LASTING: &[Value] = &[NearPatience, Long, VeryLong, NearLease, BeyondLease];
-const CUT: &[Value] = &[CutAround, SlowThenCut];
+const LASTING: &[AxisValue] = &[NearPatience, Long, VeryLong, NearLease, BeyondLease];
+const CUT: &[AxisValue] = &[CutAround, SlowThenCut];
 
 /// The pairs that no scene has, each with its reason.
 pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
@@ -164,7 +177,7 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
         Is(&[Follower, Leader, FormerLeader, LaggingCopy, CompleteCopy, Majority]),
         "the fault hits all nodes",
     ),
-    (Without(CRASHES.or(HOLDS_UP)), Is(CUT), "old packets only matter to a node that has stood still"),
+    (Without(CRASHES.or(STALLS)), Is(CUT), "old packets only matter to a node that has stood still"),
     (Is(&[OneLink, OneWay]), Is(&[CutAround, SlowThenCut, DuringRecovery]), "a fault of links stops no node"),
     (With(ON_ALL), Is(CUT), "no node is left to send them"),
     (With(ON_LINKS), Is(&[DuringRecovery]), "the node never stops, so it is another fault at the same node"),
@@ -194,57 +207,62 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     ),
 ];
 
-/// The main fault of a scene, and a value of each axis.
+/// The choices that define a scene: its main fault, and a value on each of the [`AXES`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Point {
+pub(crate) struct SceneSpec {
     pub fault: &'static FaultEntry,
-    pub values: [Value; AXES.len()],
+    pub values: [AxisValue; AXES.len()],
 }
 
-impl Point {
-    pub fn is(&self, value: Value) -> bool {
+impl SceneSpec {
+    pub fn is(&self, value: AxisValue) -> bool {
         self.values.contains(&value)
     }
 
-    pub fn is_any(&self, values: &[Value]) -> bool {
+    pub fn is_any(&self, values: &[AxisValue]) -> bool {
         values.iter().any(|value| self.is(*value))
     }
 
-    /// Its value on the axis of this one.
-    pub fn value_on_axis_of(&self, value: Value) -> Value {
+    /// The spec's value on the axis to which `value` belongs.
+    pub fn value_on_axis_of(&self, value: AxisValue) -> AxisValue {
         self.values[value.axis()]
     }
 }
 
-impl Value {
-    /// The position of its axis.
+impl AxisValue {
+    /// The index of the value's axis.
     pub fn axis(self) -> usize {
         AXES.iter().position(|axis| axis.iter().any(|(value, _)| *value == self)).expect("each value has an axis")
     }
 
-    /// Its odds beside this main fault.
+    /// The value's odds in a scene with this main fault.
     pub fn odds(self, usual: u32, fault: &FaultEntry) -> u32 {
         let factors = AFFINITIES.iter().filter(|(traits, value, _)| *value == self && fault.has(*traits));
         factors.fold(usual, |odds, (_, _, factor)| odds * factor)
     }
 
-    /// Whether a scene with this main fault and these values can have it too.
-    pub fn fits(self, fault: Option<&FaultEntry>, others: &[Value]) -> bool {
-        let is_there = |side: &Side| match side {
+    /// Whether a scene with this main fault and the values `others` can have this value too.
+    pub fn fits(self, fault: Option<&FaultEntry>, others: &[AxisValue]) -> bool {
+        let matches_scene = |side: &Side| match side {
             Is(values) => values.iter().any(|value| others.contains(value)),
             With(traits) => fault.is_some_and(|fault| fault.has(*traits)),
             Without(traits) => fault.is_some_and(|fault| !fault.has(*traits)),
         };
-        let is_it = |side: &Side| matches!(side, Is(values) if values.contains(&self));
-        !EXCLUSIONS.iter().any(|(one, other, _)| is_it(one) && is_there(other) || is_it(other) && is_there(one))
+        let matches_self = |side: &Side| matches!(side, Is(values) if values.contains(&self));
+        !EXCLUSIONS.iter().any(|(one, other, _)| {
+            matches_self(one) && matches_scene(other) || matches_self(other) && matches_scene(one)
+        })
     }
 }
 
 /// The names of all pairs of a scene's main fault and its values: `pause+leader`.
-pub(crate) fn pairs(fault: &str, values: &[Value]) -> Vec<String> {
-    let name = |value: &Value| serde_json::json!(value).as_str().expect("a value is a word").to_owned();
+pub(crate) fn pairs(fault: &str, values: &[AxisValue]) -> Vec<String> {
+    let name = |value: &AxisValue| serde_json::json!(value).as_str().expect("a value is a word").to_owned();
     let names: Vec<String> = std::iter::once(fault.to_owned()).chain(values.iter().map(name)).collect();
-    let after =
-        |(at, one): (usize, &String)| Vec::from_iter(names[at + 1..].iter().map(|other| format!("{one}+{other}")));
-    names.iter().enumerate().flat_map(after).collect()
+
+    let mut pairs = Vec::new();
+    for (at, first) in names.iter().enumerate() {
+        pairs.extend(names[at + 1..].iter().map(|second| format!("{first}+{second}")));
+    }
+    pairs
 }

@@ -1,16 +1,16 @@
 //! Divides the faults between servers and their clients, if the system under test has both.
 //!
-//! Clients usually outnumber their server, and a scene may hit all of them. So the side of each scene depends on how many
-//! faults each side has had, and not on chance alone.
+//! Clients usually outnumber their server, and a scene may hit all of them. So the side of each scene depends on how
+//! many faults each side has had, and not on chance alone.
 
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::draw::requested::targets::Target;
 
 /// The servers' share of the faults of nodes, in percent: beside clients whose promises are checked, and beside others.
 const SERVERS_SHARE: u64 = 63;
 const SERVERS_SHARE_BESIDE_UNCHECKED: u64 = 80;
 
-impl Draft<'_> {
+impl PlanBuilder<'_> {
     /// Keeps only the servers among these targets, or only the clients.
     pub(in crate::draw) fn keep_one_side(&mut self, targets: &mut Vec<Target>) {
         let roles = &self.setting.features.roles;
@@ -23,14 +23,15 @@ impl Draft<'_> {
         let hits_servers =
             self.are_servers_next(if has_checked { SERVERS_SHARE } else { SERVERS_SHARE_BESIDE_UNCHECKED });
         targets.retain(|target| is_server(target) == hits_servers);
-        if has_checked && !hits_servers && !self.one_in(4) {
+        if has_checked && !hits_servers && !self.rng.one_in(4) {
             targets.retain(|target| roles[target.role].is_checked);
         }
     }
 
     fn are_servers_next(&mut self, share: u64) -> bool {
         let roles = &self.setting.features.roles;
-        let (mut on_servers, mut on_all) = (0, 0);
+        let mut on_servers = 0;
+        let mut on_all = 0;
         for fault in self.plan.faults.iter().filter(|fault| fault.fault.links().is_empty()) {
             let Some(role) = fault.on.as_ref().and_then(|aim| self.setting.role(&aim.role).ok()) else { continue };
             on_all += 1;
@@ -42,7 +43,7 @@ impl Draft<'_> {
         // Servers that must not crash could only catch up by getting all the pauses.
         let may_fail = roles.iter().any(|role| role.is_server() && role.faulty_max > 0);
         if on_all == 0 || !may_fail {
-            return self.chance.random_range(0..100) < share;
+            return self.rng.random_range(0..100) < share;
         }
         100 * on_servers < share * on_all
     }

@@ -1,20 +1,15 @@
-//! Swarm testing: each plan uses only a random subset of the faults, and favours some shapes of scene over others. That
+//! Swarm testing: each plan uses only a random subset of the faults, and favours some kinds of scene over others. That
 //! reaches combinations which a uniform mix would rarely produce.
 //!
-//! A *scene* is a *main fault* with a few *auxiliary* faults around it. Its shape is one *value* on each *axis* of a
-//! grammar (target, length and so on), and its *slot* is its place in the plan. A *class* is a group of faults, such as
-//! `disk`. A search over many runs passes a *guide*, which counts what earlier scenes have tried.
-//!
 //! `draw_swarm` runs once for a plan. Each scene then picks its `main_fault` from `main_faults`, and the others from
-//! `auxiliaries`. `self.faults` are all that the user allows, and `ends_lives` marks a crash. An *action* is an
-//! operator's command, and a *real* system is one that a description file defines.
+//! `secondary_faults`.
 
 use std::collections::BTreeMap;
 
-use super::Slot;
-use super::grammar::{AXES, Value};
+use super::SceneWindow;
+use super::grammar::{AXES, AxisValue};
 use crate::chance::mix;
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::faults::traits::{IS_ACTION, ON_MEMBERS};
 use crate::faults::{FaultEntry, find};
 use crate::plan::Aim;
@@ -43,46 +38,47 @@ impl Swarm {
 
     /// The factor for the odds of a value. It is neutral for the first value of each axis, which suits any system, and
     /// for the usual target and length, `Leader` and `Long`.
-    pub fn factor(&self, value: Value) -> u32 {
+    pub fn factor(&self, value: AxisValue) -> u32 {
         let axis = AXES[value.axis()];
-        let is_usual = axis[0].0 == value || matches!(value, Value::Leader | Value::Long);
+        let is_usual = axis[0].0 == value || matches!(value, AxisValue::Leader | AxisValue::Long);
         if is_usual { 2 } else { FACTORS[(mix(self.seed, &[value as u64]) % FACTORS.len() as u64) as usize] }
     }
 }
 
-impl Draft<'_> {
+impl PlanBuilder<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
         // If the user has listed several faults, none of them is left out.
-        let faults = if self.named().is_empty() { self.draw_fault_subset() } else { self.faults.clone() };
+        let faults = if self.listed_names().is_empty() { self.draw_fault_subset() } else { self.faults.clone() };
 
         // Actions for the leader are left out: they may replace it, and then a scene would miss it.
         let mut maintenance = self.actions.clone();
-        maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
-        Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.chance.random_range(0..u64::MAX) }
+        maintenance.retain(|action| action.on != Role::Leader && self.rng.one_in(2));
+        Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.rng.random_range(0..u64::MAX) }
     }
 
     /// The allowed faults of one class, and of each other common class with a chance of one half.
     fn draw_fault_subset(&mut self) -> Vec<&'static FaultEntry> {
         let mut faults = self.faults.clone();
-        let kept = self.main_class(&faults);
+        let main_class_name = self.main_class(&faults);
         for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
-            if class != kept && self.one_in(2) {
+            if class != main_class_name && self.rng.one_in(2) {
                 faults.retain(|fault| fault.class != class);
             }
         }
 
-        // Among replicas, disk and clock faults (`is_of_machines`) mostly have runs of their own, so that they don't
-        // thin out network faults.
-        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
+        // Among replicas, disk and clock faults mostly have runs of their own, so that they don't thin out network
+        // faults.
+        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != main_class_name;
         let is_real_cluster = self.setting.is_real() && self.plan.nodes.len() != 1;
         let has_optional = faults.iter().any(|fault| is_optional(fault));
-        if is_real_cluster && has_optional && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
+        if is_real_cluster && has_optional && !matches!(main_class_name, "disk" | "io" | "clock") && !self.rng.one_in(8)
+        {
             faults.retain(|fault| !is_optional(fault));
         }
         faults
     }
 
-    /// The class that a plan is sure to have. A search draws three, and picks the one that it has tried least.
+    /// The class that a plan is certain to have. A search draws three, and picks the one that it has tried least.
     fn main_class(&mut self, faults: &[&'static FaultEntry]) -> &'static str {
         let first = self.main_fault(faults).class;
         let Some(tried) = self.guide.map(|guide| &guide.tried).filter(|tried| !tried.is_empty()) else { return first };
@@ -94,7 +90,7 @@ impl Draft<'_> {
 
     /// The faults and classes that the user has named, without aims such as the `:db` of `kill:db`. Empty for `all` or
     /// a single name.
-    fn named(&self) -> Vec<String> {
+    fn listed_names(&self) -> Vec<String> {
         let names: Vec<String> = self.options.nemesis.iter().map(|name| Aim::split(name.trim()).0.to_owned()).collect();
         if names.len() < 2 || names.iter().any(|name| name == "all") { Vec::new() } else { names }
     }
@@ -103,7 +99,7 @@ impl Draft<'_> {
     /// least.
     pub(super) fn main_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
         let mut groups = Vec::new();
-        for name in self.named() {
+        for name in self.listed_names() {
             let mut group = self.faults_named(&name);
             group.retain(|fault| faults.iter().any(|other| other.name == fault.name));
             if !group.is_empty() {
@@ -115,9 +111,9 @@ impl Draft<'_> {
         }
 
         // The rotation breaks ties at random, since the sort is stable.
-        let first = self.chance.random_range(0..groups.len());
+        let first = self.rng.random_range(0..groups.len());
         groups.rotate_left(first);
-        if !self.one_in(4) {
+        if !self.rng.one_in(4) {
             groups.sort_by_cached_key(|group| self.count_planned(group));
         }
         self.weighted_fault(&groups[0])
@@ -131,46 +127,45 @@ impl Draft<'_> {
 
     pub(super) fn weighted_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
         let odds: Vec<_> = faults.iter().map(|fault| (*fault, fault.odds(self.plan.nodes.len()))).collect();
-        self.by_odds(&odds).unwrap_or(faults[0])
+        self.rng.by_odds(&odds).unwrap_or(faults[0])
     }
 
     /// The faults that can be the main one of the next scene.
-    pub(super) fn main_faults(&self, swarm: &Swarm, slot: &Slot<'_>) -> Vec<&'static FaultEntry> {
-        // A slot may be reserved for a fault or class that the user has requested.
-        let mut faults = slot.requested.map_or_else(|| swarm.faults.clone(), |name| self.faults_named(name));
+    pub(super) fn main_faults(&self, swarm: &Swarm, window: &SceneWindow<'_>) -> Vec<&'static FaultEntry> {
+        // A window may be reserved for a fault or class that the user has requested.
+        let mut faults = window.requested.map_or_else(|| swarm.faults.clone(), |name| self.faults_named(name));
         // Only the first scene can be a join, because its node is absent until then.
-        faults.retain(|fault| self.allows_fault(fault.name) && (fault.name != "join" || slot.time.start == 0));
+        faults.retain(|fault| self.allows_fault(fault.name) && (fault.name != "join" || window.time.start == 0));
 
-        // The nodes' first start gets no operator commands or membership changes. In three plans of four it gets a
-        // crash that damages no synced data.
-        faults.retain(|fault| !slot.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
-        if slot.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.ends_lives()) {
+        // The nodes' first start gets no actions or membership changes. In three plans of four it gets a crash that
+        // damages no synced data.
+        faults.retain(|fault| !window.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
+        if window.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.is_crash()) {
             // Little else can harm a node that nobody uses yet.
-            return self.faults.iter().copied().filter(|fault| fault.ends_lives() && !fault.damages()).collect();
+            return self.faults.iter().copied().filter(|fault| fault.is_crash() && !fault.damages()).collect();
         }
 
         // Leave out crashes if they are being saved for later, or if no more nodes may be killed for good.
-        let postpones_crashes = self.saves_crashes(slot.time.start) && !faults.iter().all(|fault| fault.ends_lives());
-        if postpones_crashes || !self.recovers() && self.kills_left() == 0 {
-            faults.retain(|fault| !fault.ends_lives());
+        let postpones_crashes =
+            self.postpones_crashes_at(window.time.start) && !faults.iter().all(|fault| fault.is_crash());
+        if postpones_crashes || !self.setting.nodes_restart() && self.kills_left() == 0 {
+            faults.retain(|fault| !fault.is_crash());
         }
 
         // A cluster with a single survivor gets no more scenes.
-        let alive = self.plan.nodes.iter().filter(|node| self.survives(node)).count();
+        let alive = self.plan.nodes.iter().filter(|node| self.victims.survives(node)).count();
         if self.plan.nodes.len() > 1 && alive < 2 { Vec::new() } else { faults }
     }
 
     /// The faults that can accompany a main fault at this time. Disk and clock faults must be in the swarm.
-    pub(super) fn auxiliaries(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
-        // `linked` lists the nodes at the other end of the scene's links, if they are not just those of its own kind.
-        // `recovers` means that crashed nodes restart.
+    pub(super) fn secondary_faults(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
         let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
-        let may_crash = self.recovers() && !self.saves_crashes(at_us);
+        let may_crash = self.setting.nodes_restart() && !self.postpones_crashes_at(at_us);
 
         let mut faults = self.faults.clone();
         faults.retain(|fault| fault.name != "join" && (!fault.is_of_machines() || swarm.includes(fault)));
         if !may_crash {
-            faults.retain(|fault| !fault.ends_lives());
+            faults.retain(|fault| !fault.is_crash());
         }
         if !has_peers {
             faults.retain(|fault| !fault.is_of_links());
@@ -179,12 +174,11 @@ impl Draft<'_> {
     }
 
     /// Whether it is too early for the few crashes that the model allows: after one, no scene can aim at the leader.
-    fn saves_crashes(&self, at_us: u64) -> bool {
-        // `victims` are the nodes that the plan has crashed so far, if they count towards the model's limit.
-        self.limits_crashes() && self.victims.is_empty() && at_us < self.plan.length_us / 3
+    fn postpones_crashes_at(&self, at_us: u64) -> bool {
+        self.limits_crashes() && self.victims.crash_count() == 0 && at_us < self.plan.length_us / 3
     }
 
-    /// Whether the nodes may run on temblor's simulated disks even if this scene's faults don't need them.
+    /// Whether the nodes may run on served disks even if this scene's faults don't need them.
     pub(super) fn serves_disks(&self, swarm: &Swarm) -> bool {
         let is_of_disk = |fault: &&FaultEntry| matches!(fault.class, "disk" | "io");
         self.guide.is_some_and(|guide| guide.serves_disks) || swarm.faults.iter().any(is_of_disk)

@@ -1,52 +1,55 @@
-//! Rivals: two candidates that never hear each other, and whose voters answer late.
+//! A template with two candidates that can't reach each other, and whose voters reply late.
 //!
-//! A vote, a promise or an acknowledgement that is held for about as long as a candidate is patient comes when the next term has begun, and
-//! its sender may have voted for the other by then. So elections are broken off half-way, again and again, and whoever counts an old
-//! answer for a new question believes that it was elected.
+//! A vote, a promise or an acknowledgement that is held for about the patience arrives when the next term has begun.
+//! Its sender may have voted for the other candidate by then. So elections are broken off half-way, again and again,
+//! and a candidate that counts an old reply for a new request believes that it was elected.
 
 use rand::seq::SliceRandom;
 
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::draw::templates::Template;
 use crate::plan::{Link, When};
 
-/// The answers to one of them are held at most this often.
+/// The most times that the frames of one candidate are held.
 const HOLDS_MAX: usize = 8;
 
-impl Draft<'_> {
-    /// Lets two nodes compete from `begin` on. `pace_us` is about how long one waits for an answer.
-    pub(in crate::draw) fn compete(&mut self, template: &Template, begin: u64, pace_us: u64) {
+impl PlanBuilder<'_> {
+    /// Lets two nodes compete from `begin` on. `timeout_us` is about how long a candidate waits for a reply.
+    pub(in crate::draw) fn add_competing_candidates(&mut self, template: &Template, begin: u64, timeout_us: u64) {
         let mut nodes = self.plan.nodes.clone();
-        nodes.shuffle(&mut self.chance);
+        nodes.shuffle(&mut self.rng);
         if nodes.len() < 3 {
             return;
         }
-        let (first, second) = (nodes.remove(0), nodes.remove(0));
-        let whole = self.chance.random_range(4 * pace_us..=12 * pace_us).min(self.plan.length_us - begin).max(1);
+        let first = nodes.remove(0);
+        let second = nodes.remove(0);
+
+        let total_us = self.rng.random_range(4 * timeout_us..=12 * timeout_us).min(self.plan.length_us - begin).max(1);
         let apart = vec![(first.clone(), second.clone()), (second.clone(), first.clone())];
-        let mode = self.mode();
-        self.cut_off(template, mode, apart, begin, whole);
-        for rival in [first, second] {
-            let mut at = begin + self.log_uniform(1, pace_us) - 1;
+        let mode = self.draw_partition_mode();
+        self.add_labelled_partition(template, mode, apart, begin, total_us);
+
+        for candidate in [first, second] {
+            let mut at = begin + self.rng.log_uniform(1, timeout_us) - 1;
             for _ in 0..HOLDS_MAX {
-                let lasts = self.log_uniform(pace_us / 8, pace_us * 3);
-                if at + lasts > begin + whole {
+                let lasts = self.rng.log_uniform(timeout_us / 8, timeout_us * 3);
+                if at + lasts > begin + total_us {
                     break;
                 }
-                nodes.shuffle(&mut self.chance);
-                let count = self.chance.random_range(1..=nodes.len());
-                // Mostly what its voters answer is late, now and then what it asks them for.
-                let asks = self.one_in(4);
+                nodes.shuffle(&mut self.rng);
+                let count = self.rng.random_range(1..=nodes.len());
+                // Usually the voters' replies are late, and sometimes the candidate's requests.
+                let holds_requests = self.rng.one_in(4);
                 let late = |voter: &String| -> Link {
-                    if asks { (rival.clone(), voter.clone()) } else { (voter.clone(), rival.clone()) }
+                    if holds_requests { (candidate.clone(), voter.clone()) } else { (voter.clone(), candidate.clone()) }
                 };
                 let late: Vec<Link> = nodes[..count].iter().map(late).collect();
-                self.hold_over(template, late, at, at + lasts / 2, at + lasts);
-                at += lasts + self.log_uniform(pace_us / 16, pace_us);
+                self.hold_frames(template, late, at, at + lasts / 2, at + lasts);
+                at += lasts + self.rng.log_uniform(timeout_us / 16, timeout_us);
             }
             if self.options.rate > 0 {
-                let at_us = begin + self.chance.random_range(0..whole);
-                self.broadcast(&rival, When::AtUs(at_us));
+                let at_us = begin + self.rng.random_range(0..total_us);
+                self.add_workload_request(&candidate, When::AtUs(at_us));
             }
         }
     }

@@ -1,149 +1,159 @@
-//! Regimes: connectivity changes again and again, at the pace of elections.
+//! A template in which connectivity changes again and again, about as fast as elections take.
 //!
-//! Most mistakes in consensus show only between two leaders: the first has left something half-done, and the second does not know, or
-//! the first comes back. So a few rivals take turns. In each regime one of them has a quorum that hears it, mostly just one, while the others
-//! are cut off with what they were about to do. Some regimes are long enough for an election, and some break one off half-way.
-//! A node that leads twice sometimes gets the answers of its first reign in its second: they were held on their way.
+//! Most bugs in consensus show only between two leaders: the first has left something half-done, and the second does
+//! not know, or the first comes back. So a few candidates take turns. In each [`Tenure`] one of them reaches a quorum,
+//! usually a bare one, while the others are cut off with what they were about to do. Some tenures are long enough for
+//! an election, and some break one off half-way. A node that leads twice sometimes gets the held replies of its first
+//! term in its second.
 
 use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::draw::templates::Template;
 use crate::plan::{Direction, Kind, Link, PartitionMode, When};
 
-/// The most consecutive regimes.
-const REGIMES_MAX: usize = 16;
-/// The most requests in a burst, ...
+/// The most consecutive tenures.
+const TENURES_MAX: usize = 16;
+/// The most requests in a burst.
 const BURST_MAX: u64 = 64;
-/// ... which follow each other so closely, us.
+/// The gap between the requests of a burst, us.
 const BURST_GAP_US: u64 = 100;
 
-/// A time that is one node's.
-pub(in crate::draw) struct Regime {
+/// A period in which the partitions favour one node, the hub.
+pub(in crate::draw) struct Tenure {
     pub time: Range<u64>,
     pub hub: String,
 }
 
-/// What may happen before regimes follow each other by chance.
+/// A scripted sequence that may come before the random tenures.
 #[derive(Clone, Copy, Debug)]
-enum Episode {
-    LeadsTwice,
-    LeavesHeir,
-    IsReborn,
-    Forgets,
-    PassesBy,
+enum Opening {
+    ReelectedLeader,
+    SoleSurvivor,
+    DoubleRestart,
+    UnsyncedMajority,
+    DisruptiveCandidate,
 }
 
-/// Each as often as it stands here.
-const EPISODES: &[Episode] = &[
-    Episode::LeadsTwice,
-    Episode::LeadsTwice,
-    Episode::LeavesHeir,
-    Episode::IsReborn,
-    Episode::Forgets,
-    Episode::PassesBy,
+/// The openings to draw from. One that is listed twice is twice as likely.
+const OPENINGS: &[Opening] = &[
+    Opening::ReelectedLeader,
+    Opening::ReelectedLeader,
+    Opening::SoleSurvivor,
+    Opening::DoubleRestart,
+    Opening::UnsyncedMajority,
+    Opening::DisruptiveCandidate,
 ];
 
-impl Draft<'_> {
-    /// Regimes from near the beginning to near the end.
-    pub(in crate::draw) fn regimes(&mut self, template: &Template) {
-        let patience = self.patience_us();
-        let mut at = self.log_uniform(1, patience * 2) - 1;
-        if self.elects() && !self.one_in(3) {
-            let added = self.add_episode(template, at);
-            if added.is_some() && self.one_in(2) {
+impl PlanBuilder<'_> {
+    /// Adds tenures from near the beginning of the run to near its end.
+    pub(in crate::draw) fn add_tenures(&mut self, template: &Template) {
+        let patience = self.setting.assumed_patience_us();
+        let mut at = self.rng.log_uniform(1, patience * 2) - 1;
+
+        if self.setting.elects_leaders() && !self.rng.one_in(3) {
+            let added = self.add_opening(template, at);
+            if added.is_some() && self.rng.one_in(2) {
                 return;
             }
             at = added.unwrap_or(at);
         }
-        let rivals = self.rivals();
-        let mut regimes: Vec<Regime> = Vec::new();
-        while at + patience / 4 < self.plan.length_us && regimes.len() < REGIMES_MAX {
-            let lasts = self.regime_us().min(self.plan.length_us - at);
-            let hub = rivals[self.chance.random_range(0..rivals.len())].clone();
-            let regime = Regime { time: at..at + lasts, hub };
-            self.install(template, &regime);
-            self.ask_in(&regime, regimes.last());
-            self.crash_in(&regime);
+
+        let candidates = self.draw_candidates();
+        let mut tenures: Vec<Tenure> = Vec::new();
+        while at + patience / 4 < self.plan.length_us && tenures.len() < TENURES_MAX {
+            let lasts = self.draw_tenure_us().min(self.plan.length_us - at);
+            let hub = candidates[self.rng.random_range(0..candidates.len())].clone();
+            let tenure = Tenure { time: at..at + lasts, hub };
+            self.add_partition_for(template, &tenure);
+            self.add_requests_during(&tenure, tenures.last());
+            self.maybe_crash_during(&tenure);
             at += lasts;
-            regimes.push(regime);
+            tenures.push(tenure);
         }
-        self.hold_answers_over(template, &regimes);
-        if self.one_in(4) {
-            self.bury_last(&regimes);
+
+        self.hold_frames_between_tenures(template, &tenures);
+        if self.rng.one_in(4) {
+            self.kill_last_leader(&tenures);
         }
     }
 
-    /// The last leader dies for good. The others may all have led before, and have to notice that nobody does any more.
-    fn bury_last(&mut self, regimes: &[Regime]) {
-        let Some(Regime { time, hub }) = regimes.last() else { return };
-        let is_possible =
-            self.setting.consensus && self.recovers() && self.allows_fault("kill") && self.plan.nodes.len() > 2;
+    /// Kills the last leader for good. The others may all have led before, and have to notice that no node leads any
+    /// more.
+    fn kill_last_leader(&mut self, tenures: &[Tenure]) {
+        let Some(Tenure { time, hub }) = tenures.last() else { return };
+        let is_possible = self.setting.consensus
+            && self.setting.nodes_restart()
+            && self.allows_fault("kill")
+            && self.plan.nodes.len() > 2;
         if !is_possible || !self.plan.faulty.is_empty() {
             return;
         }
         if self.may_crash(hub) {
             self.count_as_victim(hub);
             self.plan.faulty.push(hub.clone());
-            let at_us = self.chance.random_range(time.clone()).min(self.last_moment());
-            self.add(When::AtUs(at_us), None, Kind::Kill { node: hub.clone() });
+            let at_us = self.rng.random_range(time.clone()).min(self.last_moment_us());
+            self.add_fault(When::AtUs(at_us), None, Kind::Kill { node: hub.clone() });
         }
     }
 
-    /// One of the episodes for which the plan has time; gives when it ends, us.
-    fn add_episode(&mut self, template: &Template, begin: u64) -> Option<u64> {
-        let mut episodes = EPISODES.to_vec();
-        episodes.shuffle(&mut self.chance);
-        episodes.into_iter().find_map(|episode| match episode {
-            Episode::LeadsTwice => self.lead_twice(template, begin),
-            Episode::LeavesHeir => self.leave_heir(template, begin),
-            Episode::IsReborn => self.be_reborn(template, begin),
-            Episode::Forgets => self.forget(template, begin),
-            Episode::PassesBy => self.pass_by(template, begin),
+    /// Adds one of the openings for which the plan has time. Returns its end, us.
+    fn add_opening(&mut self, template: &Template, begin: u64) -> Option<u64> {
+        let mut openings = OPENINGS.to_vec();
+        openings.shuffle(&mut self.rng);
+        openings.into_iter().find_map(|opening| match opening {
+            Opening::ReelectedLeader => self.add_reelected_leader(template, begin),
+            Opening::SoleSurvivor => self.add_sole_survivor(template, begin),
+            Opening::DoubleRestart => self.add_double_restart(template, begin),
+            Opening::UnsyncedMajority => self.add_unsynced_majority(template, begin),
+            Opening::DisruptiveCandidate => self.add_disruptive_candidate(template, begin),
         })
     }
 
-    /// Two or three nodes that are to lead by turns. The last one is often among them: some elections prefer it.
-    fn rivals(&mut self) -> Vec<String> {
+    /// Draws two or three nodes that are to lead by turns. The last node is often among them, because some elections
+    /// prefer it.
+    fn draw_candidates(&mut self) -> Vec<String> {
         let mut nodes = self.plan.nodes.clone();
         let last = nodes.len() - 1;
-        if self.one_in(3) {
+        if self.rng.one_in(3) {
             nodes.swap(0, last);
-            nodes[1..].shuffle(&mut self.chance);
+            nodes[1..].shuffle(&mut self.rng);
         } else {
-            nodes.shuffle(&mut self.chance);
+            nodes.shuffle(&mut self.rng);
         }
-        nodes.truncate(if self.one_in(3) { 3 } else { 2 });
+        nodes.truncate(if self.rng.one_in(3) { 3 } else { 2 });
         nodes
     }
 
-    fn regime_us(&mut self) -> u64 {
-        let patience = self.patience_us();
-        if self.one_in(4) {
-            return self.log_uniform(patience / 16, patience);
+    fn draw_tenure_us(&mut self) -> u64 {
+        let patience = self.setting.assumed_patience_us();
+        if self.rng.one_in(4) {
+            return self.rng.log_uniform(patience / 16, patience);
         }
-        if self.one_in(6) {
+        if self.rng.one_in(6) {
             // Where nodes lead in a fixed order, a node's turn returns after this long.
             return patience * 3 / 4 * self.plan.nodes.len() as u64;
         }
-        self.log_uniform(patience * 3 / 4, patience * 4)
+        self.rng.log_uniform(patience * 3 / 4, patience * 4)
     }
 
-    /// Cuts the links that make this regime.
-    fn install(&mut self, template: &Template, regime: &Regime) {
-        let (hub, time) = (&regime.hub, &regime.time);
+    /// Cuts the links for this tenure.
+    fn add_partition_for(&mut self, template: &Template, tenure: &Tenure) {
+        let hub = &tenure.hub;
+        let time = &tenure.time;
         let mut others: Vec<String> = self.plan.nodes.iter().filter(|node| *node != hub).cloned().collect();
-        others.shuffle(&mut self.chance);
+        others.shuffle(&mut self.rng);
         let quorum = self.plan.nodes.len() / 2;
-        let links = match self.chance.random_range(0..12) {
-            // Nobody else hears a quorum.
+
+        let links = match self.rng.random_range(0..12) {
+            // No other node reaches a quorum.
             0..=2 => {
-                let leaves = if self.one_in(2) { quorum } else { others.len() };
-                self.all_but_star(hub, &others[..leaves])
+                let leaves = if self.rng.one_in(2) { quorum } else { others.len() };
+                self.links_except_star(hub, &others[..leaves])
             }
-            // A quorum that just suffices, and the rest on their own.
+            // The hub has a bare quorum, and the rest are on their own.
             3..=5 => {
                 let (group, rest) = others.split_at(quorum);
                 let group: Vec<&String> = group.iter().chain([hub]).collect();
@@ -151,99 +161,104 @@ impl Draft<'_> {
             }
             // The hub alone, while the others go on.
             6..=7 => between(&[hub], &others.iter().collect::<Vec<_>>()),
-            8..=9 if self.elects() && self.setting.reports_leader() => {
+            8..=9 if self.setting.elects_leaders() && self.setting.reports_leader() => {
                 // The current leader, so that each has its turn where turns are fixed.
-                let mode = self.mode_of_regime();
-                let kind = self.around_leader(Direction::Both, mode);
-                self.add(When::AtUs(time.start), Some(time.end - time.start), kind);
+                let mode = self.draw_tenure_mode();
+                let kind = self.draw_partition_around_leader(Direction::Both, mode);
+                self.add_fault(When::AtUs(time.start), Some(time.end - time.start), kind);
                 return;
             }
             10 => {
-                let kind = self.partition();
-                self.add(When::AtUs(time.start), Some(time.end - time.start), kind);
+                let kind = self.draw_partition();
+                self.add_fault(When::AtUs(time.start), Some(time.end - time.start), kind);
                 return;
             }
             _ => return,
         };
+
         if !links.is_empty() {
-            let mode = self.mode_of_regime();
-            self.cut_off(template, mode, links, time.start, time.end - time.start);
+            let mode = self.draw_tenure_mode();
+            self.add_labelled_partition(template, mode, links, time.start, time.end - time.start);
         }
     }
 
-    /// Held frames arrive under another leader.
-    fn mode_of_regime(&mut self) -> PartitionMode {
-        if self.one_in(3) { PartitionMode::Hold } else { self.mode() }
+    /// Draws a partition's mode, with a bias to holding. Held frames arrive under another leader.
+    fn draw_tenure_mode(&mut self) -> PartitionMode {
+        if self.rng.one_in(3) { PartitionMode::Hold } else { self.draw_partition_mode() }
     }
 
-    /// Some requests go to the node whose time it is, and some to the one before, which may still believe that it leads.
-    fn ask_in(&mut self, regime: &Regime, before: Option<&Regime>) {
+    /// Adds requests during a tenure. Some go to its hub, and some to the previous one, which may still believe that it
+    /// leads.
+    fn add_requests_during(&mut self, tenure: &Tenure, before: Option<&Tenure>) {
         if self.options.rate == 0 {
             return;
         }
-        if self.one_in(5) {
-            let begin = self.chance.random_range(regime.time.clone());
-            return self.burst(&regime.hub, begin);
+        if self.rng.one_in(5) {
+            let begin = self.rng.random_range(tenure.time.clone());
+            return self.add_request_burst(&tenure.hub, begin);
         }
-        for _ in 0..self.chance.random_range(0..4) {
+        for _ in 0..self.rng.random_range(0..4) {
             let node = match before {
-                Some(before) if self.one_in(3) => before.hub.clone(),
-                _ if self.one_in(3) => self.any_node(),
-                _ => regime.hub.clone(),
+                Some(before) if self.rng.one_in(3) => before.hub.clone(),
+                _ if self.rng.one_in(3) => self.any_node(),
+                _ => tenure.hub.clone(),
             };
-            let at_us = self.chance.random_range(regime.time.clone());
-            self.broadcast(&node, When::AtUs(at_us));
+            let at_us = self.rng.random_range(tenure.time.clone());
+            self.add_workload_request(&node, When::AtUs(at_us));
         }
     }
 
-    /// Many requests at once, more than are compacted at a time.
-    pub(in crate::draw) fn burst(&mut self, node: &str, begin: u64) {
-        for nth in 0..self.log_uniform(4, BURST_MAX) {
+    /// Adds many requests at once, more than are compacted at a time.
+    pub(in crate::draw) fn add_request_burst(&mut self, node: &str, begin: u64) {
+        for nth in 0..self.rng.log_uniform(4, BURST_MAX) {
             let at_us = (begin + nth * BURST_GAP_US).min(self.plan.length_us - 1);
-            self.broadcast(node, When::AtUs(at_us));
+            self.add_workload_request(node, When::AtUs(at_us));
         }
     }
 
-    /// Now and then somebody crashes meanwhile, mostly the node whose time it is.
-    pub(in crate::draw) fn crash_in(&mut self, regime: &Regime) {
-        let names: Vec<&str> = self.faults.iter().map(|fault| fault.name).filter(|name| self.reboots(name)).collect();
-        if names.is_empty() || !self.one_in(3) {
+    /// Sometimes adds a crash during a tenure, usually of its hub.
+    pub(in crate::draw) fn maybe_crash_during(&mut self, tenure: &Tenure) {
+        let names: Vec<&str> =
+            self.faults.iter().map(|fault| fault.name).filter(|name| self.is_crash_with_restart(name)).collect();
+        if names.is_empty() || !self.rng.one_in(3) {
             return;
         }
-        let name = names[self.chance.random_range(0..names.len())];
-        let begin = self.chance.random_range(regime.time.clone());
-        let node = if self.one_in(3) { self.any_node() } else { regime.hub.clone() };
-        let patience = self.patience_us();
-        let lasts = self.log_uniform(patience / 64, patience * 2).max(4);
-        if let Some(kind) = self.reboot_at(name, node, begin..begin + lasts) {
-            let for_us = self.down_us(&kind, lasts);
-            self.add(When::AtUs(begin), for_us, kind);
+
+        let name = names[self.rng.random_range(0..names.len())];
+        let begin = self.rng.random_range(tenure.time.clone());
+        let node = if self.rng.one_in(3) { self.any_node() } else { tenure.hub.clone() };
+        let patience = self.setting.assumed_patience_us();
+        let lasts = self.rng.log_uniform(patience / 64, patience * 2).max(4);
+        if let Some(kind) = self.draw_crash_at(name, node, begin..begin + lasts) {
+            let for_us = self.fault_length_us(&kind, lasts);
+            self.add_fault(When::AtUs(begin), for_us, kind);
         }
     }
 
-    /// A frame on its way to or from a node in one of its regimes arrives in a later one of its own.
-    fn hold_answers_over(&mut self, template: &Template, regimes: &[Regime]) {
+    /// Holds frames to or from a node during one of its tenures, until a later one.
+    fn hold_frames_between_tenures(&mut self, template: &Template, tenures: &[Tenure]) {
         let twice = |at: usize| {
-            let later = regimes[at + 1..].iter().position(|later| later.hub == regimes[at].hub)?;
-            // Two in a row are one.
+            let later = tenures[at + 1..].iter().position(|later| later.hub == tenures[at].hub)?;
+            // Two consecutive tenures of a node count as one.
             (later > 0).then_some((at, at + 1 + later))
         };
-        let mut pairs: Vec<(usize, usize)> = (0..regimes.len()).filter_map(twice).collect();
-        pairs.shuffle(&mut self.chance);
-        let count = self.chance.random_range(0..=pairs.len().min(2));
+
+        let mut pairs: Vec<(usize, usize)> = (0..tenures.len()).filter_map(twice).collect();
+        pairs.shuffle(&mut self.rng);
+        let count = self.rng.random_range(0..=pairs.len().min(2));
         for (first, second) in pairs.into_iter().take(count) {
-            let begin = self.chance.random_range(regimes[first].time.clone());
-            let end = self.chance.random_range(regimes[second].time.clone());
-            let hub = &regimes[first].hub;
+            let begin = self.rng.random_range(tenures[first].time.clone());
+            let end = self.rng.random_range(tenures[second].time.clone());
+            let hub = &tenures[first].hub;
             let mut others: Vec<&String> = self.plan.nodes.iter().filter(|node| *node != hub).collect();
-            others.shuffle(&mut self.chance);
-            others.truncate(self.chance.random_range(1..=others.len().div_ceil(2)));
-            let answers = self.chance.random_range(0..3) > 0;
+            others.shuffle(&mut self.rng);
+            others.truncate(self.rng.random_range(1..=others.len().div_ceil(2)));
+            let answers = self.rng.random_range(0..3) > 0;
             let link = |other: &String| -> Link {
                 if answers { (other.clone(), hub.clone()) } else { (hub.clone(), other.clone()) }
             };
             let links = others.into_iter().map(link).collect();
-            self.cut_off(template, PartitionMode::Hold, links, begin, end - begin);
+            self.add_labelled_partition(template, PartitionMode::Hold, links, begin, end - begin);
         }
     }
 }

@@ -1,45 +1,48 @@
-//! Heirs: one node alone has what was decided, and it has just been deposed.
+//! A scripted sequence in which one node alone has what was decided, and has just been deposed.
 //!
-//! ```text
-//! it leads        over those who are to die; the rest hears nobody, and begins one election after the other
-//! the others die  as many as may, and for good: what was decided only it has
-//! the rest is back, of a later term: so it leads no more, and nobody else can be elected
-//! ```
+//! 1. The node leads the nodes that are to die. The rest are cut off, and begin one election after another.
+//! 2. As many followers as the model allows die for good. Only the leader has what was decided.
+//! 3. The rest come back with a later term. So the node no longer leads, and no other can be elected.
 //!
-//! A node that then waits for others to stand, or asks for more votes than there are, leaves everybody without a leader.
+//! A node that then waits for others to stand, or asks for more votes than there are, leaves the cluster without a
+//! leader.
 
 use rand::seq::SliceRandom;
 
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::draw::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
-impl Draft<'_> {
-    /// Adds it from `begin` on, if the plan has time for it and the model lets enough nodes die; returns its end, us.
-    pub(in crate::draw) fn leave_heir(&mut self, template: &Template, begin: u64) -> Option<u64> {
-        let patience = self.patience_us();
-        let lasts = self.chance.random_range(2 * patience..=4 * patience);
+impl PlanBuilder<'_> {
+    /// Adds the sequence from `begin` on, if the plan has time for it and the model lets enough nodes die. Returns its
+    /// end, us.
+    pub(in crate::draw) fn add_sole_survivor(&mut self, template: &Template, begin: u64) -> Option<u64> {
+        let patience = self.setting.assumed_patience_us();
+        let lasts = self.rng.random_range(2 * patience..=4 * patience);
         let end = begin + lasts;
-        let most = (self.plan.nodes.len() - 1) / 2;
-        let possible = most > 0 && self.allows_fault("kill") && self.plan.faulty.is_empty() && self.options.rate > 0;
+        let dying_count = (self.plan.nodes.len() - 1) / 2;
+        let possible =
+            dying_count > 0 && self.allows_fault("kill") && self.plan.faulty.is_empty() && self.options.rate > 0;
         if !possible || end + patience / 2 > self.plan.length_us {
             return None;
         }
+
         let mut nodes = self.plan.nodes.clone();
-        nodes.shuffle(&mut self.chance);
-        let heir = nodes.remove(0);
-        let dying = nodes[..most].to_vec();
-        let star = self.all_but_star(&heir, &dying);
-        self.cut_off(template, PartitionMode::Drop, star, begin, lasts);
-        self.ask_some(&heir, begin + lasts / 2, lasts / 2);
+        nodes.shuffle(&mut self.rng);
+        let leader = nodes.remove(0);
+        let dying = nodes[..dying_count].to_vec();
+        let star = self.links_except_star(&leader, &dying);
+        self.add_labelled_partition(template, PartitionMode::Drop, star, begin, lasts);
+        self.add_few_requests(&leader, begin + lasts / 2, lasts / 2);
+
         for node in dying {
             if !self.may_crash(&node) {
                 continue;
             }
-            let at_us = end - 1 - self.chance.random_range(0..patience / 4);
+            let at_us = end - 1 - self.rng.random_range(0..patience / 4);
             self.count_as_victim(&node);
             self.plan.faulty.push(node.clone());
-            self.add(When::AtUs(at_us), None, Kind::Kill { node });
+            self.add_fault(When::AtUs(at_us), None, Kind::Kill { node });
         }
         self.plan.faulty.sort();
         Some(end)

@@ -1,16 +1,14 @@
-//! Amnesia: a decision was kept by just enough nodes, and all of them but the leader lose what they did not sync.
+//! A scripted sequence in which a bare majority has a decision, and all of it but the leader loses its unsynced data.
 //!
-//! ```text
-//! it leads      over a quorum that just suffices, and is asked for something until the end
-//! they crash    those who acknowledged it, and lose what is not on disk
-//! they are back with the nodes that heard nothing, and without the leader
-//! ```
+//! 1. A node leads with a bare quorum, and gets requests until the end.
+//! 2. The followers that acknowledged them crash, and lose what is not on disk.
+//! 3. They come back together with the nodes that received nothing, but without the leader.
 //!
 //! A node that acknowledges before it syncs forgets a decision, and takes part in another one.
 
 use rand::seq::SliceRandom;
 
-use crate::draw::Draft;
+use crate::draw::PlanBuilder;
 use crate::draw::templates::Template;
 use crate::draw::templates::rotating_quorums::between;
 use crate::plan::{Kind, PartitionMode, When};
@@ -18,35 +16,39 @@ use crate::plan::{Kind, PartitionMode, When};
 /// The most requests to the leader shortly before the others crash.
 const REQUESTS_MAX: u64 = 6;
 
-impl Draft<'_> {
-    /// Adds it from `begin` on, if the plan has time for it and disks may lose something; returns its end, us.
-    pub(in crate::draw) fn forget(&mut self, template: &Template, begin: u64) -> Option<u64> {
-        let patience = self.patience_us();
-        let leads = self.chance.random_range(2 * patience..=4 * patience);
+impl PlanBuilder<'_> {
+    /// Adds the sequence from `begin` on, if the plan has time for it and disks may lose data. Returns its end, us.
+    pub(in crate::draw) fn add_unsynced_majority(&mut self, template: &Template, begin: u64) -> Option<u64> {
+        let patience = self.setting.assumed_patience_us();
+        let leads = self.rng.random_range(2 * patience..=4 * patience);
         let crash = begin + leads;
-        let end = crash + self.chance.random_range(2 * patience..=4 * patience);
+        let end = crash + self.rng.random_range(2 * patience..=4 * patience);
         let possible = self.allows_fault("lose-unsynced") && self.setting.durable && self.options.rate > 0;
         if !possible || end > self.plan.length_us || self.plan.nodes.len() < 3 {
             return None;
         }
+
         let mut others = self.plan.nodes.clone();
-        others.shuffle(&mut self.chance);
+        others.shuffle(&mut self.rng);
         let leader = others.remove(0);
-        let witnesses = others[..self.plan.nodes.len() / 2].to_vec();
-        let star = self.all_but_star(&leader, &witnesses);
-        self.cut_off(template, PartitionMode::Drop, star, begin, leads);
-        for _ in 0..self.chance.random_range(1..=REQUESTS_MAX) {
-            let before = self.log_uniform(patience / 64, patience);
-            self.broadcast(&leader, When::AtUs(crash - before));
+        let followers = others[..self.plan.nodes.len() / 2].to_vec();
+        let star = self.links_except_star(&leader, &followers);
+        self.add_labelled_partition(template, PartitionMode::Drop, star, begin, leads);
+
+        for _ in 0..self.rng.random_range(1..=REQUESTS_MAX) {
+            let before = self.rng.log_uniform(patience / 64, patience);
+            self.add_workload_request(&leader, When::AtUs(crash - before));
         }
-        for node in witnesses {
-            let down = self.log_uniform(patience / 64, patience / 2);
+
+        for node in followers {
+            let down = self.rng.log_uniform(patience / 64, patience / 2);
             let kind = Kind::LoseUnsynced { node, keep_ppm: 0, wait_us: 0, new_file: false };
-            self.add(When::AtUs(crash), Some(down), kind);
+            self.add_fault(When::AtUs(crash), Some(down), kind);
         }
+
         let alone = between(&[&leader], &others.iter().collect::<Vec<_>>());
-        self.cut_off(template, PartitionMode::Drop, alone, crash, end - crash);
-        self.ask_some(&others[0].clone(), crash + (end - crash) / 2, (end - crash) / 2);
+        self.add_labelled_partition(template, PartitionMode::Drop, alone, crash, end - crash);
+        self.add_few_requests(&others[0].clone(), crash + (end - crash) / 2, (end - crash) / 2);
         Some(end)
     }
 }

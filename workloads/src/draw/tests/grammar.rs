@@ -1,8 +1,8 @@
-//! The grammar of scenes: every pair of values that means something occurs, and the faults that a user names get similar shares.
+//! The grammar of scenes: every meaningful pair of values occurs, and the faults that a user names get similar shares.
 
 use super::scenes::{drawn, operated};
 use super::*;
-use crate::draw::scenes::grammar::{AXES, Value, pairs};
+use crate::draw::scenes::grammar::{AXES, AxisValue, pairs};
 use crate::draw::{Guide, Rate, Revisit, Spot, Stage, draw_guided, mutate};
 use crate::faults::traits::ON_VERSION;
 use crate::plan::{Ask, Call, STARTS};
@@ -11,7 +11,7 @@ use crate::setting::RoleSetting;
 const SECOND: u64 = 1_000_000;
 
 /// Two replicated roles that can do and survive everything.
-fn able(asks: Ask) -> Setting {
+fn fully_featured(asks: Ask) -> Setting {
     let mut setting = Setting { asks, ..operated(6, 6) };
     let features = &mut setting.features;
     (features.large_values, features.renewals) = (true, true);
@@ -62,17 +62,17 @@ fn every_pair_of_values_occurs_unless_the_grammar_says_why_not() {
             .find_map(|pair: &String| faults.iter().find(|fault| pair.starts_with(&format!("{}+", fault.name))));
         let name = missing.filter(|_| seed > quick_tier::cases(1_000)).map_or(name, |fault| fault.name);
         let nemesis = [name, "kill", "partition", "delay", "action", if seed % 5 == 0 { "replace" } else { "kill" }];
-        let wishes = Wishes {
+        let options = Wishes {
             workload: workload.to_owned(),
             length_us: 40 * SECOND,
             rate: 1,
             beyond_model: true,
-            ..wishes(&nemesis)
+            ..options(&nemesis)
         };
         guide.rate = [Rate::Low, Rate::Usual, Rate::Saturating][seed as usize / 7 % 3];
         guide.first_start = (seed % 4 == 1).then(Revisit::default);
-        let (plan, scenes) = draw_guided(&able(asks), &wishes, seed, &guide).unwrap();
-        assert_eq!((check(&plan), check_against(&plan, &able(asks))), (Ok(()), Ok(())), "seed {seed}");
+        let (plan, scenes) = draw_guided(&fully_featured(asks), &options, seed, &guide).unwrap();
+        assert_eq!((check(&plan), check_against(&plan, &fully_featured(asks))), (Ok(()), Ok(())), "seed {seed}");
         for scene in scenes {
             let fault = crate::faults::find(&scene.fault);
             assert!(scene.values.iter().all(|value| value.fits(fault, &scene.values)), "{scene:?}");
@@ -121,17 +121,17 @@ fn a_single_node_mostly_gets_faults_of_its_disk() {
 
 #[test]
 fn a_search_draws_a_scene_again_and_aims_at_what_it_led_to() {
-    let (setting, wishes) =
-        (operated(3, 3), Wishes { length_us: 30 * SECOND, rate: 5, ..wishes(&["kill", "partition"]) });
+    let (setting, options) =
+        (operated(3, 3), Wishes { length_us: 30 * SECOND, rate: 5, ..options(&["kill", "partition"]) });
     for seed in 0..200 {
-        let (_, scenes) = draw_guided(&setting, &wishes, seed, &Guide::default()).unwrap();
+        let (_, scenes) = draw_guided(&setting, &options, seed, &Guide::default()).unwrap();
         let (behaviour, stage) =
             [("disk:rename *.tmp", Stage::Recovery), ("log:saved *", Stage::Service)][seed as usize % 2];
         let spot =
             Spot { behaviour: behaviour.to_owned(), stage, node: "n2".to_owned(), after_us: SECOND, ..Spot::default() };
         let revisit = Revisit { scene: Some(scenes[0].clone()), spot: Some(spot) };
         let (plan, again) =
-            draw_guided(&setting, &wishes, seed + 1_000, &Guide { revisits: vec![Some(revisit)], ..Guide::default() })
+            draw_guided(&setting, &options, seed + 1_000, &Guide { revisits: vec![Some(revisit)], ..Guide::default() })
                 .unwrap();
         assert_eq!((check(&plan), check_against(&plan, &setting)), (Ok(()), Ok(())), "seed {seed}");
         assert_eq!((&again[0].fault, again[0].seed), (&scenes[0].fault, scenes[0].seed));
@@ -155,8 +155,8 @@ fn every_plan_of_a_search_is_within_any_model() {
         let nodes = 1 + seed as usize % 5;
         let mut setting = operated(nodes, if seed % 7 < 3 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
         setting.features.survives = ["disk", "io", "clock"].map(str::to_owned).into();
-        let wishes = Wishes { length_us: (2 + seed % 41) * SECOND, rate: 3, ..wishes(&["all"]) };
-        let (plan, scenes) = draw_guided(&setting, &wishes, seed, &guide).unwrap();
+        let options = Wishes { length_us: (2 + seed % 41) * SECOND, rate: 3, ..options(&["all"]) };
+        let (plan, scenes) = draw_guided(&setting, &options, seed, &guide).unwrap();
         assert_eq!((check(&plan), check_against(&plan, &setting)), (Ok(()), Ok(())), "seed {seed}");
         let begun = plan.scenes.first().map_or(plan.length_us, |scene| scene.at_us);
         let is_early = |when: &When| plan.surroundings.from_first_start && due_us(when) < begun.min(SECOND / 2);
@@ -177,13 +177,13 @@ fn every_plan_of_a_search_is_within_any_model() {
 #[test]
 fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
     let setting = Setting { asks: Ask::Write, ..operated(3, 3) };
-    let wishes = Wishes { workload: "lin-kv".to_owned(), length_us: 30 * SECOND, rate: 20, ..wishes(&["kill"]) };
+    let options = Wishes { workload: "lin-kv".to_owned(), length_us: 30 * SECOND, rate: 20, ..options(&["kill"]) };
     let (mut quiet, mut restarted) = (0, 0);
     for seed in 0..100 {
-        let (plan, scenes) = draw_guided(&setting, &wishes, seed, &Guide::default()).unwrap();
+        let (plan, scenes) = draw_guided(&setting, &options, seed, &Guide::default()).unwrap();
         let times = Vec::from_iter(plan.operations.iter().filter_map(|operation| operation.when.earliest_us()));
         let has_gap = times.windows(2).any(|two| two[1] - two[0] > SECOND * 3 / 4);
-        let is_quiet = scenes.iter().any(|scene| scene.values.contains(&Value::Quiet));
+        let is_quiet = scenes.iter().any(|scene| scene.values.contains(&AxisValue::Quiet));
         assert!(has_gap || !is_quiet, "seed {seed}");
         quiet += u32::from(is_quiet);
         let last = plan.faults.iter().filter(|fault| fault.for_us.is_none() && due_us(&fault.when) > 29 * SECOND);
@@ -195,7 +195,7 @@ fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
 #[test]
 fn a_variant_of_a_plan_is_within_the_model_and_keeps_its_requests() {
     for setting in [durable(), setting(5)] {
-        let plans = Vec::from_iter((0..200).map(|seed| draw(&setting, &wishes(&["all"]), seed).unwrap()));
+        let plans = Vec::from_iter((0..200).map(|seed| draw(&setting, &options(&["all"]), seed).unwrap()));
         let variants = plans
             .windows(2)
             .filter_map(|two| Some((&two[0], mutate(&two[0], &two[1], &setting, SECOND, two[0].seed)?)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::roles::{one_role, three_roles, wishes};
+use super::roles::{one_role, options, three_roles};
 use crate::draw::Wishes;
 use crate::draw::items::{DiskSummary, Item, ItemPlanner, Recordings, Step};
 use crate::faults::name_of;
@@ -10,8 +10,9 @@ use crate::plan::{Ask, Call, IoPoint, Plan};
 use crate::setting::{Action, Role, Setting};
 use crate::workloads::WORKLOADS;
 
-fn planner(setting: Setting, wishes: Wishes) -> ItemPlanner {
-    let mut planner = ItemPlanner::new(Setting { bound_ms: 15_000, ..setting }, Wishes { rate: 10, ..wishes }).unwrap();
+fn planner(setting: Setting, options: Wishes) -> ItemPlanner {
+    let mut planner =
+        ItemPlanner::new(Setting { bound_ms: 15_000, ..setting }, Wishes { rate: 10, ..options }).unwrap();
     (planner.has_disks, planner.has_first_start) = (true, true);
     let disk = DiskSummary { files: ["*.wal".to_owned()].into(), tearable: vec![IoPoint::after(Call::Sync)] };
     planner.disks = planner.list(&Recordings::new()).into_iter().map(|item| (item.situation, disk.clone())).collect();
@@ -44,13 +45,13 @@ fn every_item_has_a_plan_within_the_model() {
         (three_roles(2), "kill:db.patroni,partition:db/dcs"),
     ];
     for (setting, nemesis) in sized.into_iter().chain(others) {
-        let plans = plans(&planner(setting, wishes(nemesis)));
+        let plans = plans(&planner(setting, options(nemesis)));
         assert!(plans.len() > 20, "{nemesis}");
         assert!(plans.iter().step_by(20).all(|plan| Plan::parse(&plan.to_json()).as_ref() == Ok(plan)));
     }
     for workload in WORKLOADS.iter().filter(|workload| workload.asks != Ask::Charge) {
-        let wishes = Wishes { workload: workload.name.to_owned(), ..wishes("pause") };
-        assert!(!plans(&planner(Setting { asks: workload.asks, ..one_role(3) }, wishes)).is_empty());
+        let options = Wishes { workload: workload.name.to_owned(), ..options("pause") };
+        assert!(!plans(&planner(Setting { asks: workload.asks, ..one_role(3) }, options)).is_empty());
     }
 }
 
@@ -63,7 +64,7 @@ fn items_have_only_the_faults_that_the_user_allows() {
         ("none", &[]),
     ] {
         let faults =
-            Vec::from_iter(plans(&planner(one_role(3), wishes(nemesis))).into_iter().flat_map(|plan| plan.faults));
+            Vec::from_iter(plans(&planner(one_role(3), options(nemesis))).into_iter().flat_map(|plan| plan.faults));
         assert_eq!(Vec::from_iter(BTreeSet::from_iter(faults.iter().map(|fault| name_of(&fault.fault)))), allowed);
         assert!(faults.iter().all(|fault| fault.fault.keep_ppm().is_none()), "no power fails");
     }
@@ -78,7 +79,7 @@ fn a_peculiar_step_comes_first_and_only_the_shortest_prelude_for_it_gets_items()
         ("is far behind (250 writes, restarts)", rare),
     ];
     let items =
-        planner(one_role(3), wishes("all")).list(&recordings.map(|(name, steps)| (name.to_owned(), steps)).into());
+        planner(one_role(3), options("all")).list(&recordings.map(|(name, steps)| (name.to_owned(), steps)).into());
     let behind =
         Vec::from_iter(items.iter().filter(|item| item.situation.starts_with("is far") && !item.is_recording()));
     assert_eq!(behind[0].text, "crash after rename *.snap");

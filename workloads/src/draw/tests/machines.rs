@@ -1,8 +1,8 @@
-//! The faults of disks and clocks: who gets them, and that all plans are valid.
+//! The faults of disks and clocks: which systems get them, and that all plans are valid.
 
 use super::scenes::{drawn, operated};
 use super::*;
-use crate::draw::requested::requests;
+use crate::draw::requested::hits;
 use crate::plan::Call;
 
 const LENGTH_US: u64 = 30_000_000;
@@ -37,7 +37,7 @@ fn a_named_fault_is_in_every_plan_of_any_length_and_model() {
         let setting = claiming(nodes, if seed % 7 < 4 || nodes < 3 { nodes } else { (nodes - 1) / 2 });
         let nemesis = [name, ["all", "kill", "pause", "disk", name][seed as usize / 11 % 5]];
         let plan = drawn(&setting, &nemesis, (1 + seed % 31) * 1_000_000, seed);
-        assert!(plan.faults.iter().any(|fault| requests::is(name, &fault.fault)), "{name}, seed {seed}");
+        assert!(plan.faults.iter().any(|fault| hits::matches_request(name, &fault.fault)), "{name}, seed {seed}");
         let watches = |fault: &Fault| fault.when.event().is_some_and(|event| event.starts_with("disk:"));
         assert_eq!(plan.surroundings.disk.is_some(), plan.faults.iter().any(|of| of.fault.is_of_disk() || watches(of)));
         let damaged = plan.faults.iter().filter(|fault| fault.fault.damages());
@@ -50,7 +50,7 @@ fn other_nodes_get_them_by_name() {
     for name in names().filter(|name| !crate::faults::find(name).unwrap().damages()) {
         for seed in 0..40 {
             let plan = drawn(&Setting { foreign: seed % 2 == 0, ..durable() }, &[name, "kill"], 3_000_000, seed);
-            assert!(plan.faults.iter().any(|fault| requests::is(name, &fault.fault)), "{name}, seed {seed}");
+            assert!(plan.faults.iter().any(|fault| hits::matches_request(name, &fault.fault)), "{name}, seed {seed}");
         }
     }
 }

@@ -7,7 +7,7 @@ fn what_was_asked_for_by_name_finds_live_nodes_and_frames_on_their_way() {
     let wanted = ["partition", "pause", "loss", "kill"];
     for plan in plans(setting(5), &wanted).chain(plans(setting(2), &wanted)) {
         assert_eq!(plan.requested, wanted);
-        let sure = |fault: &&Fault| match &fault.fault {
+        let is_certain = |fault: &&Fault| match &fault.fault {
             Kind::Kill { .. } => true,
             Kind::Pause { node } | Kind::Stutter { node, .. } => {
                 lasts(&plan, fault).is_some_and(|(begin, _)| dies_us(&plan, node) > begin + 200_000)
@@ -15,7 +15,8 @@ fn what_was_asked_for_by_name_finds_live_nodes_and_frames_on_their_way() {
             Kind::Partition { .. } => is_met(&plan, fault),
             _ => is_met(&plan, fault) && !is_shadowed(&plan, fault),
         };
-        let kinds = plan.faults.iter().filter(sure).flat_map(|fault| [name_of(&fault.fault), class_of(&fault.fault)]);
+        let kinds =
+            plan.faults.iter().filter(is_certain).flat_map(|fault| [name_of(&fault.fault), class_of(&fault.fault)]);
         let named: BTreeSet<&str> = kinds.collect();
         assert!(wanted.iter().all(|name| named.contains(name)), "{named:?}: {}", plan.to_json());
     }
@@ -31,7 +32,7 @@ fn a_class_that_was_asked_for_is_in_every_plan() {
 #[test]
 fn whoever_asks_for_partitions_gets_a_split_that_outlasts_a_retry_with_requests_on_both_sides() {
     for (system, patience_us) in [(setting(3), 200_000), (setting(5), 200_000), (durable(), 100_000)] {
-        let in_turns = Wishes { interval_us: Some(500_000), ..wishes(&["partition"]) };
+        let in_turns = Wishes { interval_us: Some(500_000), ..options(&["partition"]) };
         let in_turns = (0..100).map(|seed| draw(&system, &in_turns, seed).unwrap());
         for plan in plans(system.clone(), &["partition"]).take(500).chain(in_turns) {
             let is_split = |fault: &&Fault| matches!(&fault.fault, Kind::Partition { shape, .. } if shape == SPLIT);
@@ -86,7 +87,7 @@ fn is_killed(plan: &Plan, node: &str, at_us: u64, besides: u32) -> bool {
 
 #[test]
 fn a_split_parts_nodes_that_are_up_and_speak_whoever_crashes_besides() {
-    let short = Wishes { length_us: 1_100_000, rate: 11, ..wishes(&["kill", "partition"]) };
+    let short = Wishes { length_us: 1_100_000, rate: 11, ..options(&["kill", "partition"]) };
     let durable = Setting { leader: false, consensus: false, ..durable() };
     for seed in 0..quick_tier::cases(SEEDS) {
         let plan = draw(&durable, &short, seed).unwrap();
@@ -124,7 +125,7 @@ fn a_cut_between_two_nodes_has_something_to_block() {
 fn a_crash_that_was_asked_for_finds_somebody_up_however_many_others_there_are() {
     let store = Setting { leader: false, consensus: false, nodes: setting(3).nodes, faulty_max: 3, ..durable() };
     for (wanted, others) in [("crash-during-recovery", "kill"), ("rolling-restart", "kill-all"), ("stutter", "kill")] {
-        let short = Wishes { length_us: 1_700_000, ..wishes(&[wanted, others]) };
+        let short = Wishes { length_us: 1_700_000, ..options(&[wanted, others]) };
         for seed in 0..quick_tier::cases(SEEDS) {
             let plan = draw(&store, &short, seed).unwrap();
             let meets = |fault: &&Fault| {

@@ -43,20 +43,20 @@ pub(super) fn one_role(nodes: u32) -> Setting {
     cluster(vec![RoleSetting { serves: true, min_members: Some(2), ..role("node", nodes, nodes, &["etcd"]) }])
 }
 
-pub(super) fn wishes(nemesis: &str) -> Wishes {
+pub(super) fn options(nemesis: &str) -> Wishes {
     let nemesis = nemesis.split(',').map(str::to_owned).collect();
     Wishes { workload: "g-set".to_owned(), nemesis, length_us: 30_000_000, rate: 2, ..Wishes::default() }
 }
 
-pub(super) fn valid(setting: &Setting, wishes: &Wishes, seed: u64) -> Plan {
-    let plan = draw(setting, wishes, seed).unwrap();
+pub(super) fn valid(setting: &Setting, options: &Wishes, seed: u64) -> Plan {
+    let plan = draw(setting, options, seed).unwrap();
     let checked = check(&plan).and_then(|()| check_against(&plan, setting));
-    assert_eq!(checked, Ok(()), "seed {seed}, {wishes:?}: {}", plan.to_json());
+    assert_eq!(checked, Ok(()), "seed {seed}, {options:?}: {}", plan.to_json());
     plan
 }
 
 fn faults(setting: &Setting, nemesis: &str) -> Vec<Fault> {
-    (0..30).flat_map(|seed| valid(setting, &wishes(nemesis), seed).faults).collect()
+    (0..30).flat_map(|seed| valid(setting, &options(nemesis), seed).faults).collect()
 }
 
 fn aim(fault: &Fault) -> String {
@@ -77,7 +77,7 @@ fn every_plan_keeps_to_the_budgets_and_has_what_was_requested() {
         for seed in 0..40 {
             let (length_us, interval_us) =
                 [(30_000_000, None), (2_000_000, None), (30_000_000, Some(1_000_000))][seed as usize % 3];
-            let plan = valid(&setting, &Wishes { length_us, interval_us, ..wishes(names) }, seed);
+            let plan = valid(&setting, &Wishes { length_us, interval_us, ..options(names) }, seed);
             assert_eq!(Plan::parse(&plan.to_json()).unwrap(), plan);
             for name in &plan.requested {
                 let (name, wanted) = name.split_once(':').unwrap_or((name, ""));
@@ -140,7 +140,7 @@ fn an_upgrade_comes_to_every_node_and_goes_back_only_if_it_may() {
     let mut setting = one_role(3);
     let count = |plan: &Plan, name| plan.faults.iter().filter(|fault| name_of(&fault.fault) == name).count();
     let counts = |setting: &Setting| -> BTreeSet<(usize, usize)> {
-        let plans = (0..60).map(|seed| valid(setting, &wishes("partition,upgrade"), seed));
+        let plans = (0..60).map(|seed| valid(setting, &options("partition,upgrade"), seed));
         plans.map(|plan| (count(&plan, "upgrade"), count(&plan, "downgrade"))).collect()
     };
     assert_eq!(counts(&setting), [(3, 0)].into());
@@ -170,7 +170,7 @@ fn what_a_cluster_lacks_is_refused_by_name() {
         (setting(3), "kill:db", "no role db"),
     ] {
         let workload = if setting.is_real() { "g-set" } else { "broadcast" }.to_owned();
-        let refusal = draw(&setting, &Wishes { workload, ..wishes(nemesis) }, 1).unwrap_err().0;
+        let refusal = draw(&setting, &Wishes { workload, ..options(nemesis) }, 1).unwrap_err().0;
         assert!(refusal.contains(words), "{nemesis}: {refusal}");
     }
 }
@@ -199,7 +199,7 @@ fn a_written_plan_is_checked_role_by_role() {
         ),
     ] {
         let faults = serde_json::from_str(&format!(r#"[{{"id":1,"when":{{"at_us":0}},{written}}}]"#)).unwrap();
-        let plan = Plan { faults, ..valid(&setting, &wishes("none"), 1) };
+        let plan = Plan { faults, ..valid(&setting, &options("none"), 1) };
         let refusal = check_against(&plan, &setting).err().map(|flaw| flaw.what).unwrap_or_default();
         assert!(refusal.contains(words) && refusal.is_empty() == words.is_empty(), "{written}: {refusal}");
     }

@@ -1,7 +1,7 @@
 //! The grammar of scenes: each of its parts occurs in enough plans, and all plans are valid.
 
 use super::*;
-use crate::draw::requested::requests;
+use crate::draw::requested::hits;
 use crate::plan::{Anchor, Seen};
 use crate::setting::{Action, Features, Role};
 
@@ -20,7 +20,7 @@ pub(super) fn operated(nodes: usize, faulty_max: usize) -> Setting {
 }
 
 pub(super) fn drawn(setting: &Setting, nemesis: &[&str], length_us: u64, seed: u64) -> Plan {
-    let plan = draw(setting, &Wishes { length_us, rate: 5, ..wishes(nemesis) }, seed).unwrap();
+    let plan = draw(setting, &Wishes { length_us, rate: 5, ..options(nemesis) }, seed).unwrap();
     assert_eq!((check(&plan), check_against(&plan, setting)), (Ok(()), Ok(())), "{nemesis:?}, seed {seed}");
     plan
 }
@@ -79,7 +79,10 @@ fn what_was_requested_of_an_operator_is_in_every_plan_of_any_length_and_model() 
         let nemesis = nemesis[seed as usize / 5 % 5];
         let plan = drawn(&setting, nemesis, (1 + seed % 31) * PATIENCE_US, seed);
         for wanted in &plan.requested {
-            assert!(plan.faults.iter().any(|fault| requests::is(wanted, &fault.fault)), "{wanted}, seed {seed}");
+            assert!(
+                plan.faults.iter().any(|fault| hits::matches_request(wanted, &fault.fault)),
+                "{wanted}, seed {seed}"
+            );
         }
         for fault in &plan.faults {
             let Kind::Action { name, node, .. } = &fault.fault else { continue };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::roles::{cluster, role, valid, wishes};
+use super::roles::{cluster, options, role, valid};
 use crate::draw::Wishes;
 use crate::draw::items::{Item, ItemPlanner, Recordings};
 use crate::draw::prevented::prevents;
@@ -23,7 +23,7 @@ fn messaging() -> Setting {
 }
 
 fn plans(setting: &Setting, nemesis: &str) -> Vec<Plan> {
-    (0..100).map(|seed| valid(setting, &wishes(nemesis), seed)).collect()
+    (0..100).map(|seed| valid(setting, &options(nemesis), seed)).collect()
 }
 
 fn faults(setting: &Setting, nemesis: &str) -> Vec<Fault> {
@@ -43,7 +43,7 @@ fn linked_roles(faults: &[Fault]) -> BTreeSet<String> {
 }
 
 fn planner(nemesis: &str) -> ItemPlanner {
-    let mut planner = ItemPlanner::new(messaging(), Wishes { rate: 10, ..wishes(nemesis) }).unwrap();
+    let mut planner = ItemPlanner::new(messaging(), Wishes { rate: 10, ..options(nemesis) }).unwrap();
     planner.set_connections(["pub", "sub"].map(|name| ConnectionKind::new(name, "broker", Some(1883))).into());
     planner
 }
@@ -123,7 +123,7 @@ fn no_client_is_needed_for_a_quorum() {
 #[test]
 fn the_first_breaks_need_no_earlier_run_and_keep_their_names() {
     let names = |items: Vec<Item>| BTreeSet::from_iter(items.into_iter().map(|item| (item.situation, item.text)));
-    let mut unobserved = ItemPlanner::new(messaging(), wishes("all")).unwrap();
+    let mut unobserved = ItemPlanner::new(messaging(), options("all")).unwrap();
     unobserved.has_first_start = false;
     let early = connection_items(&planner("all")).into_iter().filter(Item::is_early).collect();
     assert_eq!(names(connection_items(&unobserved)), names(early));

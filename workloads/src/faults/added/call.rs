@@ -11,7 +11,8 @@ use crate::plan::{Number, PartitionMode};
 /// The longest pattern, in bytes.
 const NAME_MAX: usize = 1_000;
 
-/// It waits for one call on its links: `{"call":{"links":[["app1","db1"]],"name":"POST /orders","caller":{"status":500}}}`.
+/// A fault that waits for one call on its links: `{"call":{"links":[["app1","db1"]],"name":"POST
+/// /orders","caller":{"status":500}}}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -22,7 +23,7 @@ pub struct Call {
     /// Whether `name` is the call's full name, and no pattern.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub exact: bool,
-    /// The hash of the shape of its payload, as a search has recorded it. Absent: any.
+    /// The hash of the shape of the call's payload, as a search has recorded it. Absent: any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payload: Option<String>,
     /// The server's port.
@@ -31,13 +32,13 @@ pub struct Call {
     /// The type of the latest request to an adapter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub during: Option<String>,
-    /// Which such call, from 1.
+    /// Which of the matching calls is hit, from 1.
     pub nth: u32,
-    /// When the server gets it.
+    /// When the server gets the call.
     pub server: Delivery,
     /// What the caller gets.
     pub caller: Response,
-    /// What has to happen before that.
+    /// What has to happen before the caller gets its response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Hold>,
 }
@@ -51,7 +52,7 @@ pub enum Delivery {
     Now,
     /// Not at all.
     Never,
-    /// After its retry was answered, or else when the fault is lifted.
+    /// After the call's retry was answered, or else when the fault is healed.
     Late,
 }
 
@@ -66,13 +67,13 @@ pub enum Response {
     Close,
     /// A reset.
     Reset,
-    /// Nothing, and a reset when the fault is lifted.
+    /// Nothing, and a reset when the fault is healed.
     Silence,
-    /// So many bytes of the reply, but never its last one, and then a close.
+    /// This many bytes of the reply, but never its last one, and then a close.
     Bytes(u64),
     /// The reply in many small packets.
     Slices,
-    /// SIGKILL for its node, and a restart.
+    /// SIGKILL for the caller's node, and a restart.
     Kill,
     /// The true reply.
     Reply,
@@ -111,8 +112,9 @@ impl Call {
     /// The name of the fault.
     pub const NAME: &str = "call";
 
-    /// What generated faults do, with their names, the most promising first. A caller may take 429 and 503 for a definite refusal, so
-    /// they go only to calls that the server never gets. 502 and 504 only say that a gateway got no usable reply (RFC 9110, 15.6).
+    /// What generated faults do, with their names, the most promising first. A caller may take 429 and 503 for a
+    /// definite refusal, so they go only to calls that the server never gets. 502 and 504 only say that a gateway got
+    /// no usable reply (RFC 9110, 15.6).
     pub(crate) const VARIANTS: [(&str, Delivery, Response); 15] = [
         ("done, but 500", Delivery::Now, Response::Status(500)),
         ("done, but closed", Delivery::Now, Response::Close),

@@ -1,4 +1,4 @@
-//! `silent-drop`: a connection is lost, and nobody tells the end that opened it.
+//! `silent-drop`: a connection is lost, and the end that opened it is not notified.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,8 +8,8 @@ use crate::faults::table::fair_loss;
 use crate::faults::traits::{ISOLATES, LASTS, NEEDS_PACKETS, ON_LINKS, Traits};
 use crate::plan::{Number, PartitionMode};
 
-/// Like `half-open`, but lifting it resets nothing: `{"silent-drop":{"links":[["n1","n2"]]}}`. The end that opened a connection
-/// is reset when it next sends anything, even a keepalive.
+/// Like `half-open`, but healing it resets nothing: `{"silent-drop":{"links":[["n1","n2"]]}}`. The end that opened a
+/// connection is reset when it next sends anything, even a keepalive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

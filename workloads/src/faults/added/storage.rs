@@ -1,7 +1,7 @@
 //! How a [`Kind`] holds an added fault, and how files spell it.
 //!
-//! The effect is JSON in the `shape` of a partition. No other variant has both a text and the links that [`Kind::links`] lends.
-//! Files never show that: they have the fault under its own name.
+//! The effect is stored as JSON in the `shape` of a partition, because no other variant has both a string and the links
+//! that [`Kind::links`] returns. Files never show that encoding: they have the fault under its own name.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use super::{Effect, View, row};
 use crate::faults::{FAULTS, find};
 use crate::plan::{Kind, Link, PartitionMode};
 
-/// No name of a shape begins with this.
+/// The first character of an encoded fault. No name of a shape begins with it.
 const MARK: char = '\0';
 
 impl Kind {
@@ -24,7 +24,7 @@ impl Kind {
         Self::Partition { shape, mode: PartitionMode::Drop, cut: links, around_leader: None }
     }
 
-    /// The fault that it stands for.
+    /// Decodes the fault that this value stands for.
     pub fn view(&self) -> View<'_> {
         if let Self::Partition { shape, cut, .. } = self
             && let Some(Ok(effect)) = shape.strip_prefix(MARK).map(serde_json::from_str)
@@ -49,7 +49,7 @@ impl Serialize for Kind {
     }
 }
 
-/// It dispatches on the name and buffers no released fault, so errors keep their lines and columns.
+/// Dispatches on the fault's name and buffers no released fault, so errors keep their lines and columns.
 impl<'de> Deserialize<'de> for Kind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_enum("Kind", &[], KindVisitor)

@@ -1,36 +1,31 @@
 //! Keeps the evidence of lost writes in a history.
 //!
 //! A *disruption* is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the
-//! leader changes, or a node stops answering. If clients overwrote a key before anybody read it, the loss would never
-//! show. So in a plan with `keeps_evidence`:
+//! leader changes, or a node stops answering. If clients overwrote a key before any of them read it, the loss would
+//! never show. So in a plan with `keeps_evidence`:
 //!
-//! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute*
-//!   key.
-//! - The keys with the last acknowledged writes are *retired*: they are never written again. A replica that has lost
-//!   these writes still lacks them when it becomes the leader.
+//! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to another key, one
+//!   of its [`Substitutes`].
+//! - The keys with the last acknowledged writes are retired, and never written again. A replica that has lost these
+//!   writes still lacks them when it becomes the leader.
 //! - A key is read after concurrent writes, because otherwise either of them may count as the last one.
 //!
-//! A `Key` is a pair: a key of the plan, and a *generation*, which is 0 for that key and n for its nth substitute. With
-//! a *stride* of 1000, generation 2 of key 7 is sent as 2007. A key is *unread* if it has data from before the latest
-//! disruption that nobody has read since. The harness calls `route`, `sent` and `ended` for each request, and sends the
-//! extra reads from `take_reads`. Requests are numbered in the order in which they are sent.
-//!
-//! An `Ask` is a kind of request, and an `Asked` a concrete one. An `Asked::Body`, such as a transaction, has its keys
-//! in a JSON body. With `has_named_keys`, keys are strings, and their hashes stand for them here.
+//! The harness calls `route`, `sent` and `ended` for each request, and sends the extra reads from `take_reads`.
+//! Requests are numbered in the order in which they are sent.
 
 mod keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::keys::{Key, Keys};
-use super::clients::NOTHING;
+use super::clients::EMPTY_CONTEXT;
 use super::storage::{Access, Storage, Substitutes};
 use super::{Asked, RequestContext, Workload};
 use crate::plan::{Ask, Plan};
 
 /// Substitutes lie a power of ten apart, within these limits. So all keys fit into 32 bits.
 const STRIDES: [u32; 4] = [1_000, 10_000, 100_000, 1_000_000];
-/// How many keys above the plan's are reserved for probes, the extra requests that test whether the system serves.
+/// How many keys above the plan's are reserved for probes.
 const PROBED_KEYS: u64 = 2;
 /// How many outages of one node count as disruptions, until the next call of `disrupted`. An overloaded system has
 /// outages all the time.
@@ -44,7 +39,8 @@ pub struct Evidence {
     /// Whether requests may be changed and added. Otherwise they are only observed.
     is_active: bool,
     has_replicas: bool,
-    /// The distance between a key and its substitutes; `None` if there are none.
+    /// The distance between a key and its substitutes; `None` if there are none. With a stride of 1000, generation 2 of
+    /// key 7 is sent as 2007.
     stride: Option<u32>,
     keys: Keys,
     /// The requests in flight, by their numbers.
@@ -152,13 +148,13 @@ impl Evidence {
         })
     }
 
-    /// Notes a moment at which the system may lose data.
+    /// Records a moment at which the system may lose data.
     pub fn disrupted(&mut self) {
         self.outages.clear();
         self.protect_keys();
     }
 
-    /// Notes that a node has failed to serve a request. A failover that nobody reports shows only in this way.
+    /// Records that a node has failed to serve a request. A failover that no node reports shows only in this way.
     pub fn outage(&mut self, node: usize) {
         let outages = self.outages.entry(node).or_default();
         if self.is_active && self.serving.remove(&node) && *outages < OUTAGES_MAX {
@@ -176,7 +172,7 @@ impl Evidence {
 
         // Find the keys that the operation may write. The client's value and log offset are dummies: without them,
         // `Asked::of` would turn a `cas` or an offset commit into a read.
-        let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..NOTHING });
+        let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..EMPTY_CONTEXT });
         let accesses = self.accesses(plan, asked);
         let Some(stride) = self.stride else {
             route.ask = self.route_without_substitutes(plan, node, (ask, number, key), &accesses);
@@ -212,7 +208,7 @@ impl Evidence {
         }
 
         // Read the unread keys early, so that few overwrites have to be dropped.
-        for (key, _) in self.accesses(plan, Asked::of(read, number, key, &NOTHING)) {
+        for (key, _) in self.accesses(plan, Asked::of(read, number, key, &EMPTY_CONTEXT)) {
             if self.keys.is_unread(key) {
                 self.due.push((node, key));
             }
@@ -220,7 +216,7 @@ impl Evidence {
         ask
     }
 
-    /// Notes that the request with this number has left for this node.
+    /// Records that the request with this number was sent to this node.
     pub fn sent(&mut self, plan: &Plan, request: u64, node: usize, asked: Asked) {
         let accesses = self.accesses(plan, asked);
         for (key, access) in &accesses {
@@ -244,11 +240,11 @@ impl Evidence {
         }
     }
 
-    /// Notes the end of a request. A read at its node may become due.
+    /// Records the end of a request. A read at its node may become due.
     pub fn ended(&mut self, request: u64, end: RequestEnd) {
         let Some(OpenRequest { node, accesses }) = self.open.remove(&request) else { return };
         if end == RequestEnd::Served {
-            self.note_success(node, &accesses);
+            self.record_success(node, &accesses);
         }
         for (key, access) in accesses {
             match access {
@@ -350,7 +346,7 @@ impl Evidence {
         }
     }
 
-    fn note_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
+    fn record_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
         for (key, access) in accesses.iter().filter(|(_, access)| *access != Access::Read) {
             self.serving.insert(node);
             self.keys.acknowledge(*key);

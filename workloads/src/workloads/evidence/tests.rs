@@ -48,7 +48,7 @@ impl Run {
         asked
     }
 
-    /// The same for one that succeeds at once. Returns its fields.
+    /// Sends an operation that succeeds at once. Returns its fields.
     fn serve(&mut self, ask: Ask, key: u64) -> Value {
         let asked = self.begin(ask, key);
         self.evidence.ended(self.requests, RequestEnd::Served);

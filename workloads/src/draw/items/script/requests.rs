@@ -1,12 +1,7 @@
-//! Adds client requests to the plan of an *item*: a short run that tests one node, the *victim*, with one fault.
+//! Adds client requests to an item's plan.
 //!
-//! Requests are added at `now_us`, the current time of the plan. A plan may chain several items, each as an *episode*
-//! with its own registers. `setting.asks` is the workload's kind of write: `Write` for registers, `Acquire` for locks,
-//! `Put` for watched keys. `addressees` maps nodes to those that serve clients, and the first node stands for the
-//! leader.
-//!
-//! `next_key` is the first unused key, and `first_key` the first one of the episode. `wait(Answered(nodes), None)`
-//! makes the run wait until all requests to these nodes have ended; `None` means that no fault cuts the wait short.
+//! Requests are added at `now_us`, the current time of the plan. Each episode of a chain has its own registers. A
+//! request for a node that serves no clients goes to those that do.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +15,7 @@ const REGISTERS_MAX: u64 = 40;
 /// The number of locks. They are held for a while, so many requests need more of them.
 const LOCKS: u64 = 12;
 /// The keys of the locks that are held throughout.
-const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
+const HELD_LOCKS: std::ops::Range<u64> = 1_000_000..1_000_008;
 /// The most renewals of a held lock.
 const RENEWALS: u64 = 200;
 /// How often other clients ask for each held lock after a fault.
@@ -28,11 +23,11 @@ const CONTENDERS: u64 = 4;
 
 impl Script<'_> {
     /// Sends up to `count` requests to `nodes` in turn, within this time or at the workload's rate. Unless
-    /// `are_writes`, only the first for each key is sure to be a write. Each call uses new registers, so that no write
-    /// hides the loss of an earlier one.
+    /// `are_writes`, only the first for each key is certain to be a write. Each call uses new registers, so that no
+    /// write hides the loss of an earlier one.
     pub fn send(&mut self, nodes: &[String], count: u64, within_us: Option<u64>, are_writes: bool) {
-        let write = self.draft.setting.asks;
-        let rate = u64::from(self.draft.options.rate);
+        let write = self.builder.setting.main_request();
+        let rate = u64::from(self.builder.options.rate);
         let within_us = within_us.unwrap_or(count * 1_000_000 / rate);
         let count = count.min(within_us.saturating_mul(rate).div_ceil(1_000_000));
         let keys = match write {
@@ -41,9 +36,9 @@ impl Script<'_> {
             _ => KEYS,
         };
 
-        for (nth, node) in (0..count).zip(self.addressees(nodes).iter().cycle()) {
-            // `draw_ask` draws a kind of request from the workload's mix, and a key that is not used here.
-            let ask = if are_writes || nth < keys { write } else { self.draft.draw_ask(nth + 1).0 };
+        for (nth, node) in (0..count).zip(self.serving_among(nodes).iter().cycle()) {
+            // The type comes from the workload's mix. The key that is drawn with it is not used.
+            let ask = if are_writes || nth < keys { write } else { self.builder.draw_request(nth + 1).0 };
             let key = self.next_key
                 + match write {
                     // Registers are written in pairs (0 1 0 1 2 3 2 3), so that each part of a log has the last value
@@ -52,9 +47,9 @@ impl Script<'_> {
                     // `nth * keys / count` moves evenly through the keys, and `/ 2 * 2` rounds down to a pair's first.
                     Ask::Write if are_writes => (nth * keys / count / 2 * 2 + nth % 2) % keys,
                     _ if nth < keys => nth,
-                    _ => self.draft.chance.random_range(0..keys),
+                    _ => self.builder.rng.random_range(0..keys),
                 };
-            self.draft.add_request(When::AtUs(self.now_us + within_us * nth / count), node.clone(), ask, key);
+            self.builder.add_request(When::AtUs(self.now_us + within_us * nth / count), node.clone(), ask, key);
         }
 
         self.now_us += within_us;
@@ -63,60 +58,63 @@ impl Script<'_> {
         }
     }
 
-    /// Makes so many writes as fast as these nodes serve them. A system that batches them needs fewer syncs and
+    /// Makes `count` writes as fast as these nodes serve them. A system that batches them needs fewer syncs and
     /// packets.
     pub fn write_in_burst(&mut self, nodes: &[String], count: u64) {
         let begin_us = self.now_us;
-        let first = self.draft.plan.operations.len();
+        let first = self.builder.plan.operations.len();
         self.send(nodes, count, None, true);
         let paced_us = self.now_us - begin_us;
 
         // Move the writes together, 1 us apart.
         self.now_us = begin_us;
-        for operation in &mut self.draft.plan.operations[first..] {
+        for operation in &mut self.builder.plan.operations[first..] {
             self.now_us += 1;
             operation.when = When::AtUs(self.now_us);
         }
-        self.wait_for(vec![Condition::Answered(self.addressees(nodes))], 2 * paced_us + self.settle_us());
+        self.wait_for(vec![Condition::Answered(self.serving_among(nodes))], 2 * paced_us + self.settle_us());
     }
 
     /// Sends each further kind of request in the workload's mix to two nodes. A property is checked only if the history
     /// has its requests.
     pub fn send_each_kind(&mut self) {
-        let setting = self.draft.setting;
-        if setting.asks == Ask::Broadcast {
+        let setting = self.builder.setting;
+        if setting.main_request() == Ask::Broadcast {
             return;
         }
 
-        for ask in Ask::ALL.iter().filter(|ask| **ask != setting.asks) {
-            // `parts` is the weight of a kind of request in the mix.
-            let is_in_mix = ask.belongs_to(setting.asks) && ask.parts() > 0;
+        for ask in Ask::ALL.iter().filter(|ask| **ask != setting.main_request()) {
+            let is_in_mix = ask.belongs_to(setting.main_request()) && ask.weight() > 0;
             if !is_in_mix || ask.unsupported_by(&setting.features).is_some() {
                 continue;
             }
-            for node in self.addressees(self.nodes()).into_iter().take(2) {
+            for node in self.serving_among(self.nodes()).into_iter().take(2) {
                 // Other lock operations, such as a renewal, first acquire their lock. So each gets an unused one.
-                let key = if setting.asks == Ask::Acquire { LOCKS + self.draft.request_count } else { self.first_key };
-                self.draft.add_request(self.now(), node, *ask, key);
+                let key = if setting.main_request() == Ask::Acquire {
+                    LOCKS + self.builder.request_count
+                } else {
+                    self.first_key
+                };
+                self.builder.add_request(self.now(), node, *ask, key);
             }
         }
     }
 
-    /// Sends so many writes for the keys that are in use.
+    /// Sends `count` writes for the keys that are in use.
     pub fn overwrite(&mut self, nodes: &[String], count: u64) {
         let next_key = std::mem::replace(&mut self.next_key, self.first_key);
         self.send(nodes, count, None, true);
         self.next_key = self.next_key.max(next_key);
     }
 
-    /// Makes so many writes at these nodes, and waits for the replies.
+    /// Makes `count` writes at these nodes, and waits for the replies.
     pub fn write(&mut self, nodes: &[String], count: u64) {
         self.send(nodes, count, None, true);
         self.wait(Condition::Answered(nodes.to_vec()), None);
     }
 
     fn has_leases(&self) -> bool {
-        self.draft.setting.asks == Ask::Acquire && self.draft.setting.features.renewals
+        self.builder.setting.main_request() == Ask::Acquire && self.builder.setting.features.renewals
     }
 
     /// Makes clients of all nodes but the victim take locks, and renew them until all faults end.
@@ -125,52 +123,52 @@ impl Script<'_> {
             return;
         }
 
-        let nodes = self.addressees(&self.others());
-        for (key, node) in HELD.zip(nodes.iter().cycle()) {
+        let nodes = self.serving_among(&self.connected_peers());
+        for (key, node) in HELD_LOCKS.zip(nodes.iter().cycle()) {
             // Each holder occupies a client. The limit is divided among the nodes, so it grows by one for each node.
-            if let Some(most) = &mut self.draft.plan.clients_max {
-                *most += self.planner.setting.serving().len() as u32;
+            if let Some(clients_max) = &mut self.builder.plan.clients_max {
+                *clients_max += self.planner.setting.serving_nodes().len() as u32;
             }
 
             // The holders begin one after another, so that their renewals are spread over a lease.
-            self.now_us += self.lease_us() / 3 / (HELD.end - HELD.start);
+            self.now_us += self.lease_us() / 3 / (HELD_LOCKS.end - HELD_LOCKS.start);
             // `Renew` acquires the lock and then renews it. The body of the request just added says how often.
-            self.draft.add_request(self.now(), node.clone(), Ask::Renew, key);
-            self.draft.plan.bodies.insert(self.draft.request_count, serde_json::json!({ "renewals": RENEWALS }));
+            self.builder.add_request(self.now(), node.clone(), Ask::Renew, key);
+            self.builder.plan.bodies.insert(self.builder.request_count, serde_json::json!({ "renewals": RENEWALS }));
         }
     }
 
-    /// Other clients ask for the locks of [`Self::hold_locks`], during half a lease.
-    pub fn contend(&mut self) {
+    /// Makes other clients ask for the locks of [`Self::hold_locks`], during half a lease.
+    pub fn contend_for_locks(&mut self) {
         if !self.has_leases() {
             return;
         }
 
-        let nodes = self.addressees(&self.others());
-        for (key, node) in (0..CONTENDERS).flat_map(|_| HELD).zip(nodes.iter().cycle()) {
-            self.now_us += self.lease_us() / 2 / CONTENDERS / (HELD.end - HELD.start);
-            self.draft.add_request(self.now(), node.clone(), Ask::Acquire, key);
+        let nodes = self.serving_among(&self.connected_peers());
+        for (key, node) in (0..CONTENDERS).flat_map(|_| HELD_LOCKS).zip(nodes.iter().cycle()) {
+            self.now_us += self.lease_us() / 2 / CONTENDERS / (HELD_LOCKS.end - HELD_LOCKS.start);
+            self.builder.add_request(self.now(), node.clone(), Ask::Acquire, key);
         }
     }
 
     fn lease_us(&self) -> u64 {
-        1_000 * self.draft.setting.features.lease_ms.unwrap_or(LEASE_MS)
+        1_000 * self.builder.setting.features.lease_ms.unwrap_or(LEASE_MS)
     }
 
     /// Deletes a key, if the workload can. Maintenance, such as a compaction, often mishandles a key whose latest
     /// change is a delete.
     pub fn delete(&mut self) {
-        let ask = match self.draft.setting.asks {
-            Ask::Write if self.draft.setting.features.deletes => Ask::Delete,
+        let ask = match self.builder.setting.main_request() {
+            Ask::Write if self.builder.setting.features.deletes => Ask::Delete,
             Ask::Put => Ask::Remove,
             _ => return,
         };
 
-        let leader = self.addressees(&self.nodes()[..1]);
+        let leader = self.serving_among(&self.nodes()[..1]);
         self.write(&leader, 1);
         // Delete the key that was just written. For registers, `send` has since advanced `next_key` by `KEYS`. Other
         // workloads leave it at 0.
-        self.draft.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
+        self.builder.add_request(self.now(), leader[0].clone(), ask, self.next_key.saturating_sub(KEYS));
         self.wait(Condition::Answered(leader), None);
     }
 
@@ -182,13 +180,13 @@ impl Script<'_> {
     /// Like [`Self::read`], for the keys of all operations from this position on.
     pub fn read_from(&mut self, first_operation: usize, nodes: &[String]) {
         // The workload's kind of read, or its write if it has none.
-        let read = self.draft.read();
-        let operations = &self.draft.plan.operations;
-        let meant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
-        let keys = meant.map(|operation| if read.is_keyed() { operation.key } else { 0 });
+        let read = self.builder.read_request();
+        let operations = &self.builder.plan.operations;
+        let relevant = operations.iter().take(KEYS as usize).chain(&operations[first_operation..]);
+        let keys = relevant.map(|operation| if read.is_keyed() { operation.key } else { 0 });
         for key in BTreeSet::from_iter(keys) {
-            for node in self.addressees(nodes) {
-                self.draft.add_request(self.now(), node, read, key);
+            for node in self.serving_among(nodes) {
+                self.builder.add_request(self.now(), node, read, key);
             }
         }
         self.wait(Condition::Answered(nodes.to_vec()), None);

@@ -18,7 +18,7 @@ fn a_single_node_that_recovers_is_killed_and_paused() {
             }
         }
     }
-    assert!(draw(&setting(1), &wishes(&["kill"]), 1).is_err());
+    assert!(draw(&setting(1), &options(&["kill"]), 1).is_err());
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn path_and_variant_of_a_real_system_do_not_change_its_plans() {
 
 /// The lengths of the partitions in a plan of `temblor test`, us.
 fn partitions(length_us: u64, interval_us: u64, seed: u64) -> Vec<u64> {
-    let wishes = Wishes { length_us, interval_us: Some(interval_us), requests: Some(5), ..wishes(&["partition"]) };
-    let plan = draw(&Setting { foreign: true, ..setting(5) }, &wishes, seed).unwrap();
+    let options = Wishes { length_us, interval_us: Some(interval_us), requests: Some(5), ..options(&["partition"]) };
+    let plan = draw(&Setting { foreign: true, ..setting(5) }, &options, seed).unwrap();
     assert_eq!(check(&plan), Ok(()));
     plan.faults.iter().filter_map(|fault| fault.for_us).collect()
 }

@@ -1,4 +1,5 @@
-//! The clients of transactions. If a system promises durability, they read a key after the heal until it shows the acknowledged writes.
+//! The clients of transactions. If a system promises durability, they read a key after the heal until it shows the
+//! acknowledged writes.
 //!
 //! Most isolation levels allow stale reads, so a missing write is only lost once the time to settle is over.
 
@@ -17,13 +18,14 @@ const PAUSE_NS: u64 = 100_000_000;
 
 /// After the heal there is one task for each node, with the node's number.
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(super) struct TxnClients {
     awaits_writes: bool,
     is_healed: bool,
     /// The keys with acknowledged writes from before the heal that no later read has shown.
     unseen: BTreeMap<u64, Writes>,
-    /// Those of them that have had a stale read, and the one that was read last.
+    /// The keys among `unseen` that have had a stale read.
     stale: BTreeSet<u64>,
+    /// The stale key that was read last.
     last_read: u64,
     /// By client: the task for which it reads.
     tasks: BTreeMap<u32, u64>,
@@ -38,15 +40,15 @@ struct Writes {
 }
 
 impl Writes {
-    fn are_shown_by(&self, found: &Value) -> bool {
-        match found {
+    fn are_shown_by(&self, result: &Value) -> bool {
+        match result {
             Value::Array(list) => self.appended.is_subset(&list.iter().filter_map(Value::as_u64).collect()),
             value => value.as_u64().is_some_and(|value| !self.replaced.contains(&value)),
         }
     }
 }
 
-impl Sessions {
+impl TxnClients {
     fn remember_writes(&mut self, txn: &[Value]) {
         for (at, op) in txn.iter().enumerate().filter(|(_, op)| op[0] != READ) {
             let (Some(key), Some(value)) = (op[1].as_u64(), op[2].as_u64()) else { continue };
@@ -54,15 +56,17 @@ impl Sessions {
             if op[0] == APPEND {
                 writes.appended.insert(value);
             } else {
-                writes.replaced.extend(txn[..at].iter().filter(|of| of[1] == key).filter_map(|of| of[2].as_u64()));
+                writes.replaced.extend(
+                    txn[..at].iter().filter(|earlier| earlier[1] == key).filter_map(|earlier| earlier[2].as_u64()),
+                );
             }
         }
     }
 
-    /// Takes a read after the heal. Returns whether it was the first to show all writes of its key.
-    fn take_read(&mut self, key: u64, found: &Value) -> bool {
+    /// Records a read after the heal. Returns whether it was the first to show all writes of its key.
+    fn record_read(&mut self, key: u64, result: &Value) -> bool {
         let Some(writes) = self.unseen.get(&key) else { return false };
-        let is_current = writes.are_shown_by(found);
+        let is_current = writes.are_shown_by(result);
         if is_current {
             self.unseen.remove(&key);
             self.stale.remove(&key);
@@ -73,8 +77,8 @@ impl Sessions {
     }
 }
 
-impl Clients for Sessions {
-    /// Whatever the plan calls it, only a transaction that writes shows that the system accepts writes.
+impl Clients for TxnClients {
+    /// Whatever the plan calls a transaction, only one that writes shows that the system accepts writes.
     fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
         let is_query = plan.bodies.get(&turn.number).is_some_and(|body| written(body).next().is_none());
         if is_query { &QUERY } else { &TXN }.with(turn.number, turn.key)
@@ -88,7 +92,7 @@ impl Clients for Sessions {
         let mut has_caught_up = false;
         if let (Outcome::Done(txn), true) = (completion.outcome, self.awaits_writes) {
             match completion.asked.key_read() {
-                Some(key) if self.is_healed => has_caught_up = self.take_read(key, &txn[0][2]),
+                Some(key) if self.is_healed => has_caught_up = self.record_read(key, &txn[0][2]),
                 _ if self.is_healed => {}
                 _ => self.remember_writes(items(txn)),
             }
@@ -104,7 +108,7 @@ impl Clients for Sessions {
 
     fn wake(&mut self, node: u64, run: &RunState<'_>) -> Step {
         let next = self.stale.range(self.last_read.saturating_add(1)..).next().or(self.stale.first());
-        let Some(&key) = next.filter(|_| (run.is_reached)(node as usize)) else { return Step::Pause(PAUSE_NS) };
+        let Some(&key) = next.filter(|_| (run.is_reachable)(node as usize)) else { return Step::Pause(PAUSE_NS) };
         self.last_read = key;
         Step::Send(node as usize, FINAL.with(0, key))
     }

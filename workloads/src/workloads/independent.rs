@@ -1,4 +1,4 @@
-//! Calls that don't depend on each other: payments, echoes and unique ids.
+//! The workloads whose requests don't depend on each other: payments, echoes and unique ids.
 
 use super::request::{Effect, Record, RequestType, request};
 use super::{Asked, BASE, Finals, Pattern, Workload};
@@ -46,7 +46,7 @@ pub(super) const UNIQUE_IDS: Workload = Workload {
     ..BASE
 };
 
-/// The first node is the payment service.
+/// The final read of the ledger, at the first node, which is the payment service.
 fn ledger(plan: &Plan) -> Vec<(usize, Asked)> {
     plan.operations.first().map(|_| (0, Asked::Ledger)).into_iter().collect()
 }

@@ -1,4 +1,4 @@
-//! The stories in drawn plans: their situations occur in enough of them.
+//! The templates in drawn plans: their situations occur in enough of them.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn a_real_system_loses_its_leader_for_longer_than_it_takes_to_replace_it_and_has
     let wanted = [["partition"].as_slice(), &["partition", "kill", "pause"], &["all"]];
     for (real, nemesis) in [real(2), real(3)].iter().flat_map(|real| wanted.map(|nemesis| (real, nemesis))) {
         for seed in 0..quick_tier::cases(300) {
-            let plan = draw(real, &Wishes { length_us: 20 * patience_us, ..wishes(nemesis) }, seed).unwrap();
+            let plan = draw(real, &Wishes { length_us: 20 * patience_us, ..options(nemesis) }, seed).unwrap();
             check_against(&plan, real).unwrap();
             let ends = plan.scenes.iter().skip(1).map(|scene| scene.at_us);
             // The heal ends the faults of the last scene.
@@ -45,13 +45,13 @@ fn scenes_keep_to_any_model_workload_and_length() {
         let faulty_max = [nodes.len(), (nodes.len() - 1) / 2][seed as usize % 7 % 2] as u32;
         let (patience_us, leader) = (Some(seed % 11 * 100_000), seed % 13 > 3);
         let real = Setting { patience_us, durable: false, faulty_max, nodes, leader, asks: workload.asks, ..durable() };
-        let wishes = Wishes {
+        let options = Wishes {
             workload: workload.name.to_owned(),
             length_us: 6_000 + seed % 11 * (600_000 + seed * 999),
             rate: 5,
-            ..wishes(&["all"])
+            ..options(&["all"])
         };
-        let plan = draw(&real, &wishes, seed).unwrap();
+        let plan = draw(&real, &options, seed).unwrap();
         assert_eq!((check(&plan), check_against(&plan, &real)), (Ok(()), Ok(())), "seed {seed}");
         assert!(!plan.scenes.is_empty() && Plan::parse(&plan.to_json()).unwrap() == plan, "seed {seed}");
     }
@@ -80,8 +80,8 @@ fn answers_of_a_first_reign_arrive_in_a_second_one() {
         }
         _ => false,
     };
-    let stories = plans_in_any_tier(durable(), &["all"]).filter(|plan| !chooses_scenes(plan.seed));
-    let plans = stories.take(500).filter(|plan| plan.faults.iter().any(held)).count();
+    let plans_with_templates = plans_in_any_tier(durable(), &["all"]).filter(|plan| !chooses_scenes(plan.seed));
+    let plans = plans_with_templates.take(500).filter(|plan| plan.faults.iter().any(held)).count();
     assert!(plans > 50, "{plans} of 500");
 }
 
