@@ -26,13 +26,13 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// The profile of this program; `None` if it has none of its own, or if that can't be observed.
+    /// The profile of `program`; `None` if it has none of its own, or if that can't be observed.
     pub fn of(program: &Path) -> Option<Self> {
         if fs::read_to_string(ENABLED).ok()?.trim() != "Y" {
             return None;
         }
-        let own = label_of("self")?;
-        let name = enforced_profile(&label_after_exec(program, label_of)?, &own)?.to_owned();
+        let temblor_label = label_of("self")?;
+        let name = enforced_profile(&label_after_exec(program, label_of)?, &temblor_label)?.to_owned();
         Some(Self { name, program: program.canonicalize().ok()? })
     }
 
@@ -52,7 +52,8 @@ impl Profile {
     }
 }
 
-/// Reads a fact about a process that has loaded this program. The process is killed before its first instruction.
+/// Loads `program` into a new process, and reads that process's label with `read`. The process is killed before its
+/// first instruction.
 ///
 /// Only root may list the profiles, and they attach to paths by patterns, so the kernel has to decide.
 #[allow(unsafe_code, reason = "a process can only ask to be traced between fork and exec")]
@@ -76,22 +77,25 @@ fn label_after_exec(program: &Path, read: fn(&str) -> Option<String>) -> Option<
     label
 }
 
-/// Such as `mosquitto (enforce)` or `unconfined`.
+/// The AppArmor label of a process, such as `mosquitto (enforce)` or `unconfined`.
 fn label_of(process: &str) -> Option<String> {
     // The first file exists since Linux 5.8.
     let files = ["apparmor/current", "current"].map(|name| format!("/proc/{process}/attr/{name}"));
     files.iter().find_map(|file| fs::read_to_string(file).ok())
 }
 
-/// The profile in a program's label. In a container, all programs have the `own` label of temblor.
-fn enforced_profile<'a>(label: &'a str, own: &str) -> Option<&'a str> {
+/// The enforced profile in a program's label. Profiles in temblor's label don't count, because all programs in a
+/// container inherit them.
+fn enforced_profile<'a>(label: &'a str, temblor_label: &str) -> Option<&'a str> {
     let (names, mode) = label.trim_end().strip_suffix(')')?.rsplit_once(" (")?;
-    let own_names = own.trim_end().split(" (").next().unwrap_or(own);
+    let inherited_names = temblor_label.trim_end().split(" (").next().unwrap_or(temblor_label);
     if !["enforce", "kill", "mixed"].contains(&mode) {
         return None;
     }
     // Several profiles may be stacked.
-    names.split("//&").find(|name| *name != "unconfined" && !own_names.split("//&").any(|own| own == *name))
+    names
+        .split("//&")
+        .find(|name| *name != "unconfined" && !inherited_names.split("//&").any(|inherited| inherited == *name))
 }
 
 #[cfg(test)]
@@ -103,7 +107,7 @@ mod tests {
 
     #[test]
     fn only_an_enforced_profile_of_the_program_itself_counts() {
-        for (label, own, expected) in [
+        for (label, temblor_label, expected) in [
             ("mosquitto (enforce)\n", "unconfined\n", Some("mosquitto")),
             ("/usr/sbin/mysqld (enforce)\n", "unconfined\n", Some("/usr/sbin/mysqld")),
             ("lxc-a//&mosquitto (enforce)\n", "lxc-a (enforce)\n", Some("mosquitto")),
@@ -112,7 +116,7 @@ mod tests {
             ("docker-default (enforce)\n", "docker-default (enforce)\n", None),
             ("unconfined\n", "unconfined\n", None),
         ] {
-            assert_eq!(enforced_profile(label, own), expected, "{label}");
+            assert_eq!(enforced_profile(label, temblor_label), expected, "{label}");
         }
     }
 

@@ -1,4 +1,5 @@
-//! The limits and counters of this process's control groups, in version 1 or 2. A container's limits are such a group's.
+//! The limits and counters of this process's control groups, in version 1 or 2. Containers are limited through control
+//! groups.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,10 +31,11 @@ impl Cgroups {
         // The kernel can drop the rest of what a group uses, which are copies of files.
         let counters = ["anon", "shmem", "kernel_stack", "pagetables", "slab_unreclaimable"];
         // Above `memory.high`, the kernel slows a group down until nothing meets its deadlines.
-        let of_v2 = self.with_ancestors("").filter_map(|group| left(&group, &["memory.max", "memory.high"], &counters));
+        let of_v2 =
+            self.with_ancestors("").filter_map(|group| memory_left(&group, &["memory.max", "memory.high"], &counters));
         let of_v1 = self
             .with_ancestors("memory")
-            .filter_map(|group| left(&group, &["memory.limit_in_bytes"], &["total_rss", "total_shmem"]));
+            .filter_map(|group| memory_left(&group, &["memory.limit_in_bytes"], &["total_rss", "total_shmem"]));
         of_v2.chain(of_v1).min()
     }
 
@@ -49,20 +51,22 @@ impl Cgroups {
         self.task_limits().map(|(limit, used)| limit.saturating_sub(used)).min()
     }
 
-    /// The limit that leaves the fewest of them.
+    /// The limit on threads and processes that leaves the fewest available.
     pub fn task_limit(&self) -> Option<u64> {
         self.task_limits().min_by_key(|(limit, used)| limit.saturating_sub(*used)).map(|(limit, _)| limit)
     }
 
-    /// Grows whenever the kernel refuses a thread or a process. Kernels differ in which group of the path counts that.
+    /// The number of threads and processes that the kernel has refused. Kernels differ in which of the nested groups
+    /// counts a refusal, so this is their sum.
     pub fn refused_tasks(&self) -> u64 {
         self.task_groups().filter_map(|group| field(&read(&group.join("pids.events")), "max")).sum()
     }
 
-    /// Each limit on tasks, with their number.
+    /// Each limit on tasks, with the number of tasks that count against it.
     fn task_limits(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.task_groups()
-            .filter_map(|group| Some((number(&group.join("pids.max"))?, number(&group.join("pids.current"))?)))
+        self.task_groups().filter_map(|group| {
+            Some((read_number(&group.join("pids.max"))?, read_number(&group.join("pids.current"))?))
+        })
     }
 
     fn task_groups(&self) -> impl Iterator<Item = PathBuf> {
@@ -76,25 +80,25 @@ impl Cgroups {
     }
 
     fn quota_of_v1(&self, group: &Path) -> Option<CpuQuota> {
-        let quota_us = number(&group.join("cpu.cfs_quota_us"))?;
-        let period_us = number(&group.join("cpu.cfs_period_us"))?;
+        let quota_us = read_number(&group.join("cpu.cfs_quota_us"))?;
+        let period_us = read_number(&group.join("cpu.cfs_period_us"))?;
 
         // Another controller counts the time, in a hierarchy of the same shape.
         let name = group.strip_prefix(self.root.join("cpu")).ok()?;
-        let used_ns = number(&self.root.join("cpuacct").join(name).join("cpuacct.usage"))?;
+        let used_ns = read_number(&self.root.join("cpuacct").join(name).join("cpuacct.usage"))?;
         Some(CpuQuota { cores: quota_us as f64 / period_us as f64, used: Duration::from_nanos(used_ns) })
     }
 
-    /// The folders of the group of this controller and of its ancestors. Version 2 has one hierarchy, without a name. A container
-    /// may see its own group as the root, so some of the folders may not exist.
+    /// The folders of the group of this controller and of its ancestors. Version 2 has one hierarchy, without a name. A
+    /// container may see its own group as the root, so some of the folders may not exist.
     fn with_ancestors(&self, controller: &str) -> impl Iterator<Item = PathBuf> {
-        let own = self.membership.lines().find_map(|line| {
+        let own_group = self.membership.lines().find_map(|line| {
             let (_, rest) = line.split_once(':')?;
             let (controllers, path) = rest.split_once(":/")?;
             controllers.split(',').any(|name| name == controller).then_some(path)
         });
         let mount = self.root.join(controller);
-        Path::new(own.unwrap_or_default()).ancestors().map(move |group| mount.join(group))
+        Path::new(own_group.unwrap_or_default()).ancestors().map(move |group| mount.join(group))
     }
 }
 
@@ -110,12 +114,13 @@ pub(super) fn read(path: &Path) -> String {
 }
 
 /// The number in a file; `None` for `max` and `-1`, which mean that there is no limit.
-fn number(path: &Path) -> Option<u64> {
+fn read_number(path: &Path) -> Option<u64> {
     read(path).trim().parse().ok()
 }
 
-fn left(group: &Path, limit_files: &[&str], counters: &[&str]) -> Option<u64> {
-    let limit = limit_files.iter().filter_map(|name| number(&group.join(name))).min()?;
+/// The bytes that remain under the lowest limit in `limit_files`, after subtracting these counters of `memory.stat`.
+fn memory_left(group: &Path, limit_files: &[&str], counters: &[&str]) -> Option<u64> {
+    let limit = limit_files.iter().filter_map(|name| read_number(&group.join(name))).min()?;
     let statistics = read(&group.join("memory.stat"));
     let used = counters.iter().filter_map(|name| field(&statistics, name));
     Some(used.fold(limit, u64::saturating_sub))

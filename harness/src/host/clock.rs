@@ -14,7 +14,7 @@ impl RunClock {
         Self { began: Instant::now() }
     }
 
-    /// A clock that goes on from the time of an earlier one, in ns.
+    /// A clock that shows `ns` now, to continue an earlier clock.
     pub(crate) fn start_at(ns: u64) -> Self {
         Self { began: Instant::now().checked_sub(Duration::from_nanos(ns)).expect("that one has run for so long") }
     }

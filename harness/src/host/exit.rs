@@ -11,12 +11,12 @@ pub enum Exit {
     Violation = 1,
     /// A wrong command line or plan file, or a missing path; detected before anything runs.
     Usage = 2,
-    /// A promise could not be judged, the history is incomplete, a requested fault had no effect, or a person interrupted the
-    /// run.
+    /// A promise could not be judged, the history is incomplete, a requested fault had no effect, or a person
+    /// interrupted the run.
     Inconclusive = 3,
     /// Nothing ran, or there was nothing to judge.
     Nothing = 4,
-    /// The harness failed, or the input is not a history.
+    /// temblor itself failed, or the input is not a history.
     Failed = 5,
 }
 

@@ -1,5 +1,5 @@
-//! Reads files from other people, without following links to other places. Writes files so that the old one stays until
-//! the new one is complete.
+//! Reads untrusted files, without following links out of their folder. Replaces files atomically, so that the old one
+//! stays until the new one is complete.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -30,18 +30,17 @@ pub fn open_regular(path: &Path) -> io::Result<File> {
 /// # Errors
 /// The file is a pipe, a device or a directory.
 pub fn regular(file: File) -> io::Result<File> {
-    if file.metadata()?.is_file() { Ok(file) } else { Err(irregular("it is not a regular file")) }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(invalid_input("it is not a regular file")) }
 }
 
-/// Opens a regular file in a folder from somebody else. A link may lead to another file in that folder, but not out of
-/// it.
+/// Opens a regular file in an untrusted folder. A link may lead to another file in that folder, but not out of it.
 ///
 /// # Errors
 /// The path is not a regular file, leads out of the folder, or can't be read.
 pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
     let path = folder.join(name).canonicalize()?;
     if !path.starts_with(folder.canonicalize()?) {
-        return Err(irregular("it is a symlink that points outside the directory; temblor does not follow it"));
+        return Err(invalid_input("it is a symlink that points outside the directory; temblor does not follow it"));
     }
     open_regular(&path)
 }
@@ -54,51 +53,52 @@ pub fn is_there(path: &Path) -> anyhow::Result<bool> {
     path.try_exists().map_err(|error| usage(format!("failed to open {}: {error}", path.display())))
 }
 
-/// The text of a regular file that has at most `most` bytes.
+/// The text of a regular file that has at most `max_bytes` bytes.
 ///
 /// # Errors
 /// The file is larger, is not UTF-8, or can't be read.
-pub fn read_text(path: &Path, most: u64) -> io::Result<String> {
-    text(open_regular(path)?, most)
+pub fn read_text(path: &Path, max_bytes: u64) -> io::Result<String> {
+    read_utf8(open_regular(path)?, max_bytes)
 }
 
 /// The text of a file that the user named; pipes are allowed.
 ///
 /// # Errors
 /// As with [`read_text`].
-pub fn read_named(path: &Path, most: u64) -> io::Result<String> {
-    text(File::open(path)?, most)
+pub fn read_named(path: &Path, max_bytes: u64) -> io::Result<String> {
+    read_utf8(File::open(path)?, max_bytes)
 }
 
-/// The text of a record in a folder from somebody else.
+/// The text of a record in an untrusted folder.
 ///
 /// # Errors
 /// As with [`open_within`] and [`read_text`].
 pub fn read_within(folder: &Path, name: &str) -> io::Result<String> {
-    text(open_within(folder, name)?, RECORD_MAX)
+    read_utf8(open_within(folder, name)?, RECORD_MAX)
 }
 
-fn text(file: File, most: u64) -> io::Result<String> {
-    String::from_utf8(bytes(file, most)?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+fn read_utf8(file: File, max_bytes: u64) -> io::Result<String> {
+    String::from_utf8(bytes(file, max_bytes)?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
 }
 
-/// Reads a file of at most `most` bytes.
+/// Reads a file of at most `max_bytes` bytes.
 ///
 /// # Errors
 /// The file is larger, or can't be read.
-pub fn bytes(file: File, most: u64) -> io::Result<Vec<u8>> {
+pub fn bytes(file: File, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(most + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > most {
-        return Err(irregular(&format!("it is larger than {} MiB", most >> 20)));
+    file.take(max_bytes + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max_bytes {
+        return Err(invalid_input(&format!("it is larger than {} MiB", max_bytes >> 20)));
     }
     Ok(bytes)
 }
 
-/// A new file beside the one that it will replace. If it is dropped, the old one stays as it was.
+/// A temporary file that atomically replaces its target when [`Draft::keep`] commits it. If it is dropped instead, the
+/// target stays as it was.
 #[derive(Debug)]
 pub struct Draft {
-    fresh: NamedTempFile,
+    temporary: NamedTempFile,
     target: PathBuf,
 }
 
@@ -110,60 +110,63 @@ impl Draft {
     /// The path is not a regular file, or its folder can't be written.
     pub fn of(path: &Path) -> io::Result<Self> {
         match path.canonicalize() {
-            Ok(target) => Self::beside(target),
-            Err(error) if error.kind() == ErrorKind::NotFound => Self::beside(path.to_owned()),
+            Ok(target) => Self::replacing(target),
+            Err(error) if error.kind() == ErrorKind::NotFound => Self::replacing(path.to_owned()),
             Err(error) => Err(error),
         }
     }
 
     /// Begins a file that will replace `target` itself, even if that is a link.
-    fn beside(target: PathBuf) -> io::Result<Self> {
+    fn replacing(target: PathBuf) -> io::Result<Self> {
         let old_permissions = match fs::symlink_metadata(&target) {
             Ok(old) if old.is_file() => Some(old.permissions()),
-            Ok(old) if !old.is_symlink() => return Err(irregular("it exists but is not a regular file")),
+            Ok(old) if !old.is_symlink() => return Err(invalid_input("it exists but is not a regular file")),
             _ => None,
         };
         // The draft lies in the target's folder, because a rename can't cross file systems.
-        let name =
-            target.file_name().ok_or_else(|| irregular("the path has no file name"))?.to_string_lossy().into_owned();
+        let name = target
+            .file_name()
+            .ok_or_else(|| invalid_input("the path has no file name"))?
+            .to_string_lossy()
+            .into_owned();
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let mut builder = tempfile::Builder::new();
         // The umask applies, as for any other file.
-        let fresh =
+        let temporary =
             builder.prefix(&format!(".{name}.")).permissions(Permissions::from_mode(0o666)).tempfile_in(folder)?;
         if let Some(permissions) = old_permissions {
-            fresh.as_file().set_permissions(permissions)?;
+            temporary.as_file().set_permissions(permissions)?;
         }
-        Ok(Self { fresh, target })
+        Ok(Self { temporary, target })
     }
 
     /// The temporary file.
     pub fn file(&mut self) -> &mut File {
-        self.fresh.as_file_mut()
+        self.temporary.as_file_mut()
     }
 
-    /// Replaces the old file by the complete new one, in one step.
+    /// Commits the draft: renames the temporary file over the target, which is atomic.
     ///
     /// # Errors
     /// The rename fails.
     pub fn keep(self) -> io::Result<()> {
-        self.fresh.persist(&self.target).map(drop).map_err(|error| error.error)
+        self.temporary.persist(&self.target).map(drop).map_err(|error| error.error)
     }
 }
 
-/// Writes a whole file in one step: readers see either the old or the new version. A link in its place is replaced, not
+/// Writes a file atomically: readers see either the old or the new version. A link in its place is replaced, not
 /// followed.
 ///
 /// # Errors
 /// The folder is missing or full, or something other than a file has this name.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut draft = Draft::beside(path.to_owned())?;
+    let mut draft = Draft::replacing(path.to_owned())?;
     draft.file().write_all(bytes)?;
     draft.keep()
 }
 
-fn irregular(what: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidInput, what)
+fn invalid_input(reason: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, reason)
 }
 
 /// Calls `open` with a path to `socket` that fits the 108 bytes of a Unix socket address, however deep its folder is.

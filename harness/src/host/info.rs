@@ -1,4 +1,4 @@
-//! The machine and the program of a run, for `run.json` and for benchmarks. No verdict depends on them.
+//! Describes the host and the program of a run, for `run.json` and for benchmarks. No verdict depends on them.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,8 +14,9 @@ use crate::host::cgroup::{Cgroups, field, read};
 use crate::host::limits::memory_of_host;
 use crate::host::text::counted;
 
-/// The first bytes of a program. The linker writes the build ID there, which is a hash of all the rest.
-const HEAD: u64 = 4096;
+/// The length of the start of a program that contains its build ID, which the linker computes as a hash of all the
+/// rest.
+const HEADER_BYTES: u64 = 4096;
 /// The type and the owner of the ELF note that holds a build ID.
 const BUILD_ID: &[u8] = b"\x03\0\0\0GNU\0";
 
@@ -26,7 +27,7 @@ pub fn program(path: &Path) -> Result<Value> {
     let read = || -> io::Result<Value> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
-        let hash = hash_of(file.take(if has_our_build_id(path) { HEAD } else { length }))?;
+        let hash = hash_of(file.take(if has_our_build_id(path) { HEADER_BYTES } else { length }))?;
         Ok(json!({ "path": path.display().to_string(), "bytes": length, "hash": format!("{hash:016x}") }))
     };
     read().with_context(|| format!("failed to read {}", path.display()))
@@ -34,7 +35,7 @@ pub fn program(path: &Path) -> Result<Value> {
 
 /// The hash of a program or a script; `None` for any other file, which a run may write.
 pub(crate) fn hash_of_code(path: &Path) -> Option<String> {
-    const ENDINGS: &str =
+    const EXTENSIONS: &str =
         "bash cjs class clj dll escript ex exs go jar java js lua mjs php pl py pyz rb sh tcl ts war wasm";
 
     // Opening a pipe would block.
@@ -44,18 +45,18 @@ pub(crate) fn hash_of_code(path: &Path) -> Option<String> {
     let mut head = Vec::new();
     File::open(path).ok()?.take(4).read_to_end(&mut head).ok()?;
 
-    let has_ending = path.extension().is_some_and(|ending| ENDINGS.split(' ').any(|known| ending == known));
-    if !has_ending && !head.starts_with(b"#!") && head != b"\x7fELF" {
+    let has_extension = path.extension().is_some_and(|extension| EXTENSIONS.split(' ').any(|known| extension == known));
+    if !has_extension && !head.starts_with(b"#!") && head != b"\x7fELF" {
         return None;
     }
     Some(program(path).ok()?["hash"].as_str()?.to_owned())
 }
 
-/// Reading all of temblor takes longer than a short run, and its build ID identifies it. That is not true of other programs:
-/// some are an unchanged interpreter with a script behind it.
+/// Whether a file is this build of temblor. Reading all of temblor takes longer than a short run, and its build ID
+/// identifies it. That is not true of other programs: some are an unchanged interpreter with a script behind it.
 fn has_our_build_id(path: &Path) -> bool {
     let head = |path: &Path| {
-        let mut head = [0; HEAD as usize];
+        let mut head = [0; HEADER_BYTES as usize];
         File::open(path).and_then(|mut file| file.read_exact(&mut head)).ok().map(|()| head)
     };
     head(Path::new("/proc/self/exe")).is_some_and(|ours| find(&ours, BUILD_ID).is_some() && head(path) == Some(ours))
@@ -88,12 +89,12 @@ pub fn in_words(machine: &Value) -> String {
     words.join(", ")
 }
 
-/// Declares that this program takes temblor's command lines, so that it can start itself as a machine.
+/// Records that this program is the `temblor` command, so that it can execute itself to start a machine.
 pub(crate) fn play_temblor() {
     IS_TEMBLOR.store(true, Ordering::Relaxed);
 }
 
-/// Whether it does. A program that only uses the library does not.
+/// Whether this program is the `temblor` command, and not one that only uses the library.
 pub(crate) fn is_temblor() -> bool {
     IS_TEMBLOR.load(Ordering::Relaxed)
 }

@@ -1,4 +1,5 @@
-//! Instances of inotify(7). All processes of a user share a limit on them, 128 by default, which a large host soon reaches.
+//! Creates inotify(7) instances. All processes of a user share a limit on them, 128 by default, which a large host soon
+//! reaches.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +15,7 @@ const WARNING: &str = "warning: the kernel refused to watch a file, so some runs
     from a buffered log, or check that --bin was used; the notes in their run.json say which. Use fewer --jobs, or raise fs.inotify.max_user_instances and \
     fs.inotify.max_user_watches.";
 
-/// Begins to watch a file or a folder. If the kernel has no room for that, the user is told so once.
+/// Begins to watch a file or a folder. If a limit of the kernel prevents that, prints a warning, once per process.
 pub(crate) fn watch(path: &Path, events: AddWatchFlags) -> io::Result<Inotify> {
     static WARNED: Once = Once::new();
 

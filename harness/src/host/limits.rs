@@ -1,4 +1,4 @@
-//! Measures what the host's limits leave of memory and of *tasks*, which are threads and processes.
+//! Measures how much memory and how many tasks (threads and processes) the host's limits leave available.
 
 use std::fmt;
 use std::fs;
@@ -12,13 +12,13 @@ use nix::unistd::getuid;
 use super::cgroup::{Cgroups, field, read};
 use super::containment::outer_proc;
 
-/// How often the room is measured under a limit, and otherwise.
+/// How often the available resources are measured under a limit, and without one.
 const INTERVAL_UNDER_LIMIT: Duration = Duration::from_millis(15);
 const INTERVAL: Duration = Duration::from_millis(250);
 /// From this `ulimit -u` on, the user's tasks are not counted.
 const USER_LIMIT_MAX: u64 = 16_384;
-/// They are counted again once the host has created this part of the tasks that were left.
-const RECOUNT_PART: u64 = 16;
+/// The user's tasks are counted again once the host has created the remaining number of tasks, divided by this.
+const RECOUNT_DIVISOR: u64 = 16;
 
 /// A resource that runs can use up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +36,14 @@ impl fmt::Display for Limit {
     }
 }
 
-/// What is left, in bytes and in tasks; `None` if that is unknown or unlimited.
+/// The available memory in bytes, and the available tasks; `None` if unknown or unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Room {
     pub memory: Option<u64>,
     pub tasks: Option<u64>,
 }
 
+/// Measures the available memory and tasks at intervals.
 pub(crate) struct Meter {
     cgroups: Cgroups,
     user_limit: Option<UserLimit>,
@@ -52,7 +53,8 @@ pub(crate) struct Meter {
 
 impl Meter {
     pub fn new() -> Self {
-        let (cgroups, user_limit) = (Cgroups::own(), UserLimit::find());
+        let cgroups = Cgroups::own();
+        let user_limit = UserLimit::find();
         Self { cgroups, user_limit, has_memory_limit: false, next_measurement: Instant::now() }
     }
 
@@ -66,7 +68,8 @@ impl Meter {
     }
 
     pub fn measure(&mut self) -> Room {
-        let (of_host, of_group) = (memory_of_host(), self.cgroups.available_memory());
+        let of_host = memory_of_host();
+        let of_group = self.cgroups.available_memory();
         self.has_memory_limit = of_group.is_some_and(|of_group| of_host.is_none_or(|of_host| of_group < of_host));
         let of_user = self.user_limit.as_mut().map(UserLimit::available);
         let tasks = self.cgroups.available_tasks().into_iter().chain(of_user).min();
@@ -91,7 +94,7 @@ pub(crate) struct TaskWatch {
 }
 
 impl TaskWatch {
-    /// `None` if there is no limit.
+    /// Starts watching. Returns `None` if there is no limit on tasks.
     pub fn begin() -> Option<Self> {
         let cgroups = Cgroups::own();
         let refusals = cgroups.task_limit().map(|_| cgroups.refused_tasks());
@@ -99,7 +102,7 @@ impl TaskWatch {
         (refusals.is_some() || user_limit.is_some()).then_some(Self { cgroups, refusals, user_limit })
     }
 
-    /// The limit that was reached since the last look, in words.
+    /// Describes the limit that was reached since the previous call, if any.
     pub fn look(&mut self) -> Option<String> {
         if self.refusals.is_some_and(|earlier| self.cgroups.refused_tasks() > earlier) {
             return Some(format!("the control group's limit of {} tasks (pids.max)", self.cgroups.task_limit()?));
@@ -108,14 +111,14 @@ impl TaskWatch {
         let limit = self.user_limit.as_mut()?;
         let earlier = limit.count;
         limit.recount_if_due();
-        let was_reached = limit.count.peak_since(&earlier) >= limit.most;
-        was_reached.then(|| format!("the user's limit of {} threads and processes (ulimit -u)", limit.most))
+        let was_reached = limit.count.peak_since(&earlier) >= limit.max;
+        was_reached.then(|| format!("the user's limit of {} threads and processes (ulimit -u)", limit.max))
     }
 }
 
 /// `RLIMIT_NPROC`, which counts all tasks of a user.
 struct UserLimit {
-    most: u64,
+    max: u64,
     count: TaskCount,
     counted_at: Instant,
 }
@@ -130,12 +133,13 @@ struct TaskCount {
 }
 
 impl UserLimit {
-    /// `None` if it is too high to matter. It never applies to the host's root, but does to the root of a container without one.
+    /// The user's limit; `None` if it is too high to matter. It never applies to the host's root, but does to the root
+    /// of a container without one.
     fn find() -> Option<Self> {
-        let (most, _) = getrlimit(Resource::RLIMIT_NPROC).ok()?;
+        let (max, _) = getrlimit(Resource::RLIMIT_NPROC).ok()?;
         let is_host_root = || getuid().is_root() && read(Path::new("/proc/self/uid_map")).contains(" 4294967295");
-        (most < USER_LIMIT_MAX && !is_host_root()).then(|| Self {
-            most,
+        (max < USER_LIMIT_MAX && !is_host_root()).then(|| Self {
+            max,
             count: TaskCount::take(),
             counted_at: Instant::now(),
         })
@@ -143,13 +147,14 @@ impl UserLimit {
 
     fn available(&mut self) -> u64 {
         self.recount_if_due();
-        self.most.saturating_sub(self.count.of_user)
+        self.max.saturating_sub(self.count.of_user)
     }
 
-    /// A count looks at every process, so it is only renewed once new tasks may have taken a good part of what was left.
+    /// Counting reads every process in /proc, so it is only repeated once new tasks may have used much of what was
+    /// left.
     fn recount_if_due(&mut self) {
-        let left = self.most.saturating_sub(self.count.of_user);
-        if forks().saturating_sub(self.count.forks) >= left / RECOUNT_PART || self.counted_at.elapsed() >= INTERVAL {
+        let left = self.max.saturating_sub(self.count.of_user);
+        if forks().saturating_sub(self.count.forks) >= left / RECOUNT_DIVISOR || self.counted_at.elapsed() >= INTERVAL {
             self.count = TaskCount::take();
             self.counted_at = Instant::now();
         }
@@ -171,8 +176,8 @@ impl TaskCount {
         count
     }
 
-    /// The most tasks that the user may have had since an earlier count. The kernel counts no refusals under this limit, and a
-    /// program that meets it may be gone before the next count.
+    /// The most tasks that the user may have had since an earlier count. The kernel counts no refusals under this
+    /// limit, and a program that reaches it may be gone before the next count.
     fn peak_since(&self, earlier: &Self) -> u64 {
         let new_of_others = self.of_others.saturating_sub(earlier.of_others);
         let new_of_user = self.forks.saturating_sub(earlier.forks).saturating_sub(new_of_others);

@@ -1,4 +1,4 @@
-//! How busy the processors are on which this process may run.
+//! Measures the load of the processors on which this process may run.
 
 use std::time::Instant;
 
@@ -7,10 +7,10 @@ use nix::unistd::Pid;
 
 use super::cgroup::{Cgroups, CpuQuota};
 
-/// The kernel counts a processor's time in so many ticks a second, on every architecture that temblor supports.
-const TICKS: f64 = 100.0;
+/// The unit of processor time in /proc/stat, on every architecture that temblor supports.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A moving average.
+/// A moving average of the processor load.
 #[derive(Debug)]
 pub(crate) struct Load {
     since: Instant,
@@ -24,20 +24,22 @@ impl Load {
         Self { since: Instant::now(), ticks: busy_ticks(), quota: Cgroups::own().cpu_quota(), percent: 50.0 }
     }
 
-    /// The busy share lately, in percent; 100 if nobody knows. With a container's quota, the larger of two shares counts:
-    /// that of the processors, and that of the quota.
+    /// Takes a sample, and returns the moving average in percent. Under a container's CPU quota, the load is the busy
+    /// share of the processors or the used share of the quota, whichever is larger.
     pub(crate) fn look(&mut self) -> u64 {
         self.percent = 0.7 * self.percent + 0.3 * self.since_last_look() as f64;
         self.percent as u64
     }
 
-    /// The same over the whole time since it began or was last asked.
+    /// The load since the previous sample, or since the start, in percent; 100 if /proc/stat can't be read.
     pub(crate) fn since_last_look(&mut self) -> u64 {
         let before = std::mem::replace(self, Self { percent: self.percent, ..Self::begin() });
         let seconds = (self.since - before.since).as_secs_f64().max(0.01);
 
         let of_processors = match (self.ticks, before.ticks) {
-            (Some(now), Some(then)) => now.saturating_sub(then) as f64 / (seconds * TICKS * processors() as f64),
+            (Some(now), Some(then)) => {
+                now.saturating_sub(then) as f64 / (seconds * TICKS_PER_SECOND * processors() as f64)
+            }
             _ => 1.0,
         };
         let of_quota = match (self.quota, before.quota) {
@@ -55,7 +57,8 @@ fn processors() -> usize {
 }
 
 fn busy_ticks() -> Option<u64> {
-    let (allowed, text) = (sched_getaffinity(Pid::from_raw(0)).ok()?, std::fs::read_to_string("/proc/stat").ok()?);
+    let allowed = sched_getaffinity(Pid::from_raw(0)).ok()?;
+    let text = std::fs::read_to_string("/proc/stat").ok()?;
     let of_line = |line: &str| {
         let mut words = line.strip_prefix("cpu")?.split(' ');
         allowed.is_set(words.next()?.parse().ok()?).ok().filter(|is_allowed| *is_allowed)?;

@@ -1,4 +1,4 @@
-//! The machine on which temblor runs: terminal, files, clock, exit codes, and the containment of processes.
+//! The host, on which temblor runs: terminal, files, clock, exit codes, and the containment of processes.
 
 pub(crate) mod apparmor;
 mod cgroup;

@@ -1,15 +1,16 @@
-//! A path as seen from a folder, so that files that refer to each other can move together.
+//! Computes relative paths, so that files that refer to each other can move together.
 
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Component, Path, PathBuf, absolute};
 
-/// The way to `path` from `folder`: `../my-node` from `tests` to `my-node`. Neither needs to exist.
+/// The relative path from `folder` to `path`: `../my-node` from `tests` to `my-node`. Neither needs to exist.
 ///
 /// # Errors
 /// The current folder is gone.
 pub fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
-    let (folder, path) = (normalized(&absolute(folder)?), normalized(&absolute(path)?));
+    let folder = normalized(&absolute(folder)?);
+    let path = normalized(&absolute(path)?);
     let shared = folder.iter().zip(path.iter()).take_while(|(one, other)| one == other).count();
     let up = folder.iter().skip(shared).map(|_| OsStr::new(".."));
     Ok(up.chain(path.iter().skip(shared)).collect())
@@ -26,7 +27,8 @@ pub(crate) fn is_description(name: &str) -> bool {
     description_stem(name).is_some()
 }
 
-/// The name of a system in a file of `folder`, for a file of `other`: a description is named by its path.
+/// Converts the name of a system in a file in `folder` for use in a file in `other`. Only the relative path of a
+/// description changes.
 ///
 /// # Errors
 /// The current folder is gone.

@@ -1,4 +1,4 @@
-//! Texts in which `*` stands for anything: the template of a log line, and the pattern of a path.
+//! Turns log lines and paths into templates, in which `*` stands for any text, and matches lines against templates.
 
 mod folding;
 mod frames;
@@ -14,13 +14,14 @@ use super::wildcard::Wildcard;
 /// Where the template of a structured line ends, unless its message goes on, in bytes. Later fields are mostly data.
 const FIELDS_MAX: usize = 160;
 /// How much of its beginning and of its end a long template keeps, in bytes.
-const HEAD: usize = 200;
-const TAIL: usize = 400;
+const HEAD_BYTES: usize = 200;
+const TAIL_BYTES: usize = 400;
 /// What comes before the message in JSON and in logfmt.
 const MESSAGE_KEYS: [&str; 6] =
     [r#""msg":""#, r#""msg": ""#, r#""message":""#, r#""message": ""#, r#" msg=""#, r#" message=""#];
 
-/// A line or a path without its numbers, ids and times. Each run of them, with the signs between them, becomes a `*`.
+/// The template of a line or a path. Each sequence of numbers, ids and times, with the punctuation between them,
+/// becomes one `*`.
 pub(crate) fn template(text: &str) -> String {
     let template = shortened(masked(text.trim()));
     // A pattern that has lost its last slash is only for the name of a file.
@@ -32,27 +33,32 @@ pub(crate) fn template(text: &str) -> String {
     }
 }
 
-/// That of a path. Its parts come first, or short directories before a random one could pass for base64.
+/// The template of a path. Each component is masked first, or short directories before a random one could pass for
+/// base64.
 pub(crate) fn template_of_path(path: &str) -> String {
     template(&Vec::from_iter(path.split('/').map(template)).join("/"))
 }
 
 fn masked(text: &str) -> String {
-    let (mut template, mut at, is_id) = (String::new(), 0, ids::with_signs(text));
+    let mut template = String::new();
+    let mut at = 0;
+    let is_id = ids::ids_with_punctuation(text);
     // Where the last `*` ends, while no word has followed it.
-    let mut open = None;
+    let mut last_star_end = None;
     while let Some(first) = text[at..].chars().next() {
         let (before, rest) = text.split_at(at);
         let word = &rest[..rest.find(|c: char| !c.is_alphanumeric()).unwrap_or(rest.len()).max(first.len_utf8())];
         if first == '*' || first.is_control() || is_id[at] || ids::is_variable(before, word) {
-            match open {
+            match last_star_end {
                 Some(end) => template.truncate(end),
                 None => template.push('*'),
             }
-            open = Some(template.len());
+            last_star_end = Some(template.len());
         } else {
             template.push_str(word);
-            open = open.filter(|_| !first.is_alphanumeric());
+            if first.is_alphanumeric() {
+                last_star_end = None;
+            }
         }
         at += word.len();
     }
@@ -64,9 +70,9 @@ fn shortened(mut template: String) -> String {
         let cut = template.char_indices().find(|(at, c)| *at >= end.max(FIELDS_MAX) && !c.is_alphanumeric());
         template.truncate(cut.map_or(template.len(), |(at, _)| at));
     }
-    if template.len() > HEAD + TAIL {
+    if template.len() > HEAD_BYTES + TAIL_BYTES {
         let boundary = |from: usize| (from..template.len()).find(|at| template.is_char_boundary(*at)).unwrap_or(0);
-        let middle = boundary(HEAD)..boundary(template.len() - TAIL);
+        let middle = boundary(HEAD_BYTES)..boundary(template.len() - TAIL_BYTES);
         template.replace_range(middle, "*");
     }
     template
@@ -79,10 +85,10 @@ fn message_end(line: &str) -> Option<usize> {
     quotes.find(|at| !line[..*at].ends_with('\\')).map(|at| at + 1)
 }
 
-/// The longest parts of a text that have only these characters, each with its position.
-fn runs(text: &str, has: impl Fn(char) -> bool) -> impl Iterator<Item = (usize, &str)> {
-    let runs = text.split(move |c| !has(c)).filter(|run| !run.is_empty());
-    runs.map(move |run| (run.as_ptr().addr() - text.as_ptr().addr(), run))
+/// The maximal substrings whose characters all satisfy `has`, each with its offset.
+fn substrings(text: &str, has: impl Fn(char) -> bool) -> impl Iterator<Item = (usize, &str)> {
+    let substrings = text.split(move |c| !has(c)).filter(|run| !run.is_empty());
+    substrings.map(move |run| (run.as_ptr().addr() - text.as_ptr().addr(), run))
 }
 
 /// Whether a part of the line fits the pattern. Unlike a wildcard for files, it takes linear time, and `?` is literal.

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf, absolute};
 
 /// The executable files with this name in the folders of `path`, in their order.
 pub(crate) fn all_in(name: &Path, path: &OsStr) -> Vec<PathBuf> {
-    let found = which::which_in_all(name, Some(path), ".").into_iter().flatten();
-    found.filter_map(|file| absolute(file).ok()).collect()
+    let executables = which::which_in_all(name, Some(path), ".").into_iter().flatten();
+    executables.filter_map(|file| absolute(file).ok()).collect()
 }
 
 /// The program with this name in the user's `PATH`.
@@ -36,7 +36,7 @@ mod tests {
             fs::write(folder.join("db"), "").unwrap();
             fs::set_permissions(folder.join("db"), Permissions::from_mode(mode)).unwrap();
         }
-        let found = |count| super::file_in("db".as_ref(), &std::env::join_paths(&folders[..count]).unwrap());
-        assert_eq!([1, 2, 3].map(found), [None, Some(folders[1].join("db")), Some(folders[2].join("db"))]);
+        let found_in = |count| super::file_in("db".as_ref(), &std::env::join_paths(&folders[..count]).unwrap());
+        assert_eq!([1, 2, 3].map(found_in), [None, Some(folders[1].join("db")), Some(folders[2].join("db"))]);
     }
 }

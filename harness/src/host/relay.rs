@@ -1,4 +1,5 @@
-//! Connects a command in a machine to this process's stdin, stdout and stderr: through a terminal of its own, or through named pipes.
+//! Connects a command in a machine to this process's stdin, stdout and stderr: through a terminal of its own, or
+//! through named pipes.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -19,15 +20,17 @@ use rustix::termios::{tcgetwinsize, tcsetwinsize};
 
 use super::terminal::{is_interactive, unfiltered};
 
-/// What starts a command on each of them. The first output tells this side that the terminal is in use.
-const ON_TERMINAL: &str = r#"exec <>"$0" >&0 2>&0; printf '\r'; exec "$@""#;
-const ON_PIPES: &str = r#"exec "$@" >"$0/1" 2>"$0/2" <"$0/0""#;
+/// The shell scripts that start a command on a terminal or on pipes. The first output signals that the terminal is in
+/// use.
+const TERMINAL_SCRIPT: &str = r#"exec <>"$0" >&0 2>&0; printf '\r'; exec "$@""#;
+const PIPES_SCRIPT: &str = r#"exec "$@" >"$0/1" 2>"$0/2" <"$0/0""#;
 /// How often the size of the terminal is passed on, and how long the last output may take.
-const RESIZE: Duration = Duration::from_millis(200);
-const LAST_OUTPUT: Duration = Duration::from_secs(5);
+const RESIZE_INTERVAL: Duration = Duration::from_millis(200);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most output that is copied to a log, in bytes.
 const LOG_MAX: u64 = 64 << 20;
-/// So many reads empty a full pipe or terminal. A process that the command left behind may write for ever.
+/// The number of reads that empties a full pipe or terminal. It is bounded, because a process that the command left
+/// behind may write for ever.
 const FLUSH_READS: usize = 256;
 /// How often a reader looks for output that [`flush_logs`] has taken, in ms.
 const POLL_MS: u16 = 100;
@@ -59,17 +62,21 @@ impl Output {
         poll(&mut [PollFd::new(self.from.as_fd(), PollFlags::POLLIN)], ms) == Ok(1)
     }
 
-    /// Reads and logs a piece without waiting for one. Returns its length, or `None` at the end.
+    /// Reads and logs a chunk, without blocking. Returns its length, or `None` at the end.
     fn read(&self) -> Option<usize> {
         let (total, pending) = &mut *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.is_readable_within(0) {
             return Some(0);
         }
-        let mut piece = [0; 16 << 10];
-        let length = (&self.from).read(&mut piece).ok().filter(|length| *length > 0)?;
+        let mut chunk = [0; 16 << 10];
+        let length = (&self.from).read(&mut chunk).ok().filter(|length| *length > 0)?;
         *total += length as u64;
-        let _ = self.log.as_ref().filter(|_| *total <= LOG_MAX).map(|mut log| log.write_all(&piece[..length]));
-        pending.extend_from_slice(&piece[..length]);
+        if *total <= LOG_MAX
+            && let Some(mut log) = self.log.as_ref()
+        {
+            let _ = log.write_all(&chunk[..length]);
+        }
+        pending.extend_from_slice(&chunk[..length]);
         Some(length)
     }
 
@@ -80,57 +87,66 @@ impl Output {
 
 /// The connection of one command. It lasts until this is dropped.
 pub(crate) struct Relay {
-    /// Both ends of the terminal, with the name of the command's end.
+    /// The master side of the pseudo-terminal, and the path of the command's side.
     terminal: Option<(File, String)>,
-    /// The command's ends of its outputs. Readers would see an end of file before it has opened them.
-    held: Vec<File>,
+    /// Keeps the command's ends of its outputs open. Otherwise readers would see an end of file before it has opened
+    /// them.
+    write_ends: Vec<File>,
     pipes: Option<PathBuf>,
-    /// The settings of the user's terminal, once they have been changed.
-    restored: Arc<Mutex<Option<Termios>>>,
-    /// Each reader of an output has a sender.
+    /// The original settings of the user's terminal, once they have been changed.
+    saved_termios: Arc<Mutex<Option<Termios>>>,
+    /// Each thread that copies an output holds a sender, so the channel closes when the last one ends.
     readers: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
 }
 
 impl Relay {
-    /// One with a terminal, if a person is at both ends of this process.
+    /// Creates a relay, with a pseudo-terminal if this process is interactive.
     pub fn new() -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel();
         let readers = (Some(sender), receiver);
-        let mut relay = Self { terminal: None, held: Vec::new(), pipes: None, restored: Arc::default(), readers };
+        let mut relay =
+            Self { terminal: None, write_ends: Vec::new(), pipes: None, saved_termios: Arc::default(), readers };
         if is_interactive() {
             let master = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)?;
             let name = grantpt(&master).and_then(|()| unlockpt(&master)).and_then(|()| ptsname_r(&master))?;
-            relay.held.push(File::options().read(true).write(true).custom_flags(OFlag::O_NOCTTY.bits()).open(&name)?);
+            relay
+                .write_ends
+                .push(File::options().read(true).write(true).custom_flags(OFlag::O_NOCTTY.bits()).open(&name)?);
             relay.terminal = Some((OwnedFd::from(master).into(), name));
         }
         Ok(relay)
     }
 
-    /// The command as its machine has to start it. That sees the folder of the pipes under this name.
+    /// Wraps a command so that it uses this relay. `pipes` is the folder of the pipes, as the machine sees it.
     pub fn command(&self, command: &[String], pipes: &str) -> Vec<String> {
-        let (script, place) = self.terminal.as_ref().map_or((ON_PIPES, pipes), |(_, name)| (ON_TERMINAL, name));
-        ["/bin/sh", "-c", script, place].map(str::to_owned).into_iter().chain(command.iter().cloned()).collect()
+        let (script, target) =
+            self.terminal.as_ref().map_or((PIPES_SCRIPT, pipes), |(_, name)| (TERMINAL_SCRIPT, name));
+        ["/bin/sh", "-c", script, target].map(str::to_owned).into_iter().chain(command.iter().cloned()).collect()
     }
 
     /// Begins to copy, through pipes in this new folder unless it has a terminal. A log gets the output too.
     pub fn begin(&mut self, pipes: &Path, log: Option<&Path>) -> io::Result<()> {
         let log = || log.map(|path| File::options().append(true).create(true).open(path)).transpose();
         let (stdout, stderr) = unfiltered();
+
         if let Some((master, _)) = &self.terminal {
-            let (keys, restored) = (master.try_clone()?, Arc::clone(&self.restored));
+            let keys = master.try_clone()?;
+            let saved_termios = Arc::clone(&self.saved_termios);
             let _ = tcgetwinsize(io::stdin()).map(|size| tcsetwinsize(master, size));
-            self.copy(master.try_clone()?, stdout, log()?, move || take_keys(keys, &restored));
+            self.copy(master.try_clone()?, stdout, log()?, move || forward_keys(keys, &saved_termios));
             return Ok(());
         }
+
         fs::create_dir(pipes)?;
         self.pipes = Some(pipes.to_owned());
         ["0", "1", "2"].into_iter().try_for_each(|name| mkfifo(&pipes.join(name), Mode::S_IRUSR | Mode::S_IWUSR))?;
         for (name, output) in [("1", stdout), ("2", stderr)] {
-            self.held.push(File::options().read(true).write(true).open(pipes.join(name))?);
+            self.write_ends.push(File::options().read(true).write(true).open(pipes.join(name))?);
             self.copy(File::open(pipes.join(name))?, output, log()?, || ());
         }
+
         let input = pipes.join("0");
-        // It waits until the command opens the other end.
+        // Opening the pipe blocks until the command opens the other end.
         thread::spawn(move || io::copy(&mut io::stdin(), &mut File::options().write(true).open(input)?));
         Ok(())
     }
@@ -142,9 +158,11 @@ impl Relay {
         log: Option<File>,
         first: impl FnOnce() + Send + 'static,
     ) {
-        let (alive, mut first) = (self.readers.0.clone(), Some(first));
+        let alive = self.readers.0.clone();
+        let mut first = Some(first);
         let output = Arc::new(Output { from, log, progress: Mutex::default() });
         OUTPUTS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&output));
+
         thread::spawn(move || {
             let mut is_open = true;
             while is_open {
@@ -162,13 +180,13 @@ impl Relay {
 }
 
 /// Passes every key on, also Ctrl-C, and the size of the window.
-fn take_keys(master: File, restored: &Mutex<Option<Termios>>) {
+fn forward_keys(master: File, saved_termios: &Mutex<Option<Termios>>) {
     if let Ok(before) = tcgetattr(io::stdin()) {
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
         // temblor's own notes still begin at the left edge.
         raw.output_flags |= OutputFlags::OPOST;
-        *restored.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
+        *saved_termios.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
         let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &raw);
     }
     let master = Arc::new(master);
@@ -176,18 +194,18 @@ fn take_keys(master: File, restored: &Mutex<Option<Termios>>) {
     thread::spawn(move || io::copy(&mut io::stdin(), &mut &*master));
     thread::spawn(move || {
         while tcgetwinsize(io::stdin()).and_then(|size| tcsetwinsize(&sized, size)).is_ok() {
-            thread::sleep(RESIZE);
+            thread::sleep(RESIZE_INTERVAL);
         }
     });
 }
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.held.clear();
+        self.write_ends.clear();
         self.readers.0 = None;
         // This returns when the last reader has ended.
-        let _ = self.readers.1.recv_timeout(LAST_OUTPUT);
-        if let Some(before) = self.restored.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        let _ = self.readers.1.recv_timeout(LAST_OUTPUT_TIMEOUT);
+        if let Some(before) = self.saved_termios.lock().unwrap_or_else(PoisonError::into_inner).take() {
             let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &before);
         }
         let _ = self.pipes.as_ref().map(fs::remove_dir_all);

@@ -15,11 +15,12 @@ impl<T> SortCold<T> for [T] {
     }
 }
 
-/// The swaps that sort so many items, which are compared by their original positions.
+/// The swaps that sort `length` items, which are compared by their original positions.
 fn swaps(length: usize, compare: &mut dyn FnMut(usize, usize) -> Ordering) -> Vec<(usize, usize)> {
-    let (mut sources, mut swaps) = (Vec::from_iter(0..length), Vec::new());
+    let mut sources = Vec::from_iter(0..length);
+    let mut swaps = Vec::new();
     sources.sort_by(|one, other| compare(*one, *other));
-    // Follow each cycle of the permutation, and mark its places as done.
+    // Follow each cycle of the permutation, and mark its positions as done.
     for start in 0..length {
         let mut at = start;
         while sources[at] != start {

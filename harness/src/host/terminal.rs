@@ -1,8 +1,11 @@
 //! The only way to the terminal: everything that temblor prints on stdout or stderr goes through here.
 //!
-//! Names, plans, histories, journals and logs may come from strangers. Their text could clear the screen, type for the user, or
-//! reverse the direction of the following text. So every control character is escaped. temblor's own colours and log sections
-//! have separate functions.
+//! Names, plans, histories, journals and logs may be untrusted. Their text could clear the screen, type for the user,
+//! or reverse the direction of the following text. So every control character is escaped. temblor's own colours and log
+//! sections have separate functions.
+//!
+//! A command's result goes to stdout, with [`answer`]. Everything else goes to stderr: messages with [`note`], errors
+//! with [`complain`], and progress with [`progress`].
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, IsTerminal as _, Write};
@@ -32,7 +35,7 @@ pub enum Paint {
 }
 
 impl Paint {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Paint; 5] = [Paint::Plain, Paint::Faint, Paint::Strong, Paint::Fault, Paint::Wrong];
 
     /// The parameter of the escape sequence.
@@ -49,24 +52,24 @@ impl Paint {
 
 /// The longest error to show, in characters.
 const ERROR_MAX: usize = 2_000;
-/// The longest status, in columns. One that is folded can't be erased.
+/// The longest status, in columns. A line that wraps can't be erased.
 const STATUS_MAX: usize = 79;
 /// Goes to the beginning of the line, and erases it.
 const ERASE: &str = "\r\u{1b}[K";
 /// Whether the last line of the terminal is a status.
 static HAS_STATUS: AtomicBool = AtomicBool::new(false);
 
-/// Whether this process makes one run, which tells what happens in it.
-static FOLLOWS_RUNS: AtomicBool = AtomicBool::new(false);
+/// Whether the events of a run are printed as they happen. They are if this process makes only one run.
+static SHOWS_RUN_EVENTS: AtomicBool = AtomicBool::new(false);
 
-/// Lets [`news`] be printed.
+/// Turns on the printing of a run's events.
 pub(crate) fn follow_runs() {
-    FOLLOWS_RUNS.store(true, Ordering::Relaxed);
+    SHOWS_RUN_EVENTS.store(true, Ordering::Relaxed);
 }
 
-/// Prints what has just happened in a run, unless it is one of many.
+/// Prints an event of a run as progress, unless the run is one of many.
 pub(crate) fn news(text: &str) {
-    if FOLLOWS_RUNS.load(Ordering::Relaxed) {
+    if SHOWS_RUN_EVENTS.load(Ordering::Relaxed) {
         progress(text);
     }
 }
@@ -81,8 +84,10 @@ impl Ticker {
     const INTERVAL: Duration = Duration::from_secs(3);
 
     pub(crate) fn start(activity: &str) -> Self {
-        let (activity, (_alive, dropped)) = (Arc::new(Mutex::new(activity.to_owned())), mpsc::channel());
-        let (shown, began) = (Arc::clone(&activity), Instant::now());
+        let activity = Arc::new(Mutex::new(activity.to_owned()));
+        let (_alive, dropped) = mpsc::channel();
+        let shown = Arc::clone(&activity);
+        let began = Instant::now();
         // Without a thread there is only no progress.
         let _ = thread::Builder::new().name("progress".to_owned()).spawn(move || {
             while dropped.recv_timeout(Self::INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
@@ -100,25 +105,26 @@ impl Ticker {
 
 /// Whether a person types the input and reads the output.
 pub(crate) fn is_interactive() -> bool {
-    io::stdin().is_terminal() && is_watched()
+    io::stdin().is_terminal() && io::stdout().is_terminal()
 }
 
-/// stdout and stderr for a command that the user has typed. It may control the terminal, as it may anywhere. In a container's outer process, they are a log.
+/// The unescaped stdout and stderr, for a command that the user has typed, which may control the terminal as it may
+/// anywhere. In a container's outer process, both go to a log.
 pub(crate) fn unfiltered() -> (Box<dyn Write + Send>, Box<dyn Write + Send>) {
     (Box::new(io::stdout()), Box::new(io::stderr()))
 }
 
-/// The stderr of a process on a machine, which is a log, as the output of its child.
+/// This process's stderr, to become the output of a child. On a machine, it goes to a log.
 pub(crate) fn stderr_for_child() -> std::process::Stdio {
     io::stderr().into()
 }
 
-/// Prints a result on stdout. A reader that has gone away (`| head`) is not an error.
+/// Prints a command's result on stdout. A reader that has gone away (`| head`) is not an error.
 pub fn answer(text: &str) -> Result<()> {
     print(&escaped(text))
 }
 
-/// Prints a result with colours. Only the escape sequences of [`Paint`] pass.
+/// Prints a command's result with colours. Only the escape sequences of [`Paint`] pass.
 pub fn answer_in_colours(text: &str) -> Result<()> {
     let mut pieces = text.split('\u{1b}');
     let mut plain = escaped(pieces.next().unwrap_or_default());
@@ -154,7 +160,7 @@ pub(crate) fn can_show_status() -> bool {
     io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
 }
 
-/// Shows a line until the next one replaces it. An empty one only erases it.
+/// Shows a status line until the next line replaces it. An empty text erases it.
 pub(crate) fn status(text: &str) {
     let mut stderr = io::stderr().lock();
     HAS_STATUS.store(!text.is_empty(), Ordering::Relaxed);
@@ -166,29 +172,31 @@ pub fn complain(error: &anyhow::Error) {
     note(&in_words(error));
 }
 
-/// The beginning of the line of an error that has a command to paste.
+/// The prefix of a line in an error message that offers a command to paste.
 pub(crate) const TRY: &str = "try: ";
 
 /// The text of an error with its causes. If it quotes a long text, the middle is left out.
 pub(crate) fn in_words(error: &anyhow::Error) -> String {
     let text = abridged(&format!("error: {error:#}"), ERROR_MAX);
     // An error with a position in a file has its own lines, and a command has to stay whole.
-    let is_kept = |line: &str| line.contains(" |") || line.starts_with(TRY);
+    let is_preformatted = |line: &str| line.contains(" |") || line.starts_with(TRY);
     let shown: Vec<String> =
-        text.split('\n').map(|line| if is_kept(line) { line.to_owned() } else { wrap(line, 0) }).collect();
+        text.split('\n').map(|line| if is_preformatted(line) { line.to_owned() } else { wrap(line, 0) }).collect();
     shown.join("\n")
 }
 
-/// Prints panics through this module too, because they may quote a stranger's text.
+/// Prints panics through this module too, because they may quote untrusted text.
 pub fn show_panics() {
     std::panic::set_hook(Box::new(|panic| {
-        let (thread, trace) = (thread::current(), Backtrace::capture());
+        let thread = thread::current();
+        let trace = Backtrace::capture();
         let trace = if trace.status() == BacktraceStatus::Captured { format!("\n{trace}") } else { String::new() };
         note(&format!("thread '{}' {panic}{trace}", thread.name().unwrap_or("without a name")));
     }));
 }
 
-/// Prints a command for the program that reads stderr. Only constants from temblor's own source can be printed this way.
+/// Prints a command for the program that reads stderr. Only constants from temblor's own source can be printed this
+/// way.
 pub fn control(sequence: &'static str) {
     let _ = write!(io::stderr(), "{sequence}");
 }
@@ -198,12 +206,13 @@ pub fn is_watched() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Whether a person follows a long command: neither stdout nor stderr is a file or a pipe.
+/// Whether both stdout and stderr are terminals, so that a person probably reads the progress.
 pub fn is_followed() -> bool {
-    is_watched() && io::stderr().is_terminal()
+    io::stdout().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Prints a line about progress on stderr: folded for a person, whole for a file, so that `grep` finds all of it.
+/// Prints a line about progress on stderr: wrapped for a terminal, unwrapped for a file, so that `grep` finds all of
+/// it.
 pub fn progress(text: &str) {
     note(&if is_followed() { wrap(text, 0) } else { text.to_owned() });
 }
@@ -215,16 +224,16 @@ pub fn flush() {
 
 /// stdout for the data of another program: the exact bytes, unless it is a terminal.
 pub fn data() -> Box<dyn Write + Send> {
-    if is_watched() { Box::new(Watched::default()) } else { Box::new(io::stdout()) }
+    if io::stdout().is_terminal() { Box::new(EscapedLines::default()) } else { Box::new(io::stdout()) }
 }
 
-/// Data on a terminal, escaped line by line.
+/// A writer to stdout that escapes control characters, line by line.
 #[derive(Default)]
-struct Watched {
+struct EscapedLines {
     line: Vec<u8>,
 }
 
-impl Write for Watched {
+impl Write for EscapedLines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.line.extend_from_slice(bytes);
         if let Some(end) = memchr::memrchr(b'\n', &self.line) {
@@ -260,7 +269,7 @@ fn escaped(text: &str) -> String {
         .collect()
 }
 
-/// Newlines and tabs stay, because temblor writes them itself.
+/// Replaces control characters by `escape`. Newlines and tabs stay, because temblor writes them itself.
 fn escaped_by(text: &str, escape: impl Fn(char) -> String) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {

@@ -9,7 +9,7 @@ use unicode_width::UnicodeWidthChar as _;
 /// The width of wrapped text, in columns.
 pub(crate) const WIDTH: usize = 80;
 
-/// A text without control characters, except for newlines.
+/// Escapes the control characters of a text, except for newlines.
 pub fn harmless(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for c in text.chars() {
@@ -18,15 +18,15 @@ pub fn harmless(text: &str) -> String {
     plain
 }
 
-/// Whether a character is dangerous or invisible on a terminal: control characters, direction marks, and others without a
-/// shape.
+/// Whether a character is dangerous or invisible on a terminal: control characters, direction marks, and others without
+/// a shape.
 pub fn is_harmful(c: char) -> bool {
     let marks = matches!(c, '\u{ad}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}');
     let more = matches!(c, '\u{2060}'..='\u{206f}' | '\u{feff}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}');
     c.is_control() || marks || more
 }
 
-/// `; did you mean fifo?` where a known name is near to what was written, or has it as a part; else nothing.
+/// The suffix `; did you mean fifo?` if a known name is similar to `word` or contains it; otherwise an empty string.
 pub fn suggested<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.collect();
     let part = || known.iter().copied().find(|name| word.len() >= 4 && name.contains(word));
@@ -78,10 +78,11 @@ pub fn clipped(text: &str, width: usize) -> String {
     short + "…"
 }
 
-/// A text of at most about `most` characters. A longer one keeps only its beginning and end, which say the most.
-pub fn abridged(text: &str, most: usize) -> String {
-    let places = || text.char_indices().map(|(at, _)| at);
-    let (Some(begin), Some(end)) = (places().nth(most * 2 / 3), places().rev().nth(most / 3)) else {
+/// A text of at most about `max_chars` characters. A longer one keeps only its beginning and end, which are the most
+/// informative.
+pub fn abridged(text: &str, max_chars: usize) -> String {
+    let offsets = || text.char_indices().map(|(at, _)| at);
+    let (Some(begin), Some(end)) = (offsets().nth(max_chars * 2 / 3), offsets().rev().nth(max_chars / 3)) else {
         return text.to_owned();
     };
     if begin < end { format!("{} ... {}", &text[..begin], &text[end..]) } else { text.to_owned() }
@@ -98,14 +99,14 @@ pub fn folded(text: &str, width: usize) -> Vec<String> {
         } else if last.is_empty() && columns(word) <= width {
             last.push_str(word);
         } else {
-            lines.extend(broken(word, width));
+            lines.extend(split_word(word, width));
         }
     }
     lines.retain(|line| !line.is_empty());
     lines
 }
 
-fn broken(word: &str, width: usize) -> Vec<String> {
+fn split_word(word: &str, width: usize) -> Vec<String> {
     let mut pieces = vec![String::new()];
     for c in word.chars() {
         let last = pieces.last_mut().expect("there is a piece");
@@ -118,7 +119,7 @@ fn broken(word: &str, width: usize) -> Vec<String> {
     pieces
 }
 
-/// `1 frame`, `2 frames`.
+/// A count with its noun: `1 frame`, `2 frames`.
 pub fn counted(count: impl Display, one: &str, many: &str) -> String {
     let count = count.to_string();
     let noun = if count == "1" { one } else { many };
@@ -130,7 +131,7 @@ pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     with_ranges(names).join(", ")
 }
 
-/// The items of that list.
+/// The names, with three or more consecutive ones merged into a range.
 fn with_ranges<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut runs: Vec<(&str, &str, u64)> = Vec::new();
     for name in names {
@@ -150,7 +151,7 @@ fn with_ranges<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     words.collect()
 }
 
-/// Such a list with `and` before the last one.
+/// Like [`listed`], but with `and` before the last item.
 pub fn and_listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     match with_ranges(names).as_slice() {
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),

@@ -1,4 +1,5 @@
-//! Wildcards in names and paths: `*` is any text, and `?` any character. Everything else matches literally, brackets too.
+//! Wildcards in names and paths: `*` is any text, and `?` any character. Everything else matches literally, brackets
+//! too.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,7 @@ impl Wildcard {
         let mut pattern = String::new();
         for c in text.chars() {
             match c {
-                // Two would search whole trees.
+                // `**` would search whole trees.
                 '*' if pattern.ends_with('*') => {}
                 '[' | ']' => pattern.extend(['[', c, ']']),
                 c => pattern.push(c),
@@ -26,7 +27,7 @@ impl Wildcard {
         self.0.matches(text)
     }
 
-    /// Whether it matches the file's name, or the whole path if the pattern has a slash.
+    /// Whether the pattern matches the file's name, or the whole path if the pattern has a slash.
     pub fn matches_file(&self, path: &str) -> bool {
         if self.0.as_str().starts_with("./") {
             return self.matches(&format!("./{path}"));

@@ -1,9 +1,9 @@
-//! The reason why a containment is impossible: a fragment that fits "failed to contain the run: ...".
+//! The error of a containment that is impossible on this host.
 
 use std::fmt;
 use std::io;
 
-/// The reason why one kind of containment does not work here, in words.
+/// Why one kind of containment does not work here, as a fragment that fits "failed to contain the run: ...".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unavailable(pub String);
 

@@ -1,15 +1,17 @@
-//! A family: a process that temblor started, and all its descendants, whatever their process group or session.
+//! Finds and signals a [`Family`]: a process that temblor started, and all its descendants, whatever their process
+//! group or session.
 //!
-//! The kernel forgets the grandparents of an orphan, processes can leave groups and sessions, and many databases overwrite
-//! their own environment to show a title in ps(1). But every process inherits its resource limits, and hardly any program
-//! changes them. So each family has its own value of a limit that does not matter to it: the processor time of real-time
-//! threads, here about seventy thousand years. Every process with exactly this limit belongs to the family.
+//! The kernel forgets the grandparents of an orphan, processes can leave groups and sessions, and many databases
+//! overwrite their own environment to show a title in ps(1). But every process inherits its resource limits, and hardly
+//! any program changes them. So each family is marked with its own value of a limit that does not matter to it: the
+//! processor time of real-time threads, here about seventy thousand years. Every process with exactly this limit
+//! belongs to the family.
 //!
 //! A machine has a PID namespace, and everything in it belongs to the family too, whatever its limits.
 //!
 //! temblor can't reach processes that another program starts for a node, such as a container started by its daemon, nor
-//! processes with another user's rights (sudo), unless this user is root. If an administrator has set this limit, temblor only
-//! reaches the process group.
+//! processes with another user's rights (sudo), unless this user is root. If an administrator has set this limit,
+//! temblor only reaches the process group.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -22,30 +24,30 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::pids::{self, ProcEntry, ProcessState};
-use super::{Standstill, process};
+use super::{StoppedProcesses, process};
 
-/// The smallest limit of a family, in microseconds.
+/// The smallest value of the limit that marks a family, in microseconds.
 const MARK_MIN: u64 = 1 << 61;
 /// The number of rounds for a family that keeps starting processes.
 const ROUNDS_MAX: u32 = 100;
 /// The number of bits that distinguish the families of one controller; the others distinguish controllers.
-const COUNTED: u32 = 22;
+const COUNTER_BITS: u32 = 22;
 
-/// A process prepared by [`Family::found`], and all its descendants.
+/// A process that temblor started, and all its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Family {
     mark: u64,
 }
 
 impl Family {
-    /// Makes the process of `command` the first of a new family. If the kernel allows it, no process in the family can send
-    /// signals to others. If memory runs out, the kernel ends a node, not the harness.
+    /// Creates a family, whose first member will be the process of `command`. If the kernel allows it, no member can
+    /// signal a process outside the family. If memory runs out, the kernel kills a member before the controller.
     pub fn found(command: &mut Command) -> Self {
         static COUNT: AtomicU64 = AtomicU64::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTED) - 1);
-        let mark = MARK_MIN | (controller() << COUNTED) | count;
+        let count = COUNT.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTER_BITS) - 1);
+        let mark = MARK_MIN | (controller_id() << COUNTER_BITS) | count;
         process::set_soft_limit(command, RLIMIT_RTTIME, mark);
-        process::fence_signals(command);
+        process::confine_signals(command);
         process::offer_to_oom_killer(command);
         Self { mark }
     }
@@ -56,8 +58,8 @@ impl Family {
         (MARK_MIN..MARK_MIN << 1).contains(&mark).then_some(Self { mark })
     }
 
-    /// Sends a signal to everybody but `first`. Parents usually come before their children, or after them for SIGCONT, so that
-    /// no parent sees a stopped child.
+    /// Sends a signal to all members but `first`. Parents usually come before their children, or after them for
+    /// SIGCONT, so that no parent sees a stopped child.
     pub fn signal(self, first: Pid, signal: Signal) {
         let mut members = self.members();
         members.retain(|member| member.pid != first);
@@ -67,37 +69,38 @@ impl Family {
         send(&members, signal);
     }
 
-    /// Stops everybody but `first`, to see what they are doing.
-    pub(crate) fn stop_descendants(self, first: Pid) -> Standstill {
+    /// Stops all members but `first`, to see what they are doing.
+    pub(crate) fn stop_descendants(self, first: Pid) -> StoppedProcesses {
         let mut members = self.members();
         members.retain(|member| member.pid != first);
-        Standstill::of(&members)
+        StoppedProcesses::of(&members)
     }
 
-    /// Sends SIGKILL to everybody. Returns whether somebody is still alive.
+    /// Sends SIGKILL to all members. Returns whether any is still alive.
     ///
-    /// A process that got it can't start another one. So once a search finds no new process, all have got it.
+    /// A process that got SIGKILL can't fork. So once a search finds no new process, all members have got it.
     pub fn end(self) -> bool {
-        let mut found = BTreeSet::new();
+        let mut killed = BTreeSet::new();
         for _ in 0..ROUNDS_MAX {
             let members = self.members();
             // Parents usually come first, so that none reacts to the end of its children.
-            let fresh: Vec<ProcEntry> = members.iter().copied().filter(|member| found.insert(member.pid)).collect();
-            if fresh.is_empty() {
+            let new_members: Vec<ProcEntry> =
+                members.iter().copied().filter(|member| killed.insert(member.pid)).collect();
+            if new_members.is_empty() {
                 return members.iter().any(|member| member.state() != ProcessState::Dead);
             }
-            send(&fresh, Signal::SIGKILL);
+            send(&new_members, Signal::SIGKILL);
         }
         true
     }
 
-    /// Whether everybody runs or is dead. Stopped processes get SIGCONT again, and so do those that will stop as soon as the
-    /// kernel releases them.
+    /// Whether no member is stopped any more. Stopped processes get SIGCONT again, and so do those that will stop as
+    /// soon as the kernel releases them.
     pub fn goes_on(self) -> bool {
-        let still =
+        let in_state =
             |state| self.members().into_iter().filter(move |member| member.state() == state).collect::<Vec<_>>();
-        let stopped = still(ProcessState::Stopped);
-        send(&still(ProcessState::Held), Signal::SIGCONT);
+        let stopped = in_state(ProcessState::Stopped);
+        send(&in_state(ProcessState::Uninterruptible), Signal::SIGCONT);
         send(&stopped, Signal::SIGCONT);
         stopped.is_empty()
     }
@@ -128,55 +131,57 @@ impl Family {
     }
 
     fn members_of(families: &[Self]) -> Vec<ProcEntry> {
-        let is_marked = |shown: &ProcEntry| {
-            let mark = process::soft_limit(shown.pid, RLIMIT_RTTIME);
+        let is_marked = |entry: &ProcEntry| {
+            let mark = process::soft_limit(entry.pid, RLIMIT_RTTIME);
             families.iter().any(|family| mark == Some(family.mark))
         };
-        let (mut members, others): (Vec<ProcEntry>, Vec<ProcEntry>) = pids::shown().into_iter().partition(is_marked);
-        let spaces: BTreeSet<u64> = members.iter().filter_map(ProcEntry::space_of_children).collect();
-        if !spaces.is_empty() {
-            members.extend(others.iter().filter(|other| other.space().is_some_and(|space| spaces.contains(&space))));
+        let (mut members, others): (Vec<ProcEntry>, Vec<ProcEntry>) = pids::visible().into_iter().partition(is_marked);
+        let namespaces: BTreeSet<u64> = members.iter().filter_map(ProcEntry::child_pid_namespace).collect();
+        if !namespaces.is_empty() {
+            members.extend(
+                others.iter().filter(|other| other.pid_namespace().is_some_and(|inode| namespaces.contains(&inode))),
+            );
             members.sort_unstable_by_key(|member| member.pid);
         }
         members
     }
 }
 
-/// A family that is being stopped, and the observations so far.
+/// The progress of pausing a family with SIGSTOP.
 #[derive(Debug)]
 pub struct Halt {
     family: Family,
-    /// Members that do nothing any more.
-    at_rest: BTreeSet<Pid>,
+    /// Members that are stopped or dead, or will stop before they run again.
+    inactive: BTreeSet<Pid>,
     /// Members that got a SIGSTOP from this process.
     signalled: BTreeSet<Pid>,
 }
 
 impl Halt {
-    /// For a family whose first process is already stopped.
+    /// Starts pausing a family whose first process is already stopped.
     pub fn new(family: Family, first: Pid) -> Self {
-        Self { family, at_rest: BTreeSet::from([first]), signalled: BTreeSet::new() }
+        Self { family, inactive: BTreeSet::from([first]), signalled: BTreeSet::new() }
     }
 
-    /// Whether everybody is stopped. Running members get SIGSTOP again.
+    /// Whether all members are stopped. Running members get SIGSTOP again.
     ///
-    /// A process may start another one just before it stops. So the family only counts as stopped if every member was already
-    /// seen at rest before the search began; then none was left to start another one. A process that got SIGSTOP while it was
-    /// in the kernel is at rest too: it stops before it does anything else. A parent whose child was stopped between vfork and
-    /// exec waits in this way as long as the child is stopped.
+    /// A process may start another one just before it stops. So the family only counts as stopped if every member was
+    /// already seen inactive before the search began; then none was left to start another one. A process that got
+    /// SIGSTOP while it was in the kernel is inactive too: it stops before it does anything else. A parent whose child
+    /// was stopped between vfork and exec waits in this way as long as the child is stopped.
     pub fn is_complete(&mut self) -> bool {
         loop {
-            let mut found = self.family.members();
-            found.retain(|member| !self.at_rest.contains(&member.pid));
-            if found.is_empty() {
+            let mut members = self.family.members();
+            members.retain(|member| !self.inactive.contains(&member.pid));
+            if members.is_empty() {
                 return true;
             }
-            let (running, at_rest): (Vec<_>, Vec<_>) = found.into_iter().partition(|member| match member.state() {
+            let (running, inactive): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| match member.state() {
                 ProcessState::Running => true,
-                ProcessState::Held => !self.signalled.contains(&member.pid),
+                ProcessState::Uninterruptible => !self.signalled.contains(&member.pid),
                 ProcessState::Stopped | ProcessState::Dead => false,
             });
-            self.at_rest.extend(at_rest.iter().map(|member| member.pid));
+            self.inactive.extend(inactive.iter().map(|member| member.pid));
             self.signalled.extend(running.iter().map(|member| member.pid));
             send(&running, Signal::SIGSTOP);
             if !running.is_empty() {
@@ -194,13 +199,13 @@ fn send(members: &[ProcEntry], signal: Signal) {
     }
 }
 
-/// A number that is unique among the controllers on this machine.
-fn controller() -> u64 {
+/// A number that is unique among the controllers on this host.
+fn controller_id() -> u64 {
     static NUMBER: OnceLock<u64> = OnceLock::new();
     *NUMBER.get_or_init(|| {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mixed = (now.as_nanos() as u64) ^ (u64::from(std::process::id()) << 20);
-        mixed & ((MARK_MIN >> COUNTED) - 1)
+        mixed & ((MARK_MIN >> COUNTER_BITS) - 1)
     })
 }
 

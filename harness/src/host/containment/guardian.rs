@@ -1,8 +1,8 @@
 //! The reaper as a guardian: a child subreaper, for systems that refuse namespaces.
 //!
 //! A process whose parent dies becomes the child of the nearest subreaper above it, whatever its session or group. So
-//! everything that is left of the controller becomes a child of the guardian (prctl(2), PR_SET_CHILD_SUBREAPER). The outer is a
-//! subreaper too, and takes over if the guardian is killed.
+//! everything that is left of the controller becomes a child of the guardian (prctl(2), PR_SET_CHILD_SUBREAPER). The
+//! outer process is a subreaper too, and takes over if the guardian is killed.
 
 use std::fs;
 
@@ -12,44 +12,45 @@ use nix::unistd::{Pid, getpid, setsid};
 use super::error::Unavailable;
 use super::{orphans, process};
 
-/// The outer process as a backup: while this lives, it is a subreaper.
+/// Makes the outer process a subreaper until it is dropped, in case the guardian is killed.
 #[derive(Debug)]
-pub struct Successor {
-    strangers: Vec<Pid>,
-    before: bool,
+pub struct BackupReaper {
+    existing_children: Vec<Pid>,
+    was_subreaper: bool,
 }
 
-impl Successor {
+impl BackupReaper {
     /// Makes this process the backup. Its current children belong to others, and will be spared.
-    pub fn appoint() -> Result<Self, Unavailable> {
-        let strangers = orphans::children().map_err(|error| Unavailable::because("failed to read /proc", error))?;
+    pub fn new() -> Result<Self, Unavailable> {
+        let existing_children =
+            orphans::children().map_err(|error| Unavailable::because("failed to read /proc", error))?;
         let failed = |error| Unavailable::because("failed to become a subreaper", error);
-        let before = prctl::get_child_subreaper().map_err(failed)?;
+        let was_subreaper = prctl::get_child_subreaper().map_err(failed)?;
         prctl::set_child_subreaper(true).map_err(failed)?;
-        Ok(Self { strangers, before })
+        Ok(Self { existing_children, was_subreaper })
     }
 
     /// Ends the processes of a killed guardian, which are now children of this process.
     pub fn take_over(self) {
-        orphans::sweep(&self.strangers);
+        orphans::sweep(&self.existing_children);
     }
 }
 
-impl Drop for Successor {
+impl Drop for BackupReaper {
     fn drop(&mut self) {
         // The same call has succeeded before.
-        let _ = prctl::set_child_subreaper(self.before);
+        let _ = prctl::set_child_subreaper(self.was_subreaper);
     }
 }
 
-/// Forks the guardian, which gets `None`.
+/// Forks the guardian. Returns its pid, or `None` in the guardian itself.
 pub fn fork() -> Result<Option<Pid>, Unavailable> {
     check_proc()?;
     process::fork().map_err(|error| Unavailable::because("failed to fork", error))
 }
 
-/// Becomes a guardian.
-pub fn settle() -> Result<(), Unavailable> {
+/// Makes this process a guardian.
+pub fn set_up() -> Result<(), Unavailable> {
     let failed = |error| Unavailable::because("failed to become a guardian", error);
     prctl::set_name(c"temblor-guard").map_err(failed)?;
     // A new session: signals to the outer's process group, including SIGKILL, do not reach it.

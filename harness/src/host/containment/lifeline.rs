@@ -1,8 +1,8 @@
-//! The line between the outer and the reaper: a pair of connected sockets.
+//! The lifeline between the outer process and the reaper: a pair of connected sockets.
 //!
-//! The reaper sends one message: that it is ready, or why not. The outer sends one byte for each signal to forward. The end of
-//! the line matters most: the kernel closes a dead process's end, so the reaper notices the outer's death in any case. No other
-//! process may hold the outer's end: each child closes it first, and so does exec.
+//! The reaper sends one message: that it is ready, or why not. The outer process sends one byte for each signal to
+//! forward. Above all, the kernel closes a dead process's socket, so the reaper always notices when the outer process
+//! dies. No other process may hold the outer end: each child closes it first, and so does exec.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -26,15 +26,15 @@ pub struct ReaperEnd(UnixStream);
 /// A message to the reaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifelineEvent {
-    /// Nothing for now.
+    /// No message has arrived.
     Nothing,
     /// A signal for the controller.
     Signal(Signal),
-    /// The outer is dead.
-    Silence,
+    /// The outer process has died.
+    Closed,
 }
 
-/// A new line.
+/// Creates a lifeline.
 pub fn pair() -> io::Result<(OuterEnd, ReaperEnd)> {
     let (outer, reaper) = UnixStream::pair()?;
     reaper.set_nonblocking(true)?;
@@ -84,7 +84,7 @@ impl ReaperEnd {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
                 LifelineEvent::Nothing
             }
-            Ok(0) | Err(_) => LifelineEvent::Silence,
+            Ok(0) | Err(_) => LifelineEvent::Closed,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Containment: whatever happens to the controller, none of its processes survives it.
 //!
-//! A node can start further processes, and these can leave its process group and its session (like a daemon's double fork), so
-//! killing the nodes is not enough. The controller can end in many ways: success, error, panic, Ctrl-C, SIGKILL. So it does not
-//! run in the process that the user started, but two levels below it:
+//! A node can start further processes, and these can leave its process group and its session (like a daemon's double
+//! fork), so killing the nodes is not enough. The controller can end in many ways: success, error, panic, Ctrl-C,
+//! SIGKILL. So it does not run in the process that the user started, but two levels below it:
 //!
 //! ```text
 //! outer        the process that the user started; passes signals on, gives the exit code
@@ -11,30 +11,31 @@
 //!       nodes, and what they start
 //! ```
 //!
-//! The reaper is a separate process, because process 1 of a namespace must reap all orphans and ignores a SIGTERM without a
-//! handler. So the controller can end at any time, and only has to wait for its own children.
+//! The reaper is a separate process, because process 1 of a namespace must reap all orphans and ignores a SIGTERM
+//! without a handler. So the controller can end at any time, and only has to wait for its own children.
 //!
-//! There are two kinds of reaper. In a PID *namespace* it is process 1: when it ends for any reason, the kernel kills every
-//! process in the namespace (pid_namespaces(7)). If the system refuses namespaces, it is a *guardian*: a child subreaper
-//! (prctl(2)). Every orphan below it becomes its child, and it kills its children until none is left. Both kinds guarantee:
+//! There are two kinds of reaper. In a PID namespace it is process 1: when it ends for any reason, the kernel kills
+//! every process in the namespace (pid_namespaces(7)). If the system refuses namespaces, it is a guardian: a child
+//! subreaper (prctl(2)). Every orphan below it becomes its child, and it kills its children until none is left. Both
+//! kinds guarantee:
 //!
 //! | what happens | namespace | guardian |
 //! | --- | --- | --- |
 //! | the controller ends: success, error, panic, signal, SIGKILL | nothing is left when the outer returns | the same |
-//! | SIGKILL of the outer | the kernel kills the reaper, thereby all | the reaper sees the end of its line and sweeps |
+//! | SIGKILL of the outer | the kernel kills the reaper, thereby all | the reaper sees its lifeline close, and sweeps |
 //! | SIGKILL of the reaper | the kernel kills all | the controller dies with it, the outer adopts the rest and sweeps |
-//! | SIGKILL of outer and reaper in the same instant | the kernel kills all | nodes tied by [`end_with_parent`] die, what they started stays |
+//! | SIGKILL of outer and reaper at once | the kernel kills all | only nodes tied by [`end_with_parent`] die |
 //! | a process that forks and exits faster than it can be killed | killed | a race that the sweep may lose |
 //! | a process of another user (setuid) | killed | named on stderr and left |
 //!
 //! Neither can reach processes that another program starts for a node, such as a container started by its daemon.
 //!
-//! A node is a [`Family`]: pauses and kills reach all its descendants, wherever they went. If the kernel allows it, a family
-//! can only send signals to itself. Otherwise something might stop the controller; then the reaper continues it.
+//! A node is a [`Family`]: pauses and kills reach all its descendants, wherever they went. If the kernel allows it, a
+//! family can only send signals to itself. Otherwise something might stop the controller; then the reaper continues it.
 //!
-//! Reaper and controller have their own session. So signals to the user's process group (Ctrl-C, a hang-up, timeout(1)) only
-//! reach the outer, which forwards them once. Ctrl-Z stops the outer, but the run continues: the nodes would not stop with it,
-//! and a stopped harness could judge nothing.
+//! Reaper and controller have their own session. So signals to the user's process group (Ctrl-C, a hang-up, timeout(1))
+//! only reach the outer, which forwards them once. Ctrl-Z stops the outer, but the run continues: the nodes would not
+//! stop with it, and a stopped controller could judge nothing.
 
 mod emulator;
 mod error;
@@ -51,7 +52,7 @@ mod process;
 mod reaper;
 mod remedy;
 mod signals;
-mod standstill;
+mod stopped;
 
 use std::fs;
 
@@ -69,25 +70,25 @@ pub use process::{begin_in_network, end_with_parent, status_text, waiting};
 pub(crate) use process::{set_soft_limit, soft_limit};
 pub use remedy::remedy;
 pub(crate) use remedy::restriction;
-pub(crate) use standstill::Standstill;
+pub(crate) use stopped::StoppedProcesses;
 
 use emulator::is_emulated;
 use error::Unavailable;
-use outer::Shelter;
+use outer::ReaperKind;
 
 use crate::host::terminal::{flush, note};
 
-/// The exit code if the harness itself failed, for example by a panic of the controller.
+/// The exit code if temblor itself failed, for example by a panic of the controller.
 const FAILED: u8 = 5;
 
 /// The function to run, called at most once, in the controller's process or, without containment, in this one.
 type Controller<'a> = &'a mut dyn FnMut() -> u8;
 
-/// Runs `controller` so that none of its processes can outlive it. Returns its exit code: 128 + n if signal n ended it, 5 if it
-/// panicked or could not be contained.
+/// Runs `controller` so that none of its processes can outlive it. Returns its exit code: 128 + n if signal n ended it,
+/// 5 if it panicked or could not be contained.
 ///
-/// With [`ContainmentMode::Auto`] the controller always runs, if necessary without containment and with a warning on stderr. Everything
-/// that `controller` owns is dropped in its own process; only the exit code comes back.
+/// With [`ContainmentMode::Auto`] the controller always runs, if necessary without containment and with a warning on
+/// stderr. Everything that `controller` owns is dropped in its own process; only the exit code comes back.
 ///
 /// # Panics
 /// If other threads exist: they would not exist in the controller, but what they hold locked would stay locked there.
@@ -99,30 +100,33 @@ pub fn contain(mode: ContainmentMode, controller: impl FnOnce() -> u8) -> u8 {
              Use the binary or image for this host's architecture.",
         );
     }
+
     // Otherwise each process would print the buffered output.
     flush();
     let mut once = Some(controller);
-    let mut run = || process::guarded(once.take().expect("the controller runs once"));
+    let mut run = || process::catch_panic(once.take().expect("the controller runs once"));
     match mode {
-        ContainmentMode::Auto => best(&mut run),
+        ContainmentMode::Auto => run_in_best_containment(&mut run),
         ContainmentMode::Namespace => {
-            outer::run(Shelter::namespace(), &mut run).unwrap_or_else(|reason| failed(&reason))
+            outer::run(ReaperKind::namespace(), &mut run).unwrap_or_else(|reason| failed(&reason))
         }
-        ContainmentMode::Guardian => outer::run(Shelter::Guardian, &mut run).unwrap_or_else(|reason| failed(&reason)),
-        ContainmentMode::None => match process::heed_children() {
+        ContainmentMode::Guardian => {
+            outer::run(ReaperKind::Guardian, &mut run).unwrap_or_else(|reason| failed(&reason))
+        }
+        ContainmentMode::None => match process::reset_sigchld() {
             Ok(()) => run(),
             Err(error) => failed(&Unavailable::because("failed to reset SIGCHLD", error)),
         },
     }
 }
 
-/// Uses the first containment that works.
-fn best(controller: Controller<'_>) -> u8 {
-    let no_namespace = match outer::run(Shelter::namespace(), controller) {
+/// Runs the controller in the first containment that works.
+fn run_in_best_containment(controller: Controller<'_>) -> u8 {
+    let no_namespace = match outer::run(ReaperKind::namespace(), controller) {
         Ok(code) => return code,
         Err(reason) => reason,
     };
-    let no_guardian = match outer::run(Shelter::Guardian, controller) {
+    let no_guardian = match outer::run(ReaperKind::Guardian, controller) {
         Ok(code) => return code,
         Err(reason) => reason,
     };

@@ -1,7 +1,7 @@
 //! The reaper as process 1 of a PID namespace: when it ends, the kernel kills every process in the namespace.
 //!
-//! An ordinary user needs a user namespace for this (user_namespaces(7)). Only the own user and group exist there, and files
-//! keep their owners. Root does without one, because it would lose its rights over others' files.
+//! An ordinary user needs a user namespace for this (user_namespaces(7)). Only the own user and group exist there, and
+//! files keep their owners. Root does without one, because it would lose its rights over others' files.
 //!
 //! If allowed, the namespace gets its own /proc, so that its pids are those that the controller knows.
 
@@ -20,7 +20,8 @@ use super::error::Unavailable;
 use super::process::Wait;
 use super::{pids, process};
 
-/// The owner of the namespace, because the kernel does not show it inside before the maps are written.
+/// The user who owns the namespace. The ids are read beforehand, because the kernel hides them inside until the maps
+/// are written.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner {
     uid: Uid,
@@ -34,7 +35,7 @@ impl Owner {
     }
 }
 
-/// Forks process 1 of a new namespace, which gets `None`.
+/// Forks process 1 of a new namespace. Returns its pid, or `None` in that process itself.
 pub fn fork(owner: Owner) -> Result<Option<Pid>, Unavailable> {
     let mut namespaces = CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS;
     if !owner.uid.is_root() {
@@ -44,9 +45,9 @@ pub fn fork(owner: Owner) -> Result<Option<Pid>, Unavailable> {
 }
 
 /// Sets up the namespace. Its process 1 calls this.
-pub fn settle(owner: Owner) -> Result<(), Unavailable> {
+pub fn set_up(owner: Owner) -> Result<(), Unavailable> {
     let failed = |error| Unavailable::because("failed to set up the new namespace", error);
-    // If the outer died before this, its line is closed, which the next read notices.
+    // If the outer died before this, the lifeline is closed, which the next read notices.
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(failed)?;
     prctl::set_name(c"temblor-init").map_err(failed)?;
     setsid().map_err(failed)?;
@@ -69,7 +70,7 @@ pub(crate) fn has_own_mounts() -> bool {
 /// Tests whether an ordinary user can have a network namespace, with a process that ends at once.
 ///
 /// # Errors
-/// Why not.
+/// The kernel refuses the namespace, or grants no rights in it.
 pub fn try_network(owner: Owner) -> Result<(), Unavailable> {
     let failed = |error: Errno| Unavailable::because("failed to create a user and a network namespace", error);
     let Some(pid) = process::fork_into(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWNET).map_err(failed)? else {
@@ -94,7 +95,8 @@ fn refusal(owner: Owner, error: Errno) -> Unavailable {
     Unavailable(format!("failed to create a PID namespace: {}{hint}", std::io::Error::from(error)))
 }
 
-/// Maps the own user and group to themselves. The kernel lets an ordinary user map a group only after setgroups is denied.
+/// Maps the own user and group to themselves. The kernel lets an ordinary user map a group only after setgroups is
+/// denied.
 fn map_ids(Owner { uid, gid }: Owner) -> Result<(), Unavailable> {
     let write = |file: &str, text: &str| {
         let hint = "(user namespaces are restricted, for example by AppArmor on Ubuntu)";

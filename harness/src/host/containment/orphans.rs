@@ -1,8 +1,8 @@
-//! The sweep: kills the children of this process, and the orphans that become its children, until there are none.
+//! Kills the children of this process, and the orphans that become its children, until there are none.
 //!
-//! It only kills children, never their descendants. A child's pid stays its own until its parent waits for it, so it can't
-//! belong to another process. Each death creates orphans, which the next round finds. A round only waits for the processes that
-//! it killed; waiting for later children would never end.
+//! It only kills children, never their descendants. A child's pid stays its own until its parent waits for it, so it
+//! can't belong to another process. Each death creates orphans, which the next round finds. A round only waits for the
+//! processes that it killed; waiting for later children would never end.
 
 use std::fs;
 use std::io;
@@ -21,7 +21,7 @@ pub fn sweep(spared: &[Pid]) {
     let mut spared = spared.to_vec();
     loop {
         match children() {
-            Ok(found) if round(&found, &mut spared) => {}
+            Ok(remaining) if kill_round(&remaining, &mut spared) => {}
             Ok(_) => return,
             Err(error) => return note(&format!("error: failed to look for leftover processes: {error}")),
         }
@@ -34,13 +34,13 @@ pub fn children() -> io::Result<Vec<Pid>> {
     if waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT) == Err(Errno::ECHILD) {
         return Ok(Vec::new());
     }
-    let own = getpid();
+    let own_pid = getpid();
     let mut children = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let entry = entry?;
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
         // A process that has ended since is not a child any more.
-        if ProcStat::read(entry.path()).is_some_and(|stat| stat.parent == own) {
+        if ProcStat::read(entry.path()).is_some_and(|stat| stat.parent == own_pid) {
             children.push(Pid::from_raw(pid));
         }
     }
@@ -48,7 +48,7 @@ pub fn children() -> io::Result<Vec<Pid>> {
 }
 
 /// Kills these children and waits for them; `false` if there were none. Reports and spares those that can't be killed.
-fn round(children: &[Pid], spared: &mut Vec<Pid>) -> bool {
+fn kill_round(children: &[Pid], spared: &mut Vec<Pid>) -> bool {
     let mut killed = Vec::new();
     for &pid in children.iter().filter(|pid| !spared.contains(pid)) {
         killed.push((pid, kill(pid, Signal::SIGKILL)));

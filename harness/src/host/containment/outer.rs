@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
 use super::error::Unavailable;
-use super::guardian::{self, Successor};
+use super::guardian::{self, BackupReaper};
 use super::lifeline::{self, OuterEnd, ReaperEnd};
 use super::namespace::{self, Owner};
 use super::orphans;
@@ -18,14 +18,14 @@ use super::{Controller, FAILED, note};
 
 /// The two kinds of reaper.
 #[derive(Clone, Copy, Debug)]
-pub enum Shelter {
+pub enum ReaperKind {
     /// Process 1 of a PID namespace.
     Namespace(Owner),
     /// A child subreaper.
     Guardian,
 }
 
-impl Shelter {
+impl ReaperKind {
     /// A namespace for the user of this process.
     pub fn namespace() -> Self {
         Self::Namespace(Owner::current())
@@ -38,53 +38,55 @@ impl Shelter {
         }
     }
 
-    fn settle(self) -> Result<(), Unavailable> {
+    fn set_up(self) -> Result<(), Unavailable> {
         match self {
-            Self::Namespace(owner) => namespace::settle(owner),
-            Self::Guardian => guardian::settle(),
+            Self::Namespace(owner) => namespace::set_up(owner),
+            Self::Guardian => guardian::set_up(),
         }
     }
 
-    /// A namespace needs no cleanup: the kernel ends it with the reaper.
-    fn clear(self) {
+    /// Kills the processes that are left. A namespace needs no cleanup, because the kernel ends it with the reaper.
+    fn clean_up(self) {
         if matches!(self, Self::Guardian) {
             orphans::sweep(&[]);
         }
     }
 
     /// The backup for a killed reaper; for a namespace, that is the kernel.
-    fn successor(self) -> Result<Option<Successor>, Unavailable> {
+    fn backup(self) -> Result<Option<BackupReaper>, Unavailable> {
         match self {
             Self::Namespace(_) => Ok(None),
-            Self::Guardian => Successor::appoint().map(Some),
+            Self::Guardian => BackupReaper::new().map(Some),
         }
     }
 }
 
-/// Runs the controller under a reaper. Returns its exit code. If this containment is impossible, the controller was not called.
-pub fn run(shelter: Shelter, controller: Controller<'_>) -> Result<u8, Unavailable> {
-    let held = SignalGuard::begin().map_err(|error| Unavailable::because("failed to block signals", error))?;
-    let line = lifeline::pair().map_err(|error| Unavailable::because("failed to create a socket pair", error))?;
-    let (mut ours, theirs) = line;
-    let successor = shelter.successor()?;
-    let Some(reaper) = shelter.fork()? else {
-        drop(ours);
-        exit(process::guarded(|| serve(shelter, theirs, &held, controller)).into());
+/// Runs the controller under a reaper. Returns its exit code. If this containment is impossible, the controller was not
+/// called.
+pub fn run(kind: ReaperKind, controller: Controller<'_>) -> Result<u8, Unavailable> {
+    let signals = SignalGuard::begin().map_err(|error| Unavailable::because("failed to block signals", error))?;
+    let (mut outer_end, reaper_end) =
+        lifeline::pair().map_err(|error| Unavailable::because("failed to create a socket pair", error))?;
+
+    let backup = kind.backup()?;
+    let Some(reaper) = kind.fork()? else {
+        drop(outer_end);
+        exit(process::catch_panic(|| reaper_main(kind, reaper_end, &signals, controller)).into());
     };
-    drop(theirs);
-    if let Err(reason) = ours.await_ready() {
+    drop(reaper_end);
+    if let Err(reason) = outer_end.await_ready() {
         process::reap(reaper, Wait::Block);
         return Err(reason);
     }
-    let status = watch(reaper, ours, &held);
-    if let (Some(_), Some(successor)) = (status.signal(), successor) {
-        successor.take_over();
+    let status = wait_for_reaper(reaper, outer_end, &signals);
+    if let (Some(_), Some(backup)) = (status.signal(), backup) {
+        backup.take_over();
     }
     Ok(exit_code(status))
 }
 
-/// The exit code for the end of a process, as in shells: 128 + n for signal n. Also prints the signal on stderr, because the
-/// process could not.
+/// The exit code for the end of a process, as in shells: 128 + n for signal n. Also prints the signal on stderr,
+/// because the process could not.
 pub fn exit_code(status: ExitStatus) -> u8 {
     if let Some(signal) = status.signal() {
         note(&format!("error: the run was killed by signal {signal}"));
@@ -94,17 +96,17 @@ pub fn exit_code(status: ExitStatus) -> u8 {
 }
 
 /// The main function of the reaper.
-fn serve(shelter: Shelter, mut line: ReaperEnd, held: &SignalGuard, controller: Controller<'_>) -> u8 {
-    if let Err(reason) = shelter.settle() {
-        line.refuse(&reason);
+fn reaper_main(kind: ReaperKind, mut lifeline: ReaperEnd, signals: &SignalGuard, controller: Controller<'_>) -> u8 {
+    if let Err(reason) = kind.set_up() {
+        lifeline.refuse(&reason);
         return FAILED;
     }
     // From here on, the reaper notices the outer's death; if it died earlier, nothing has started yet.
-    if !line.ready() {
+    if !lifeline.ready() {
         return FAILED;
     }
-    let code = reaper::keep(line, held, controller);
-    shelter.clear();
+    let code = reaper::supervise(lifeline, signals, controller);
+    kind.clean_up();
     code.unwrap_or_else(|error| {
         note(&format!("error: failed to supervise the controller: {error}"));
         FAILED
@@ -112,16 +114,16 @@ fn serve(shelter: Shelter, mut line: ReaperEnd, held: &SignalGuard, controller: 
 }
 
 /// Waits for the reaper's end, and forwards signals.
-fn watch(reaper: Pid, mut line: OuterEnd, held: &SignalGuard) -> ExitStatus {
+fn wait_for_reaper(reaper: Pid, mut lifeline: OuterEnd, signals: &SignalGuard) -> ExitStatus {
     loop {
-        match held.next().expect("waiting for signals that exist cannot fail") {
+        match signals.next().expect("waiting for signals that exist cannot fail") {
             Signal::SIGCHLD => {
                 if let Some((_, status)) = process::reap(reaper, Wait::Poll) {
                     return status;
                 }
-                reaper::wake(reaper);
+                reaper::continue_if_stopped(reaper);
             }
-            request => line.pass_on(request),
+            request => lifeline.pass_on(request),
         }
     }
 }

@@ -5,10 +5,11 @@ use nix::unistd::getpid;
 use super::error::Unavailable;
 use super::mode::ContainmentMode;
 use super::namespace::{self, Owner};
-use super::outer::{self, Shelter};
+use super::outer::{self, ReaperKind};
 use super::process;
 
-/// The results; each `Err` has the reason, as a fragment that fits "no namespace: ...".
+/// Which features of containment work on this host. Each `Err` has the reason, as a fragment that fits "no namespace:
+/// ...".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     /// Whether a PID namespace works.
@@ -41,27 +42,29 @@ impl Probe {
 pub fn probe() -> Probe {
     super::assert_single_threaded();
     let pidfd = process::open_pid(getpid()).map(drop);
-    let (namespace, guardian) = (attempt(Shelter::namespace()), attempt(Shelter::Guardian));
-    let shelter = if namespace.is_ok() { Shelter::namespace() } else { Shelter::Guardian };
+    let namespace = try_containment(ReaperKind::namespace());
+    let guardian = try_containment(ReaperKind::Guardian);
+    let kind = if namespace.is_ok() { ReaperKind::namespace() } else { ReaperKind::Guardian };
     Probe {
         namespace,
         guardian,
-        fence: fence(shelter),
+        fence: try_signal_confinement(kind),
         network: namespace::try_network(Owner::current()).map_err(|reason| reason.0),
         pidfd: pidfd.map_err(|error| Unavailable::because("failed to open a pidfd", error).0),
     }
 }
 
-/// Tests it at the place of a controller, because the permission may come from there.
-fn fence(shelter: Shelter) -> Result<(), String> {
-    match outer::run(shelter, &mut || u8::from(process::enter_fence().is_err())) {
+/// Tests whether Landlock can confine signals. The test runs as a controller would, because the permission may come
+/// from the containment's user namespace.
+fn try_signal_confinement(kind: ReaperKind) -> Result<(), String> {
+    match outer::run(kind, &mut || u8::from(process::confine_own_signals().is_err())) {
         Ok(0) => Ok(()),
         _ => Err("Landlock can't block signals here: it needs Linux 6.12, and root or a user namespace".to_owned()),
     }
 }
 
-fn attempt(shelter: Shelter) -> Result<(), String> {
-    match outer::run(shelter, &mut || 0) {
+fn try_containment(kind: ReaperKind) -> Result<(), String> {
+    match outer::run(kind, &mut || 0) {
         Ok(0) => Ok(()),
         Ok(code) => Err(format!("a trial controller process exited with code {code}")),
         Err(reason) => Err(reason.0),

@@ -1,7 +1,7 @@
 //! Creates processes and waits for them, with the system calls that Rust can only offer as unsafe.
 
-// fork, clone3, pidfd_open, waitpid with its raw status, and the code between fork and exec have no safe form; each call
-// explains why it is sound. The rest of containment is safe code.
+// fork, clone3, pidfd_open, waitpid with its raw status, and the code between fork and exec have no safe form; each
+// call explains why it is sound. The rest of containment is safe code.
 #![allow(unsafe_code)]
 
 use std::io;
@@ -28,20 +28,21 @@ use super::FAILED;
 pub enum Wait {
     /// Wait until one ends.
     Block,
-    /// Not at all.
+    /// Return at once.
     Poll,
 }
 
 /// Every child of this process, for [`reap`].
 pub const ANY: Pid = Pid::from_raw(-1);
 
-/// Ties a new process to the calling thread: when the thread ends, the process gets SIGKILL. So call this and start the process
-/// on a thread that lives as long as the controller. This is the last line of defence, in case outer and guardian are killed at
-/// the same moment. It does not apply to the process's children.
+/// Ties a new process to the calling thread: when the thread ends, the process gets SIGKILL. So call this and start the
+/// process on a thread that lives as long as the controller. This is the last line of defence, in case outer and
+/// guardian are killed at the same moment. It does not apply to the process's children.
 pub fn end_with_parent(command: &mut Command) {
     let parent = getpid();
     let tie = move || die_with(parent).map_err(io::Error::from);
-    // SAFETY: the closure only makes the system calls prctl and getppid, which are async-signal-safe, and allocates nothing.
+    // SAFETY: the closure only makes the system calls prctl and getppid, which are async-signal-safe, and allocates
+    // nothing.
     unsafe { command.pre_exec(tie) };
 }
 
@@ -82,19 +83,20 @@ pub(crate) fn set_soft_limit(command: &mut Command, resource: Resource, limit: u
 pub(crate) fn soft_limit(pid: Pid, resource: Resource) -> Option<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: with no new limit the call only fills in `limit`, which is valid for writes.
-    let done = unsafe { libc::prlimit(pid.as_raw(), resource as _, std::ptr::null(), &raw mut limit) };
-    (done == 0).then_some(limit.rlim_cur)
+    let result = unsafe { libc::prlimit(pid.as_raw(), resource as _, std::ptr::null(), &raw mut limit) };
+    (result == 0).then_some(limit.rlim_cur)
 }
 
-/// Prevents a new process and its descendants from sending signals to others: a node must not stop or end the controller or
-/// other nodes. This needs Landlock of Linux 6.12, and root or a user namespace; without them it has no effect.
-pub fn fence_signals(command: &mut Command) {
-    static FENCE: OnceLock<Option<OwnedFd>> = OnceLock::new();
-    let Some(fence) = FENCE.get_or_init(|| open_fence().ok()) else { return };
-    let fence = fence.as_fd();
+/// Prevents a new process and its descendants from sending signals to others: a node must not stop or end the
+/// controller or other nodes. This needs Landlock of Linux 6.12, and root or a user namespace; without them it has no
+/// effect.
+pub fn confine_signals(command: &mut Command) {
+    static RULESET: OnceLock<Option<OwnedFd>> = OnceLock::new();
+    let Some(ruleset) = RULESET.get_or_init(|| signal_ruleset().ok()) else { return };
+    let ruleset = ruleset.as_fd();
     let enter = move || {
         // If this is refused, the process starts anyway.
-        let _ = restrict(fence);
+        let _ = restrict(ruleset);
         Ok(())
     };
     // SAFETY: the closure only makes a system call, and allocates nothing.
@@ -114,19 +116,20 @@ pub fn offer_to_oom_killer(command: &mut Command) {
 }
 
 /// Prevents this process from sending signals to anybody but its descendants.
-pub fn enter_fence() -> nix::Result<()> {
-    restrict(open_fence()?.as_fd())
+pub fn confine_own_signals() -> nix::Result<()> {
+    restrict(signal_ruleset()?.as_fd())
 }
 
-fn restrict(fence: BorrowedFd<'_>) -> nix::Result<()> {
+fn restrict(ruleset: BorrowedFd<'_>) -> nix::Result<()> {
     // SAFETY: the call takes two integers and no pointer.
-    Errno::result(unsafe { libc::syscall(libc::SYS_landlock_restrict_self, fence.as_raw_fd(), 0) }).map(drop)
+    Errno::result(unsafe { libc::syscall(libc::SYS_landlock_restrict_self, ruleset.as_raw_fd(), 0) }).map(drop)
 }
 
 /// A set of rules that forbids signals to processes outside.
-fn open_fence() -> nix::Result<OwnedFd> {
+fn signal_ruleset() -> nix::Result<OwnedFd> {
     const SCOPE_SIGNAL: u64 = 1 << 1;
-    // struct landlock_ruleset_attr: handled_access_fs, handled_access_net, scoped. An older kernel refuses unknown fields.
+    // struct landlock_ruleset_attr: handled_access_fs, handled_access_net, scoped. An older kernel refuses unknown
+    // fields.
     let rules: [u64; 3] = [0, 0, SCOPE_SIGNAL];
     // SAFETY: `rules` is valid for reads of its size during the call.
     let fd = unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, rules.as_ptr(), size_of_val(&rules), 0) };
@@ -139,8 +142,8 @@ fn open_fence() -> nix::Result<OwnedFd> {
 pub fn waiting(pipe: BorrowedFd<'_>) -> u64 {
     let mut bytes: libc::c_int = 0;
     // SAFETY: the request only fills in `bytes`, which is valid for writes.
-    let done = unsafe { libc::ioctl(pipe.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
-    if done == 0 { u64::try_from(bytes).unwrap_or(0) } else { 0 }
+    let result = unsafe { libc::ioctl(pipe.as_raw_fd(), libc::FIONREAD, &raw mut bytes) };
+    if result == 0 { u64::try_from(bytes).unwrap_or(0) } else { 0 }
 }
 
 /// Ties this process to its parent; ESRCH if `parent` has died already.
@@ -151,12 +154,12 @@ pub fn die_with(parent: Pid) -> nix::Result<()> {
 }
 
 /// Calls `f`; a panic, whose message has been printed, is exit code 5.
-pub fn guarded(f: impl FnOnce() -> u8) -> u8 {
+pub fn catch_panic(f: impl FnOnce() -> u8) -> u8 {
     // Nothing reads the state that `f` may have left behind, because the process ends.
     catch_unwind(AssertUnwindSafe(f)).unwrap_or(FAILED)
 }
 
-/// Forks; the new process gets `None`. The caller must ensure that there is no other thread.
+/// Forks. Returns the child's pid, or `None` in the child. The caller must ensure that there is no other thread.
 pub fn fork() -> nix::Result<Option<Pid>> {
     // SAFETY: there is one thread only (`contain` asserts it), so the child finds no lock held by a thread it lacks.
     match unsafe { nix::unistd::fork() }? {
@@ -165,16 +168,17 @@ pub fn fork() -> nix::Result<Option<Pid>> {
     }
 }
 
-/// Forks into new namespaces; the new process gets `None`.
+/// Forks into new namespaces. Returns the child's pid, or `None` in the child.
 ///
 /// Unlike unshare(2), this does not move the current process, so a refusal costs nothing.
 pub fn fork_into(namespaces: CloneFlags) -> nix::Result<Option<Pid>> {
     let flags = u64::try_from(namespaces.bits()).expect("namespace flags are positive");
     // struct clone_args in its first version: flags, pidfd, child_tid, parent_tid, exit_signal, stack, stack_size, tls.
     let arguments: [u64; 8] = [flags, 0, 0, 0, libc::SIGCHLD as u64, 0, 0, 0];
-    // SAFETY: without CLONE_VM and with no stack of its own, clone3 acts as fork does, and the comment there applies. The C
-    // library does not learn of it: it would take the child's thread for the parent's until the child itself forks by `fork`.
-    // The child only keeps, on one thread, and calls nothing that asks for the thread's number.
+    // SAFETY: without CLONE_VM and with no stack of its own, clone3 acts as fork does, and the comment there applies.
+    // The C library does not learn of it: it would take the child's thread for the parent's until the child itself
+    // forks by `fork`. The child only acts as the reaper, on one thread, and calls nothing that asks for the thread's
+    // number.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, arguments.as_ptr(), size_of_val(&arguments)) };
     let pid = i32::try_from(Errno::result(pid)?).expect("pids fit in an i32");
     Ok((pid != 0).then(|| Pid::from_raw(pid)))
@@ -196,7 +200,7 @@ pub fn reap(which: Pid, wait: Wait) -> Option<(Pid, ExitStatus)> {
     }
 }
 
-/// The exit status of a process in the words of a history: `code 101` or `signal 9`.
+/// The exit status of a process as a history records it: `code 101` or `signal 9`.
 pub fn status_text(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("code {code}"),
@@ -205,7 +209,7 @@ pub fn status_text(status: ExitStatus) -> String {
     }
 }
 
-/// Ends this process as its child has ended, so that a crash is known as one.
+/// Exits with the same code or signal as a child, so that the parent can recognize a crash.
 pub(crate) fn end_as(status: ExitStatus) -> ! {
     if let Some(signal) = status.signal().and_then(|signal| Signal::try_from(signal).ok()) {
         let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0).and(SigSet::all().thread_unblock());
@@ -220,23 +224,25 @@ pub fn is_ignored(signal: Signal) -> bool {
     // SAFETY: all zeroes is a valid value of this plain C struct.
     let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
     // SAFETY: with no new action the call only fills in `action`, which is valid for writes.
-    let done = unsafe { libc::sigaction(signal as i32, std::ptr::null(), &raw mut action) };
-    done == 0 && action.sa_sigaction == libc::SIG_IGN
+    let result = unsafe { libc::sigaction(signal as i32, std::ptr::null(), &raw mut action) };
+    result == 0 && action.sa_sigaction == libc::SIG_IGN
 }
 
-/// Resets an inherited "ignore my children"; otherwise the kernel would discard their exit codes.
-pub fn heed_children() -> nix::Result<()> {
+/// Restores the default handling of SIGCHLD. If it was inherited as ignored, the kernel would discard the exit codes of
+/// children.
+pub fn reset_sigchld() -> nix::Result<()> {
     // SAFETY: the default disposition runs no code of ours.
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigDfl) }.map(drop)
 }
 
-/// Has a write into a pipe that nobody reads fail, and not end this process: the standard library does so right before `main`.
+/// Ignores SIGPIPE, so that a write to a pipe without a reader fails instead of killing this process. The standard
+/// library does the same right before `main`.
 pub fn heed_broken_pipes() -> nix::Result<()> {
     // SAFETY: ignoring a signal runs no code of ours.
     unsafe { signal(Signal::SIGPIPE, SigHandler::SigIgn) }.map(drop)
 }
 
-/// A descriptor for a process.
+/// Opens a pidfd for a process.
 pub fn open_pid(pid: Pid) -> nix::Result<OwnedFd> {
     // SAFETY: the call takes two integers and no pointer.
     let fd = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) })?;

@@ -1,31 +1,31 @@
-//! The variable words that only show in many templates together.
+//! Finds the variable words that can only be recognized by comparing many templates, and replaces them with `*`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ids::{SEPARATORS, is_hexadecimal};
-use super::{MESSAGE_KEYS, runs};
+use super::{MESSAGE_KEYS, substrings};
 
-/// So many values make a word of a line variable. A state, or a kind of request, has fewer.
-const IN_LINE: usize = 8;
-/// The same for a path: a folder may have many files with fixed names.
-const IN_PATH: usize = 32;
-/// The same for values that have one length, as generated names do.
-const OF_ONE_LENGTH: usize = 5;
+/// A word of a log line is variable if it takes this many values. A state, or a kind of request, has fewer.
+const MIN_VALUES_IN_LINE: usize = 8;
+/// A word of a path needs more values to be variable, because a folder may have many files with fixed names.
+const MIN_VALUES_IN_PATH: usize = 32;
+/// Fewer values suffice if they have the same length, as generated names do.
+const MIN_VALUES_OF_SAME_LENGTH: usize = 5;
 
-/// The same templates, with a `*` for a word that takes many values in templates that are otherwise equal.
+/// Replaces a word with `*` if it takes many values in templates that are otherwise equal.
 pub(crate) fn folded(templates: &[&str]) -> Vec<String> {
     let words = fold(templates, "_*", varies);
     fold(&Vec::from_iter(words.iter().map(String::as_str)), "_*+/-", is_rest_of_id)
 }
 
-/// Folds the words for which a rule holds. A word may have these signs.
-fn fold(templates: &[&str], signs: &str, varies: fn(&str, &str, &str, &BTreeSet<&str>) -> bool) -> Vec<String> {
+/// Replaces the words for which `varies` holds with `*`. A word may contain the characters of `punctuation`.
+fn fold(templates: &[&str], punctuation: &str, varies: fn(&str, &str, &str, &BTreeSet<&str>) -> bool) -> Vec<String> {
     let mut values: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
-    for (before, word, after) in templates.iter().flat_map(|template| splits(template, signs)) {
+    for (before, word, after) in templates.iter().flat_map(|template| splits(template, punctuation)) {
         values.entry((before, after)).or_default().insert(word);
     }
     let fold = |template: &&str| {
-        let variable = splits(template, signs)
+        let variable = splits(template, punctuation)
             .filter(|(before, word, after)| varies(before, word, after, &values[&(*before, *after)]));
         let mut folded = (*template).to_owned();
         for (before, word, _) in Vec::from_iter(variable).into_iter().rev() {
@@ -37,8 +37,8 @@ fn fold(templates: &[&str], signs: &str, varies: fn(&str, &str, &str, &BTreeSet<
 }
 
 /// Each word, between the text before it and the text after it.
-fn splits<'a>(template: &'a str, signs: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a str)> {
-    let words = runs(template, |c| c.is_alphanumeric() || signs.contains(c));
+fn splits<'a>(template: &'a str, punctuation: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a str)> {
+    let words = substrings(template, |c| c.is_alphanumeric() || punctuation.contains(c));
     words.map(move |(at, word)| (&template[..at], word, &template[at + word.len()..]))
 }
 
@@ -51,14 +51,15 @@ fn varies(before: &str, word: &str, after: &str, values: &BTreeSet<&str>) -> boo
     // A random name now and then looks like a word, while the others are a `*` already.
     let is_temporary =
         before.ends_with(SEPARATORS) && (matches!(word.len(), 6 | 8) || word.contains('*') && word.len() < 9);
-    let alike = || values.iter().filter(|value| value.len() == word.len()).count();
-    is_line && has_text && values.len() >= IN_LINE
-        || values.len() >= IN_PATH && (word.contains('*') || alike() >= OF_ONE_LENGTH)
+    let same_length = || values.iter().filter(|value| value.len() == word.len()).count();
+    is_line && has_text && values.len() >= MIN_VALUES_IN_LINE
+        || values.len() >= MIN_VALUES_IN_PATH && (word.contains('*') || same_length() >= MIN_VALUES_OF_SAME_LENGTH)
         || values.contains("*") && (is_temporary || is_hexadecimal(word) && (is_line || word.len() >= 4))
-        || word.len() >= 6 && alike() >= OF_ONE_LENGTH && 2 * alike() > values.len()
+        || word.len() >= 6 && same_length() >= MIN_VALUES_OF_SAME_LENGTH && 2 * same_length() > values.len()
 }
 
-/// Whether it is an id in base64 of which some part looked like a word, in a line whose other ids are a `*`.
+/// Whether `word` is a base64 id that was not fully masked, because part of it looked like a word, in a line whose
+/// other ids are a `*`.
 fn is_rest_of_id(before: &str, word: &str, _after: &str, values: &BTreeSet<&str>) -> bool {
     let is_in_message = before.contains(char::is_alphabetic) && before.ends_with([' ', '=', '"']);
     is_in_message

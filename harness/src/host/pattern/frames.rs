@@ -1,4 +1,4 @@
-//! The lines of stack traces and register dumps.
+//! Recognizes the lines of stack traces and register dumps.
 
 use super::ids::is_hexadecimal;
 
@@ -19,6 +19,7 @@ pub(crate) fn is_stack_frame(line: &str) -> bool {
     let text = line.trim();
     let indent = &line[..line.len() - line.trim_start().len()];
     let (first, rest) = text.split_once(' ').map_or((text, ""), |(first, rest)| (first, rest.trim_start()));
+
     let is_frame = match first {
         // Java, Node and Rust.
         "at" => has_position(rest) || is_call(rest) || !indent.is_empty() && rest.ends_with(')'),
@@ -40,11 +41,13 @@ pub(crate) fn is_stack_frame(line: &str) -> bool {
                 || has_position(first) && (rest.is_empty() || rest.starts_with("+0x"))
         }
     };
+
     // glibc.
     let has_address =
         text.strip_suffix(']').and_then(|text| text.rsplit_once("[0x")).is_some_and(|(symbol, address)| {
             is_hexadecimal(address) && (symbol.trim_end().ends_with(')') || !symbol.contains(' '))
         });
+
     is_frame
         || has_address
         || indent == "    " && is_source(first, text)
@@ -52,7 +55,7 @@ pub(crate) fn is_stack_frame(line: &str) -> bool {
         || HEADINGS.iter().any(|heading| text.starts_with(heading))
 }
 
-/// `main.(*Store).apply(0xc0000, ...)`, `a.B.run(Native Method)`.
+/// Whether a text is a call, such as `main.(*Store).apply(0xc0000, ...)` or `a.B.run(Native Method)`.
 fn is_call(text: &str) -> bool {
     let text = text.rsplit_once(" ~[").map_or(text, |(call, _jar)| call);
     let call = text.strip_suffix(')').and_then(|text| text.rsplit_once('('));
@@ -66,7 +69,7 @@ fn is_function(name: &str) -> bool {
         && name.chars().all(|c| c.is_alphanumeric() || "./_-$@%*()[]<>".contains(c))
 }
 
-/// Whether it ends with a file and a line, such as `store.go:12` or `(node:net:5:1)`.
+/// Whether a text ends with a file and a line, such as `store.go:12` or `(node:net:5:1)`.
 fn has_position(text: &str) -> bool {
     let last = text.trim_end_matches([')', '{', ' ']).rsplit([' ', '(']).next().unwrap_or_default();
     let file = last.trim_end_matches(|c: char| c.is_ascii_digit() || c == ':');
@@ -76,14 +79,14 @@ fn has_position(text: &str) -> bool {
     is_file && last.rsplit_once(':').is_some_and(|(_, number)| is_number(number))
 }
 
-/// Python quotes the source of each frame, and underlines it.
+/// Whether a line looks like the source code that Python quotes for each frame, or like its underlining.
 fn is_source(first: &str, text: &str) -> bool {
     ["return", "raise", "await", "yield", "with", "for", "if", "while", "assert", "import", "from"].contains(&first)
         || first.contains(['(', '^'])
         || text.contains(" = ")
 }
 
-/// `rax 0x0`, `RAX:00007f01 RBX:00000000`, `R8 =0x01, R9 =0x02`.
+/// Whether a line lists registers: `rax 0x0`, `RAX:00007f01 RBX:00000000`, `R8 =0x01, R9 =0x02`.
 fn are_registers(text: &str) -> bool {
     let mut words = text.split([' ', '\t', ':', '=', ',']).filter(|word| !word.is_empty());
     let is_name = |name: &str| {

@@ -1,10 +1,9 @@
 //! Recognizes the parts of a text that differ from run to run: numbers, dates, ids and random names.
 //!
-//! temblor masks them to decide whether two log lines or errors are the same. All rules here are heuristics that tell
-//! random characters from English words and identifiers. `runs` yields the maximal substrings of some characters, each
-//! with its offset.
+//! temblor masks them to decide whether two log lines or errors are the same. All rules here are heuristics that
+//! distinguish random characters from English words and identifiers.
 
-use super::runs;
+use super::substrings;
 
 const DATES: [&str; 19] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Mon", "Tue", "Wed", "Thu",
@@ -48,15 +47,15 @@ fn has_random_letters(before: &str, word: &str) -> bool {
 }
 
 /// For each byte, whether it belongs to an id that contains punctuation. The parts of such an id may look like words.
-pub(super) fn with_signs(text: &str) -> Vec<bool> {
+pub(super) fn ids_with_punctuation(text: &str) -> Vec<bool> {
     let mut is_id = vec![false; text.len()];
     mark_hex_groups(text, &mut is_id);
-    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || c == '_') {
+    for (at, run) in substrings(text, |c| c.is_ascii_alphanumeric() || c == '_') {
         if is_python_temporary(run) {
             is_id[at..at + run.len()].fill(true);
         }
     }
-    for (at, run) in runs(text, |c| c.is_ascii_alphanumeric() || BASE64.contains(&c)) {
+    for (at, run) in substrings(text, |c| c.is_ascii_alphanumeric() || BASE64.contains(&c)) {
         if run.len() >= 16 {
             mark_base64(run, &mut is_id[at..]);
         }
@@ -66,7 +65,7 @@ pub(super) fn with_signs(text: &str) -> Vec<bool> {
 
 /// Marks UUIDs, and Ethernet and IPv6 addresses, which all have five hexadecimal groups in a row.
 fn mark_hex_groups(text: &str, is_id: &mut [bool]) {
-    let words = Vec::from_iter(runs(text, char::is_alphanumeric));
+    let words = Vec::from_iter(substrings(text, char::is_alphanumeric));
     for groups in words.windows(5).filter(|groups| groups.iter().all(|(_, word)| is_hexadecimal(word))) {
         let span = groups[0].0..groups[4].0 + groups[4].1.len();
         let lengths = |sign| text[span.clone()].split(sign).map(str::len);
@@ -80,7 +79,7 @@ fn mark_hex_groups(text: &str, is_id: &mut [bool]) {
 /// `data/ID/index`, only `ID` is examined.
 fn mark_base64(run: &str, is_id: &mut [bool]) {
     let mut begin = 0;
-    for (at, name) in runs(run, |c| !BASE64.contains(&c)).filter(|(_, word)| is_name(word)) {
+    for (at, name) in substrings(run, |c| !BASE64.contains(&c)).filter(|(_, word)| is_name(word)) {
         let end = at.saturating_sub(1);
         if run.get(begin..end).is_some_and(is_base64) {
             is_id[begin..end].fill(true);

@@ -1,4 +1,5 @@
-//! The layout of a clock's file: a page of code, then a page of 64-bit words. All places are in bytes from the file's start.
+//! The layout of a clock's file: a page of code, then a page of 64-bit words. The constants are offsets in bytes from
+//! the file's start. Each active fault has one slot of words.
 
 use std::fs::File;
 use std::io;
@@ -29,13 +30,13 @@ pub const PERIOD: u64 = 24;
 pub const READS: u64 = 32;
 
 /// Reads a word.
-pub fn read(file: &File, place: u64) -> io::Result<u64> {
+pub fn read(file: &File, offset: u64) -> io::Result<u64> {
     let mut word = [0; 8];
-    file.read_exact_at(&mut word, place)?;
+    file.read_exact_at(&mut word, offset)?;
     Ok(u64::from_ne_bytes(word))
 }
 
 /// Writes a word.
-pub fn write(file: &File, place: u64, word: u64) -> io::Result<()> {
-    file.write_all_at(&word.to_ne_bytes(), place)
+pub fn write(file: &File, offset: u64, word: u64) -> io::Result<()> {
+    file.write_all_at(&word.to_ne_bytes(), offset)
 }

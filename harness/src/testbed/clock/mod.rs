@@ -1,16 +1,17 @@
 //! A machine's own wall clock, which faults change while its programs run.
 //!
 //! ```text
-//! harness          writes the faults into the clock's file, and reads from it how often each was seen    (wall.rs)
-//! outer process    maps that file into each new program, and leads the vDSO's functions to its code      (tracer.rs)
+//! controller       writes the faults into the clock's file, and reads from it how often each was seen    (wall.rs)
+//! outer process    maps that file into each new program, and points the vDSO's functions at its code     (tracer.rs)
 //! program          runs that code, which adds the faults to the true time                                (code.s)
 //! ```
 //!
-//! **Why not `LD_PRELOAD` or a time namespace?** The first misses static programs and Go. The second moves only the monotonic
-//! clock, and only before the first process starts. Nearly every program reads the time through the vDSO, see vdso(7).
+//! **Why not `LD_PRELOAD` or a time namespace?** The first misses static programs and Go. The second moves only the
+//! monotonic clock, and only before the first process starts. Nearly every program reads the time through the vDSO, see
+//! vdso(7).
 //!
-//! **Why is no program traced for long?** A tracer sees every signal first, so a paused machine would not stop. seccomp reports
-//! the few calls that matter, and the outer process attaches for just that call.
+//! **Why is no program traced for long?** A tracer sees every signal first, so a paused machine would not stop. seccomp
+//! reports the few calls that matter, and the outer process attaches for just that call.
 
 mod host_check;
 mod layout;
@@ -43,7 +44,7 @@ pub(crate) fn has_own_clock() -> bool {
     std::env::var_os(CLOCK_VARIABLE).is_some()
 }
 
-/// Leaves the true clock to a program of this machine, and to its descendants.
+/// Exempts a program of this machine, and its descendants, from clock faults.
 pub(crate) fn keep_true_clock(command: &mut Command) -> &mut Command {
     if has_own_clock() {
         set_soft_limit(command, TRUE_CLOCK.0, TRUE_CLOCK.1);

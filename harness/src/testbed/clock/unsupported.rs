@@ -1,4 +1,4 @@
-//! Processors for which the clock has no code.
+//! The clock on processors other than x86-64, where it always fails.
 
 use std::fs::File;
 use std::io;
@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 
 use crate::testbed::seccomp::{Call, Listener, Rule};
 
-/// Refuses.
+/// Always fails.
 pub(crate) fn code() -> io::Result<&'static [u8]> {
     Err(unsupported())
 }
@@ -17,7 +17,7 @@ fn unsupported() -> io::Error {
     io::Error::other(format!("they need an x86-64 processor, and this is {}", std::env::consts::ARCH))
 }
 
-/// There is none.
+/// No tracer can exist on this processor.
 pub(crate) enum Tracer {}
 
 impl Tracer {

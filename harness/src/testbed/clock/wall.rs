@@ -1,4 +1,4 @@
-//! The harness's side of a machine's wall clock: it begins and ends faults.
+//! The controller's side of a machine's wall clock, which begins and ends faults.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,11 +17,11 @@ use crate::host::containment::pass_on;
 /// What one fault adds to the true time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Skew {
-    /// From the beginning.
+    /// A constant offset.
     pub offset_us: i64,
-    /// The millionths of the time since the beginning.
+    /// A drift, in millionths of the time since the fault began.
     pub rate_ppm: i64,
-    /// Unless it is 0, the skew is on and off in turns, each for this long.
+    /// Unless it is 0, the skew is alternately on and off, each for this long.
     pub period_us: u64,
 }
 
@@ -36,12 +36,13 @@ pub(crate) struct Effect {
     pub unreached: u64,
 }
 
-/// The wall clock of one machine, for all its lives. Programs can write to the file, so only counters are read from it.
+/// The wall clock of one machine, for all its incarnations. Programs can write to the file, so only counters are read
+/// from it.
 #[derive(Debug)]
 pub(crate) struct WallClock {
     file: File,
     faults: BTreeMap<u32, Fault>,
-    /// Slots are used in turns, so that a slow reader of an ended fault does not find half of a new one.
+    /// Slots are used round-robin, so that a slow reader of an ended fault does not find half of a new one.
     next_slot: u64,
 }
 
@@ -61,7 +62,7 @@ impl WallClock {
         Ok(Self { file, faults: BTreeMap::new(), next_slot: 0 })
     }
 
-    /// Gives it to the machine that this command starts.
+    /// Passes the clock's file to the machine that this command starts.
     pub fn give_to(&self, command: &mut Command) -> io::Result<()> {
         let file = self.file.try_clone()?;
         command.env(CLOCK_VARIABLE, file.as_raw_fd().to_string());
@@ -89,7 +90,7 @@ impl WallClock {
         layout::write(&self.file, ACTIVE, self.active())
     }
 
-    /// Takes the skew of a fault away again.
+    /// Removes the skew of a fault, and returns its effect.
     pub fn end(&mut self, fault: u32) -> io::Result<Effect> {
         let Fault { slot, skew, begun } =
             self.faults.remove(&fault).ok_or_else(|| io::Error::other("it never began"))?;

@@ -1,4 +1,4 @@
-//! The files in a node's data directory, for the controller while the node is down.
+//! The files in a node's data directory, as the controller reads and damages them while the node is down.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
@@ -26,7 +26,7 @@ impl Directory {
     /// The bytes of all files, by name.
     ///
     /// # Errors
-    /// They can't be read, or they have more than 64 MiB.
+    /// The files can't be read, or have more than 64 MiB in all.
     pub fn contents(&self) -> io::Result<Files> {
         let lengths = self.lengths()?;
         if lengths.values().sum::<u64>() > READ_MAX {
@@ -38,12 +38,12 @@ impl Directory {
     /// Writes a file.
     ///
     /// # Errors
-    /// It can't be written.
+    /// The file can't be written.
     pub fn replace(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
         replace(&self.path()?.join(file), bytes)
     }
 
-    /// Its path, unless the node has put a link there: a fault must not damage files outside the run.
+    /// The directory's path, unless the node has put a link there: a fault must not damage files outside the run.
     fn path(&self) -> io::Result<&Path> {
         if self.0.is_symlink() {
             return Err(io::Error::other("the data directory is a link to another place"));
@@ -66,9 +66,9 @@ impl Directory {
 impl Disk for Directory {
     fn lengths(&self) -> io::Result<BTreeMap<String, u64>> {
         let root = self.path()?;
-        let files = entries(root)?.into_iter().filter(|(_, facts)| facts.is_file());
-        let named =
-            files.filter_map(|(path, facts)| Some((path.strip_prefix(root).ok()?.to_str()?.to_owned(), facts.len())));
+        let files = entries(root)?.into_iter().filter(|(_, metadata)| metadata.is_file());
+        let named = files
+            .filter_map(|(path, metadata)| Some((path.strip_prefix(root).ok()?.to_str()?.to_owned(), metadata.len())));
         Ok(named.collect())
     }
 
@@ -89,8 +89,8 @@ impl Disk for Directory {
     }
 
     fn clear(&mut self) -> io::Result<()> {
-        let remove = |(path, facts): (PathBuf, Metadata)| {
-            if facts.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
+        let remove = |(path, metadata): (PathBuf, Metadata)| {
+            if metadata.is_dir() { fs::remove_dir(path) } else { fs::remove_file(path) }
         };
         entries(self.path()?)?.into_iter().rev().try_for_each(remove)
     }
@@ -98,7 +98,8 @@ impl Disk for Directory {
 
 /// Everything below a folder, each subfolder before its content. Links are not followed.
 pub(crate) fn entries(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
-    let (mut found, mut folders) = (Vec::new(), vec![root.to_owned()]);
+    let mut all = Vec::new();
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
         let entries = match fs::read_dir(folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -106,15 +107,17 @@ pub(crate) fn entries(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
         };
         for entry in entries {
             let entry = entry?;
-            let facts = match entry.metadata() {
+            let metadata = match entry.metadata() {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                facts => facts?,
+                metadata => metadata?,
             };
-            folders.extend(facts.is_dir().then(|| entry.path()));
-            found.push((entry.path(), facts));
+            if metadata.is_dir() {
+                folders.push(entry.path());
+            }
+            all.push((entry.path(), metadata));
         }
     }
-    Ok(found)
+    Ok(all)
 }
 
 #[cfg(test)]

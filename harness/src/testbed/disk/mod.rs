@@ -1,7 +1,7 @@
 //! The files of a node, and the faults that damage them.
 //!
-//! Nodes that report their syncs keep their files in an ordinary [`directory`]. All others get a disk that temblor serves: it sees
-//! every call, and so knows what is durable.
+//! Nodes that report their syncs keep their files in an ordinary [`directory`]. All others get a served disk, on which
+//! temblor sees every call, and so knows what is durable.
 
 pub mod directory;
 pub mod faults;

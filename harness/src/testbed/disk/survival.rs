@@ -4,7 +4,7 @@
 //! - of a page that was overwritten, nothing, all, or some sectors at one end;
 //! - of the changes in a journal, a prefix; of changes without a journal, any.
 //!
-//! Each choice is a pure function of a seed and of the thing that is chosen.
+//! Each choice is a pure function of a seed and of the number of the file, page or change.
 
 use std::ops::Range;
 
@@ -12,10 +12,10 @@ use temblor_workloads::chance::{happens, mix};
 
 /// The unit that a disk writes whole or not at all, in bytes.
 pub(super) const SECTOR: usize = 512;
-const WHOLE_PPM: u32 = 1_000_000;
+const ALL_PPM: u32 = 1_000_000;
 const TEAR_DRAWS: u64 = 256;
 
-/// The choices of one failure on one disk, or for one thing on it.
+/// The choices of one failure on one disk, or for one file, page or journal entry on it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Survival {
     seed: u64,
@@ -23,14 +23,14 @@ pub(crate) struct Survival {
     keep_ppm: u32,
 }
 
-/// The length of a file whose unsynced end survives to this part.
+/// The length of a file whose unsynced end survives to this share, in millionths.
 pub(super) fn appended(durable: u64, length: u64, keep_ppm: u32) -> u64 {
-    durable + part(length - durable, keep_ppm)
+    durable + fraction(length - durable, keep_ppm)
 }
 
 /// This many millionths of a number.
-pub(super) fn part(whole: u64, ppm: u32) -> u64 {
-    u64::try_from(u128::from(whole) * u128::from(ppm) / u128::from(WHOLE_PPM)).expect("a part is less than the whole")
+pub(super) fn fraction(total: u64, ppm: u32) -> u64 {
+    u64::try_from(u128::from(total) * u128::from(ppm) / u128::from(ALL_PPM)).expect("a part is less than the whole")
 }
 
 impl Survival {
@@ -38,7 +38,8 @@ impl Survival {
         Self { seed, keep_ppm }
     }
 
-    /// The choices among which the tear with this number is sought. It may be possible only near one end of the unsynced data.
+    /// The choices among which the tear with this number is sought. It may be possible only near one end of the
+    /// unsynced data.
     pub(super) fn for_tear(number: u32) -> impl Iterator<Item = Self> {
         let shares = [500_000, 500_000, 900_000, 100_000, 990_000, 10_000, 999_900, 100];
         (0..TEAR_DRAWS)
@@ -46,9 +47,9 @@ impl Survival {
             .map(move |(draw, keep_ppm)| Self::new(mix(number.into(), &[draw]), keep_ppm))
     }
 
-    /// The independent choices for the thing with this number.
-    pub(super) fn of(self, thing: u64) -> Self {
-        Self { seed: mix(self.seed, &[thing]), ..self }
+    /// The independent choices for the file, page or journal entry with this number.
+    pub(super) fn of(self, number: u64) -> Self {
+        Self { seed: mix(self.seed, &[number]), ..self }
     }
 
     /// Whether a single change survives.
@@ -56,18 +57,20 @@ impl Survival {
         happens(mix(self.seed, &[]), self.keep_ppm)
     }
 
-    /// The part of a sequence that survives, in millionths. Often that is all or nothing, since Linux writes back file by file.
+    /// The part of a sequence that survives, in millionths. Often that is all or nothing, since Linux writes back file
+    /// by file.
     pub(super) fn share_ppm(self) -> u32 {
-        let (hash, spread) = (mix(self.seed, &[1]), self.keep_ppm.min(WHOLE_PPM - self.keep_ppm));
+        let hash = mix(self.seed, &[1]);
+        let spread = self.keep_ppm.min(ALL_PPM - self.keep_ppm);
         match hash % 2 {
-            0 => WHOLE_PPM * u32::from(self.keeps()),
+            0 => ALL_PPM * u32::from(self.keeps()),
             _ => self.keep_ppm - spread + (hash / 2 % (2 * u64::from(spread) + 1)) as u32,
         }
     }
 
     /// How many changes of a journal survive.
     pub(super) fn prefix(self, changes: usize) -> usize {
-        (part(changes as u64 + 1, self.share_ppm()) as usize).min(changes)
+        (fraction(changes as u64 + 1, self.share_ppm()) as usize).min(changes)
     }
 
     /// The bytes of an overwritten page that are new.

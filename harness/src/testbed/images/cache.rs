@@ -1,7 +1,8 @@
 //! The cache of unpacked images: one folder for each list of layers.
 //!
-//! Whoever changes the cache locks its folder, and whoever uses an image holds a shared lock on that image's folder. An image gets its
-//! name only when it is complete. The kernel lifts the locks of a process that has died, and the next one removes what it has left.
+//! Whoever changes the cache locks its folder, and whoever uses an image holds a shared lock on that image's folder. An
+//! image gets its name only when it is complete. The kernel releases the locks of a process that has died, and the next
+//! one removes what it has left.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -38,7 +39,7 @@ pub(super) struct Entry {
     _lock: Flock<File>,
 }
 
-/// The right to change the cache.
+/// The exclusive lock on the cache, which changes need.
 pub(super) struct Writer {
     folder: PathBuf,
     _lock: Flock<File>,
@@ -49,10 +50,12 @@ impl Entry {
     pub fn find(config: &Config) -> Option<Self> {
         let folder = folder().ok()?.join(config.key());
         let lock = Flock::lock(File::open(&folder).ok()?, FlockArg::LockShared).ok()?;
-        // It may have been pruned while this process waited for the lock.
-        (lock.metadata().ok()?.ino() == folder.metadata().ok()?.ino()).then_some(())?;
+        // The image may have been pruned while this process waited for the lock.
+        if lock.metadata().ok()?.ino() != folder.metadata().ok()?.ino() {
+            return None;
+        }
         let owners = serde_json::from_str(&read_text(&folder.join(OWNERS), OWNERS_MAX).ok()?).ok()?;
-        // That is only for `prune`.
+        // Record the time of use, for `prune`.
         let _ = lock.set_modified(SystemTime::now());
         folder.join(ROOT).is_dir().then_some(Self { folder, owners, _lock: lock })
     }
@@ -96,14 +99,15 @@ impl Writer {
             return Ok((source.config, entry));
         }
         progress(&format!("unpacking {name}"));
-        let (draft, place) = (self.scratch().join("image"), self.folder.join(source.config.key()));
+        let draft = self.scratch().join("image");
+        let destination = self.folder.join(source.config.key());
         [ROOT, MOUNT_POINT].iter().try_for_each(|part| fs::create_dir_all(draft.join(part)))?;
         let owners = unpack(&source, &draft.join(ROOT))?;
         fs::write(draft.join(OWNERS), serde_json::to_vec(&owners)?)?;
         // Somebody may have deleted a part of it.
-        remove(&place)?;
-        fs::rename(&draft, &place)?;
-        let entry = Entry::find(&source.config).with_context(|| format!("failed to open {}", place.display()))?;
+        remove(&destination)?;
+        fs::rename(&draft, &destination)?;
+        let entry = Entry::find(&source.config).with_context(|| format!("failed to open {}", destination.display()))?;
         Ok((source.config, entry))
     }
 }
@@ -126,27 +130,29 @@ pub(super) fn of_file(path: &Path) -> Result<(Config, Entry)> {
 
 /// Removes the images that nobody uses, and that `is_old` chooses by their last use. Returns their folders.
 pub(crate) fn prune(is_old: impl Fn(SystemTime) -> bool, is_dry: bool) -> Result<Vec<PathBuf>> {
-    let (writer, mut gone) = (Writer::begin()?, Vec::new());
+    let writer = Writer::begin()?;
+    let mut pruned = Vec::new();
     for path in images(&writer.folder)? {
         let Ok(lock) = Flock::lock(File::open(&path)?, FlockArg::LockExclusiveNonblock) else { continue };
         if !is_old(lock.metadata()?.modified()?) {
             continue;
         }
         if !is_dry {
-            let away = writer.scratch().join("image");
-            let removed = fs::rename(&path, &away).and_then(|()| remove(&away));
+            let trash = writer.scratch().join("image");
+            let removed = fs::rename(&path, &trash).and_then(|()| remove(&trash));
             removed.with_context(|| format!("failed to remove {}", path.display()))?;
         }
-        gone.push(path);
+        pruned.push(path);
     }
-    Ok(gone)
+    Ok(pruned)
 }
 
 /// The folder of the cache, its number of images, and their bytes.
 pub(crate) fn usage() -> Result<(PathBuf, usize, u64)> {
     let folder = folder()?;
-    let files = entries(&folder)?.into_iter().filter(|(_, facts)| facts.is_file());
-    let (count, bytes) = (images(&folder)?.len(), files.map(|(_, facts)| facts.len() / facts.nlink()).sum());
+    let files = entries(&folder)?.into_iter().filter(|(_, metadata)| metadata.is_file());
+    let count = images(&folder)?.len();
+    let bytes = files.map(|(_, metadata)| metadata.len() / metadata.nlink()).sum();
     Ok((folder, count, bytes))
 }
 
@@ -155,12 +161,12 @@ fn images(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths.into_iter().filter(|path| path.is_dir() && !path.ends_with(PARTIAL)).collect())
 }
 
-/// Programs are started from there, so it has to be this user's alone.
+/// The folder of the cache. Programs are started from there, so it has to be this user's alone.
 fn folder() -> Result<PathBuf> {
-    let is_usable = |own: &PathBuf| {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(own.join("images"));
-        created.is_ok() && is_ours(own) && is_ours(&own.join("images"))
+    let is_usable = |base: &PathBuf| {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(base.join("images"));
+        created.is_ok() && is_ours(base) && is_ours(&base.join("images"))
     };
-    let own = own_folders("XDG_CACHE_HOME", ".cache").into_iter().find(is_usable);
-    Ok(own.context("can't find a directory for the image cache; set XDG_CACHE_HOME")?.canonicalize()?.join("images"))
+    let base = own_folders("XDG_CACHE_HOME", ".cache").into_iter().find(is_usable);
+    Ok(base.context("can't find a directory for the image cache; set XDG_CACHE_HOME")?.canonicalize()?.join("images"))
 }

@@ -1,7 +1,7 @@
 //! Calls the tools that fetch images.
 //!
-//! The run of an ordinary user is contained in a user namespace, where neither Podman nor a confined Docker can get the privileges
-//! that it needs. So a helper that was started before, and ends with this process, makes the calls.
+//! The run of an ordinary user is contained in a user namespace, where neither Podman nor a confined Docker can get the
+//! privileges that it needs. So a helper that was started before, and ends with this process, makes the calls.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
@@ -23,8 +23,8 @@ use crate::testbed::machines::control::line;
 
 /// The hidden verb of the helper.
 pub(super) const VERB: &str = "image-tools";
-/// So many characters of a tool's complaint are shown.
-const COMPLAINT_MAX: usize = 300;
+/// The most characters of a tool's error that are shown.
+const ERROR_MAX: usize = 300;
 
 static HELPER: Mutex<Option<BufReader<UnixStream>>> = Mutex::new(None);
 
@@ -32,7 +32,7 @@ static HELPER: Mutex<Option<BufReader<UnixStream>>> = Mutex::new(None);
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Call {
     words: Vec<String>,
-    /// Where it starts, and the file for its stdout.
+    /// The tool's working directory, and the file for its stdout.
     pub folder: Option<PathBuf>,
     pub output: Option<PathBuf>,
 }
@@ -42,17 +42,17 @@ impl Call {
         Self { words: words.into_iter().map(str::to_owned).collect(), ..Self::default() }
     }
 
-    /// Its stdout if it succeeds, and else its last complaint.
+    /// Runs the tool. Returns its stdout, or its last line on stderr as the error.
     pub fn run(&self) -> Result<String> {
         let mut helper = HELPER.lock().expect("a panic ends the process");
-        let Some(helper) = helper.as_mut() else { return self.run_here() };
+        let Some(helper) = helper.as_mut() else { return self.run_in_this_process() };
         let mut reply = String::new();
         helper.get_mut().write_all(&line(self)).and_then(|()| helper.read_line(&mut reply))?;
         let reply: Result<String, String> = serde_json::from_str(&reply).context("the command was interrupted")?;
         reply.map_err(|why| anyhow!(why))
     }
 
-    fn run_here(&self) -> Result<String> {
+    fn run_in_this_process(&self) -> Result<String> {
         let mut command = Command::new(&self.words[0]);
         command
             .args(&self.words[1..])
@@ -64,10 +64,10 @@ impl Call {
             Err(error) if error.kind() == ErrorKind::NotFound => bail!("it is not installed"),
             output => output?,
         };
-        let said = String::from_utf8_lossy(&output.stderr);
-        let last = said.lines().map(str::trim).rfind(|line| !line.is_empty());
+        let stderr_text = String::from_utf8_lossy(&output.stderr);
+        let last = stderr_text.lines().map(str::trim).rfind(|line| !line.is_empty());
         let why = last.map_or_else(|| format!("it exited with {}", status_text(output.status)), str::to_owned);
-        ensure!(output.status.success(), abridged(&why, COMPLAINT_MAX));
+        ensure!(output.status.success(), abridged(&why, ERROR_MAX));
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
@@ -76,12 +76,13 @@ impl Call {
 pub(crate) fn start_helper() {
     let has_engine = || ["docker", "podman"].into_iter().any(|name| programs::find(name).is_some());
     let start = || -> io::Result<UnixStream> {
-        let ((ours, theirs), mut command) = (UnixStream::pair()?, Command::new(std::env::current_exe()?));
+        let (ours, theirs) = UnixStream::pair()?;
+        let mut command = Command::new(std::env::current_exe()?);
         end_with_parent(command.arg(VERB).stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()));
         command.spawn().map(|_| ours)
     };
     if !geteuid().is_root() && is_temblor() && has_engine() {
-        // Without it, the tools say themselves what they lack.
+        // Without the helper, the tools themselves report what they lack.
         *HELPER.lock().expect("a panic ends the process") = start().ok().map(BufReader::new);
     }
 }
@@ -90,7 +91,8 @@ pub(crate) fn start_helper() {
 pub(super) fn serve() -> io::Result<()> {
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     for request in BufReader::new(socket.try_clone()?).lines() {
-        let reply = serde_json::from_str::<Call>(&request?)?.run_here().map_err(|error| format!("{error:#}"));
+        let reply =
+            serde_json::from_str::<Call>(&request?)?.run_in_this_process().map_err(|error| format!("{error:#}"));
         socket.write_all(&line(&reply))?;
     }
     Ok(())

@@ -23,32 +23,32 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 /// The most layers. Docker allows 125.
 const LAYERS_MAX: usize = 256;
 /// Changes when the same layers are unpacked to other files, so that the cache does not offer the old ones.
-const UNPACKING: &str = "2";
+const UNPACK_VERSION: &str = "2";
 /// The user of an image that has only root.
-const ORDINARY: u32 = 1_000;
+const UNPRIVILEGED_ID: u32 = 1_000;
 
-/// All of a configuration that has an effect here.
+/// The settings of an image that have an effect here.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Config {
     /// The SHA-256 of each layer without compression, in hexadecimal.
     pub layers: Vec<String>,
     pub entrypoint: Vec<String>,
     pub command: Vec<String>,
-    /// It always has a `PATH`.
+    /// The environment, which always has a `PATH`.
     pub environment: BTreeMap<String, String>,
     pub user: String,
     pub folder: String,
     pub volumes: BTreeSet<String>,
     pub stop_signal: String,
-    /// It is no part of the digest, which stored runs have.
+    /// The health check. It is no part of the digest, which stored runs have.
     #[serde(skip)]
     pub health: super::health::Health,
 }
 
-/// The same as an image has it. Each key may be null.
+/// The settings as an image stores them. Each key may be null.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Written {
+struct RawConfig {
     entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
     env: Option<Vec<String>>,
@@ -70,24 +70,29 @@ impl Config {
     /// Reads the JSON of an image's configuration, or of `docker image inspect`.
     pub(super) fn of(json: &Value) -> Result<Self> {
         let key = |names: [&str; 2]| names.iter().find_map(|name| json.get(name)).unwrap_or(&Value::Null);
-        let platform = [key(["os", "Os"]), key(["architecture", "Architecture"])].map(|of| of.as_str().unwrap_or(""));
+        let platform =
+            [key(["os", "Os"]), key(["architecture", "Architecture"])].map(|value| value.as_str().unwrap_or(""));
         ensure!(
-            platform.iter().zip(["linux", ARCHITECTURE]).all(|(its, ours)| its.is_empty() || *its == ours),
+            platform.iter().zip(["linux", ARCHITECTURE]).all(|(theirs, ours)| theirs.is_empty() || *theirs == ours),
             "it is for {}, but this host is linux/{ARCHITECTURE}",
             platform.join("/")
         );
+
         let layers = json["rootfs"]["diff_ids"].as_array().or(json["RootFS"]["Layers"].as_array());
         let layers = layers.context("its configuration lists no layers")?;
         ensure!(layers.len() <= LAYERS_MAX, "it has {} layers; the limit is {LAYERS_MAX}", layers.len());
-        let written = Option::<Written>::deserialize(key(["config", "Config"])).context("its configuration")?;
-        let Written { entrypoint, cmd, env, user, working_dir, volumes, stop_signal } = written.unwrap_or_default();
+
+        let raw = Option::<RawConfig>::deserialize(key(["config", "Config"])).context("its configuration")?;
+        let RawConfig { entrypoint, cmd, env, user, working_dir, volumes, stop_signal } = raw.unwrap_or_default();
         let variables = env.iter().flatten().filter_map(|pair| pair.split_once('='));
         let variables = [("PATH", PATH)].into_iter().chain(variables);
+
         let volumes = volumes.into_iter().flatten().map(|(path, _)| format!("/{}", path.trim_matches('/')));
         let volumes = BTreeSet::from_iter(volumes);
         if let Some(path) = volumes.iter().find(|path| !is_plain(path)) {
             bail!("its volume {path} is not a directory inside the image");
         }
+
         Ok(Self {
             layers: layers.iter().map(|digest| hexadecimal(digest).map(str::to_owned)).collect::<Result<_>>()?,
             entrypoint: entrypoint.unwrap_or_default(),
@@ -101,12 +106,12 @@ impl Config {
         })
     }
 
-    /// Identifies its files.
+    /// A hash that identifies the image's files.
     pub(super) fn key(&self) -> String {
-        hex(&Sha256::digest(self.layers.concat() + UNPACKING))[..32].to_owned()
+        hex(&Sha256::digest(self.layers.concat() + UNPACK_VERSION))[..32].to_owned()
     }
 
-    /// Identifies its files and all these settings.
+    /// A digest that identifies the image's files and all these settings.
     pub fn digest(&self) -> String {
         format!("sha256:{}", hex(&Sha256::digest(serde_json::to_vec(self).expect("it is plain data"))))
     }
@@ -129,18 +134,21 @@ pub(crate) fn stop_signal(text: &str) -> Option<Signal> {
 }
 
 impl Image {
-    /// The user that was asked for, or else the image's. In place of root, that is the owner of one of these data paths, or a new user.
-    pub fn account<'a>(&self, wish: Option<&str>, data: impl Iterator<Item = &'a String>) -> Result<Account> {
-        let written = wish.unwrap_or(&self.config.user);
-        let (mut user, mut group) = written.split_once(':').unwrap_or((written, ""));
-        // Whoever stands in for root has its home.
+    /// The user that was asked for, or else the image's. In place of root, that is the owner of one of these data
+    /// paths, or a new user.
+    pub fn account<'a>(&self, requested: Option<&str>, data: impl Iterator<Item = &'a String>) -> Result<Account> {
+        let spec = requested.unwrap_or(&self.config.user);
+        let (mut user, mut group) = spec.split_once(':').unwrap_or((spec, ""));
+        // The user that replaces root gets root's home.
         let home = self.row("/etc/passwd", if user.is_empty() { "0" } else { user }).into_iter().nth(5);
+
         let ids: [String; 2];
-        if wish.is_none() && matches!(user, "" | "0" | "root") {
+        if requested.is_none() && matches!(user, "" | "0" | "root") {
             let owner = data.filter_map(|path| self.find(path)).find_map(|folder| self.entry.owner(&folder));
-            ids = owner.unwrap_or([ORDINARY; 2]).map(|id| id.to_string());
+            ids = owner.unwrap_or([UNPRIVILEGED_ID; 2]).map(|id| id.to_string());
             (user, group) = (&ids[0], &ids[1]);
         }
+
         let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id < u32::MAX);
         let row = self.row("/etc/passwd", user);
         let uid = number(user).or_else(|| number(row.get(2)?)).or((user == "root").then_some(0));
@@ -150,6 +158,7 @@ impl Image {
                 .or_else(|| number(self.row("/etc/group", group).get(2)?))
                 .or((group == "root").then_some(0)),
         };
+
         Ok(Account {
             uid: uid.with_context(|| format!("the image {} has no user {user}", self.name))?,
             gid: gid.with_context(|| format!("the image {} has no group {group}", self.name))?,

@@ -5,7 +5,8 @@
 //!   whose child is     process 1 of a new PID namespace: it builds its root, and becomes the entrypoint
 //! ```
 //!
-//! With the machine's PID namespace, PostgreSQL would find a living process under the number in its old `postmaster.pid`.
+//! With the machine's PID namespace, PostgreSQL would find a living process under the number in its old
+//! `postmaster.pid`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,25 +43,26 @@ pub(super) const VERB: &str = "container";
 /// The folder of a machine in which each daemon's container is recorded.
 const RECORDS: &str = "/tmp/temblor-containers";
 /// What the machine sets for the Antithesis SDK at each start of a program.
-const OF_SDK: [&str; 2] = ["ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
+const SDK_VARIABLES: [&str; 2] = ["ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
 /// How long a daemon's container may take to appear. Without overlayfs, it copies its image first.
-const PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The most open files. Some programs take memory for each that they may open.
 const FILES_MAX: u64 = 1 << 20;
 /// The end of the output in which the cause of a failure is looked for, in bytes.
-const LAST_MAX: usize = 1_000;
+const TAIL_MAX: usize = 1_000;
 /// The exit code for a command that can't be started, as in shells.
 const NOT_FOUND: i32 = 127;
 /// The namespaces of a container, beside that of its user.
-const OWN: CloneFlags = CloneFlags::CLONE_NEWNS.union(CloneFlags::CLONE_NEWPID);
+const NAMESPACES: CloneFlags = CloneFlags::CLONE_NEWNS.union(CloneFlags::CLONE_NEWPID);
 
 /// Where a command runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Invocation {
-    /// As `docker run`.
+    /// In a new container, as with `docker run`.
     New(Box<Container>),
-    /// As `docker exec`.
+    /// In the container of a running daemon, as with `docker exec`.
+    #[serde(rename = "beside")]
     Beside(Beside),
 }
 
@@ -80,7 +82,7 @@ pub(crate) struct Container {
     pub stop_signal: String,
     /// Whether its programs may use the control socket.
     pub has_control: bool,
-    /// Whether it stays when its command has ended.
+    /// Whether the container keeps running after its command has ended.
     pub stays: bool,
     /// Whether its command is a child of process 1.
     #[serde(default)]
@@ -100,7 +102,8 @@ pub(crate) struct Mount {
 pub(crate) enum MountKind {
     Writable,
     ReadOnly,
-    /// Its source is the folder of all volumes, and it lies there at the path of its target. Links of the image may be on the way.
+    /// `source` is the folder of all volumes, in which this one lies at the path of its target. Links of the image may
+    /// be on the way.
     Volume,
     /// Read-only, from a node's disk: what this path leads to if its source is `/`.
     Shared(PathBuf),
@@ -113,7 +116,7 @@ pub(crate) enum MountKind {
 #[serde(default)]
 pub(crate) struct Beside {
     pub daemon: String,
-    /// In addition to the daemon's.
+    /// Variables in addition to the daemon's.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub environment: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -132,7 +135,7 @@ struct Record {
 }
 
 impl Container {
-    /// One with the settings of this image, and a layer in memory.
+    /// A container with the settings of this image, and a layer in memory.
     pub fn of(image: &Image, account: Account) -> Self {
         let config = image.config.clone();
         Self {
@@ -180,17 +183,20 @@ pub(super) fn main(mut words: impl Iterator<Item = String>) {
 
 fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
     container.environment.entry("HOSTNAME".to_owned()).or_insert(gethostname()?.to_string_lossy().into_owned());
-    container.environment.extend(of_sdk());
+    container.environment.extend(sdk_variables());
     become_user((container.account.uid, container.account.gid), CloneFlags::CLONE_NEWPID)
         .map_err(|refusal| anyhow!("{refusal}"))?;
     // Programs in images count on Docker's high limit.
     let _ = getrlimit(Resource::RLIMIT_NOFILE)
-        .and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most.min(FILES_MAX), most));
+        .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard.min(FILES_MAX), hard));
+
     let watched = SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]);
     watched.thread_block()?;
     // A program that opens its stdout by name would empty a log file. So it gets a pipe.
-    let ((output, pipe), (entered, entering)) = (pipe2(OFlag::O_CLOEXEC)?, pipe2(OFlag::O_CLOEXEC)?);
+    let (output, pipe) = pipe2(OFlag::O_CLOEXEC)?;
+    let (entered, entering) = pipe2(OFlag::O_CLOEXEC)?;
     let (reported, report) = pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
+
     let Some(first) = fork()? else {
         let built = prctl::set_pdeathsig(Signal::SIGKILL).and(dup2_stdout(&pipe)).and(dup2_stderr(&pipe));
         if let Err(error) = built.map_err(Into::into).and_then(|()| root::enter(&container)) {
@@ -202,10 +208,11 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
             drop(entering);
         }
         if container.stays && fork()?.is_some() {
-            stay();
+            linger();
         }
         start(command, &container.environment, &container.folder);
     };
+
     drop((pipe, entering));
     File::from(entered).read_to_end(&mut Vec::new())?;
     if let Some(name) = &container.name {
@@ -213,53 +220,58 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
         fs::create_dir_all(RECORDS)?;
         replace(&Path::new(RECORDS).join(name), &serde_json::to_vec(&record)?)?;
     }
+
     let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_NONBLOCK)?;
-    let (status, last) =
-        attend(first, output.into(), &signals, stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM))?;
+    let (status, tail) =
+        supervise(first, output.into(), &signals, stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM))?;
     let status = init::reported(reported).unwrap_or(status);
     if container.name.is_some() && status.code().is_some_and(|code| code != 0) {
-        one_user_hints::hint(container.account.uid, &last).into_iter().for_each(note);
+        one_user_hints::hint(container.account.uid, &tail).into_iter().for_each(note);
     }
     Ok(status)
 }
 
 /// Passes the output and SIGTERM on, until process 1 has ended. Returns its status, and the end of the output.
-fn attend(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Result<(ExitStatus, Vec<u8>)> {
-    let (mut log, mut piece, mut output) = (unfiltered().0, vec![0; 64 << 10], Some(output));
-    let mut last = Vec::new();
+fn supervise(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Result<(ExitStatus, Vec<u8>)> {
+    let mut log = unfiltered().0;
+    let mut chunk = vec![0; 64 << 10];
+    let mut output = Some(output);
+    let mut tail = Vec::new();
     let mut pass_on = |bytes: &[u8]| {
         // A daemon does not end because its log is full.
         let _ = log.write_all(bytes).and_then(|()| log.flush());
-        last.extend_from_slice(bytes);
-        last.drain(..last.len().saturating_sub(LAST_MAX));
+        tail.extend_from_slice(bytes);
+        tail.drain(..tail.len().saturating_sub(TAIL_MAX));
     };
+
     loop {
         let inputs = [Some(signals.as_fd()), output.as_ref().map(File::as_fd)].into_iter().flatten();
         let mut polled = Vec::from_iter(inputs.map(|input| PollFd::new(input, PollFlags::POLLIN)));
         // A pause of the machine interrupts the call, which does no harm.
         let _ = poll(&mut polled, PollTimeout::NONE);
         if let (Some(true), Some(mut pipe)) = (polled.get(1).and_then(PollFd::any), output.as_ref()) {
-            match pipe.read(&mut piece)? {
+            match pipe.read(&mut chunk)? {
                 0 => output = None,
-                count => pass_on(&piece[..count]),
+                count => pass_on(&chunk[..count]),
             }
         }
+
         while let Some(signal) = signals.read_signal()? {
             if signal.ssi_signo == Signal::SIGTERM as u32 {
-                // It may have ended in this moment.
+                // Process 1 may have just ended.
                 let _ = kill(first, stop);
             } else if let Some((_, status)) = reap(first, Wait::Poll) {
-                while let Some(Ok(count @ 1..)) = output.as_mut().map(|rest| rest.read(&mut piece)) {
-                    pass_on(&piece[..count]);
+                while let Some(Ok(count @ 1..)) = output.as_mut().map(|rest| rest.read(&mut chunk)) {
+                    pass_on(&chunk[..count]);
                 }
-                return Ok((status, last));
+                return Ok((status, tail));
             }
         }
     }
 }
 
-/// The life of a process 1 that outlives its command.
-fn stay() -> ! {
+/// The main loop of a process 1 that outlives its command.
+fn linger() -> ! {
     loop {
         while reap(ANY, Wait::Poll).is_some() {}
         if SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]).wait() == Ok(Signal::SIGTERM) {
@@ -269,8 +281,9 @@ fn stay() -> ! {
 }
 
 fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[String]) -> Result<ExitStatus> {
-    let (path, begun) = (Path::new(RECORDS).join(&daemon), Instant::now());
-    while is_known && !path.exists() && begun.elapsed() < PATIENCE {
+    let path = Path::new(RECORDS).join(&daemon);
+    let begun = Instant::now();
+    while is_known && !path.exists() && begun.elapsed() < START_TIMEOUT {
         std::thread::sleep(Duration::from_millis(5));
     }
     let Some(mut record) = fs::read(path).ok().and_then(|json| serde_json::from_slice::<Record>(&json).ok()) else {
@@ -278,9 +291,10 @@ fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[Str
         let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
         bail!("{daemon} is not a daemon with an image on this node (known: {})", names.join(", "));
     };
-    let entered = open_pid(Pid::from_raw(record.pid)).and_then(|first| setns(first, CloneFlags::CLONE_NEWUSER | OWN));
+    let entered =
+        open_pid(Pid::from_raw(record.pid)).and_then(|first| setns(first, CloneFlags::CLONE_NEWUSER | NAMESPACES));
     entered.with_context(|| format!("the container of {daemon} is not running"))?;
-    record.environment.extend(environment.into_iter().chain(of_sdk()));
+    record.environment.extend(environment.into_iter().chain(sdk_variables()));
     let Some(child) = fork()? else {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         start(command, &record.environment, &folder.unwrap_or(record.folder));
@@ -290,7 +304,7 @@ fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[Str
     Ok(reap(child, Wait::Block).expect("it is a child until it has ended").1)
 }
 
-/// Becomes the command.
+/// Executes the command in place of this process.
 fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &str) -> ! {
     let Some((program, arguments)) = command.split_first() else { exit(0) };
     let prepared = SigSet::all().thread_unblock().map_err(io::Error::from).and_then(|()| ignore_changes_of_identity());
@@ -301,12 +315,13 @@ fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &st
     fail(&anyhow!("failed to start {program} in its image: {error}"), NOT_FOUND)
 }
 
-fn of_sdk() -> impl Iterator<Item = (String, String)> {
-    let names = OF_SDK.into_iter().filter(|_| std::env::var_os(SDK_VARIABLE).is_some());
+fn sdk_variables() -> impl Iterator<Item = (String, String)> {
+    let names = SDK_VARIABLES.into_iter().filter(|_| std::env::var_os(SDK_VARIABLE).is_some());
     names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)))
 }
 
-/// Whoever started temblor may have left descriptors of the host's files open.
+/// Closes all descriptors but the standard ones. Whoever started temblor may have left descriptors of the host's files
+/// open.
 fn close_inherited() {
     let names = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     let numbers = Vec::from_iter(names.filter_map(|entry| entry.file_name().to_str()?.parse::<RawFd>().ok()));

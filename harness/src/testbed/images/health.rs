@@ -8,9 +8,9 @@ use crate::testbed::machines::probe::Timing;
 /// How an image checks its health.
 #[derive(Clone, Debug)]
 pub(crate) struct Health {
-    /// The words before a script.
+    /// The shell and its arguments, which precede a script.
     pub shell: Vec<String>,
-    /// Empty if it has no check.
+    /// The command of the check; empty if the image has none.
     pub command: Vec<String>,
     pub timing: Timing,
 }

@@ -1,6 +1,7 @@
 //! Process 1 of a container with `init`: it passes signals on to the command, reaps orphans, and ends with the command.
 //!
-//! Process 1 can't die of its own signal, and an exit code would hide a crash. So the command's status leaves through a pipe.
+//! Process 1 can't die of its own signal, and an exit code would hide a crash. So the command's status leaves through a
+//! pipe.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -26,13 +27,13 @@ pub(super) fn fork_command(report: OwnedFd, entering: OwnedFd) -> nix::Result<()
             }
         }
         if let Some(signal) = signals.wait().ok().filter(|signal| *signal != Signal::SIGCHLD) {
-            // It may have ended in this moment.
+            // The command may have just ended.
             let _ = kill(command, signal);
         }
     }
 }
 
-/// The status of the command, after the end of a container that had such a process.
+/// The status of the command, after the end of a container with `init`.
 pub(super) fn reported(report: OwnedFd) -> Option<ExitStatus> {
     let mut bytes = [0; 4];
     File::from(report).read_exact(&mut bytes).ok().map(|()| ExitStatus::from_raw(i32::from_ne_bytes(bytes)))

@@ -1,6 +1,7 @@
-//! What the containers of a node write outside their volumes. It lies beside the logs, survives a crash, and is removed when the run ends.
+//! The writable layers of a node's containers, which hold what they write outside their volumes. A layer lies beside
+//! the logs, survives a crash, and is removed when the run ends.
 //!
-//! It can't lie on a served disk, because overlayfs needs extended attributes and whiteouts.
+//! A layer can't lie on a served disk, because overlayfs needs extended attributes and whiteouts.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,9 +21,9 @@ pub(super) const COPY: &str = "copy";
 /// The part of that copy that is in memory, if any.
 pub(super) const TOP: &str = "top";
 /// The file that is written when a layer is ready for its first program.
-pub(super) const BEGUN: &str = "begun";
+pub(super) const READY_MARKER: &str = "begun";
 /// The files that temblor writes at each start.
-const OURS: [&str; 5] = ["etc/hosts", "etc/hostname", "etc/resolv.conf", "etc/passwd", "etc/group"];
+const GENERATED_FILES: [&str; 5] = ["etc/hosts", "etc/hostname", "etc/resolv.conf", "etc/passwd", "etc/group"];
 
 /// The writable layers of one node, and its copies of the files that containers get from the host.
 pub(crate) struct WritableLayers(PathBuf);
@@ -54,7 +55,7 @@ impl WritableLayers {
         Ok(layer)
     }
 
-    /// The place for a copy of a file or a folder. Its parent exists.
+    /// The path for a copy of a file or a folder. Its parent exists.
     pub fn copy(&self, key: u64) -> io::Result<PathBuf> {
         let all = self.0.join("files");
         fs::create_dir_all(&all).map(|()| all.join(format!("{key:016x}")))
@@ -90,10 +91,11 @@ fn list(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
 
 /// The files that programs have written in a part of a layer, with their lengths.
 fn changed(layer: &Path, part: &str) -> Vec<(PathBuf, u64)> {
-    let Ok(begun) = layer.join(BEGUN).metadata() else { return Vec::new() };
+    let Ok(marker) = layer.join(READY_MARKER).metadata() else { return Vec::new() };
     let root = layer.join(part);
-    let is_new = |facts: &fs::Metadata| (facts.mtime(), facts.mtime_nsec()) >= (begun.mtime(), begun.mtime_nsec());
-    let files = entries(&root).into_iter().flatten().filter(|(_, facts)| facts.is_file() && is_new(facts));
-    let files = files.filter_map(|(path, facts)| Some((path.strip_prefix(&root).ok()?.to_owned(), facts.len())));
-    files.filter(|(path, _)| !OURS.iter().any(|ours| path == Path::new(ours))).collect()
+    let is_new =
+        |metadata: &fs::Metadata| (metadata.mtime(), metadata.mtime_nsec()) >= (marker.mtime(), marker.mtime_nsec());
+    let files = entries(&root).into_iter().flatten().filter(|(_, metadata)| metadata.is_file() && is_new(metadata));
+    let files = files.filter_map(|(path, metadata)| Some((path.strip_prefix(&root).ok()?.to_owned(), metadata.len())));
+    files.filter(|(path, _)| !GENERATED_FILES.iter().any(|generated| path == Path::new(generated))).collect()
 }

@@ -1,10 +1,12 @@
-//! Container images, without root or an engine (`harness/docs/images.md`).
+//! Runs commands in container images, without root or an engine (`harness/docs/images.md`).
 //!
-//! **Why does an image belong to a process, not to a machine?** The adapter and the operator's commands keep the host's files, and share
-//! the network, the data directory and the clock with the daemon. So router, disk and clock know nothing of images.
+//! **Why does an image belong to a process, not to a machine?** The adapter and the operator's commands keep the host's
+//! files, and share the network, the data directory and the clock with the daemon. So router, disk and clock know
+//! nothing of images.
 //!
-//! **Why is nobody root in a container?** A user namespace without helpers has one user. That user owns every file, and calls that change
-//! an owner or an identity succeed and do nothing. Entrypoints then either skip their `chown` and `gosu`, or get past them.
+//! **Why is nobody root in a container?** A user namespace without helpers has one user. That user owns every file, and
+//! calls that change an owner or an identity succeed and do nothing. Entrypoints then either skip their `chown` and
+//! `gosu`, or get past them.
 
 mod cache;
 mod calls;
@@ -44,7 +46,8 @@ pub(crate) use tree::{copy, is_plain, remove, resolve};
 
 use cache::Entry;
 
-/// Carries out a hidden verb and ends this process, if its command line has one. Call this before there is any other thread.
+/// Carries out a hidden verb and ends this process, if its command line has one. Call this before there is any other
+/// thread.
 pub(crate) fn run_if_asked() {
     let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     match words.next().as_deref() {
@@ -66,15 +69,16 @@ pub(crate) struct Image {
 }
 
 impl Image {
-    /// The image with this reference or absolute path. A name means one image for as long as this process lives, even if its tag moves.
+    /// The image with this reference or absolute path. A name means one image for as long as this process lives, even
+    /// if its tag moves.
     pub fn open(name: &str) -> Result<Arc<Self>> {
         static OPENED: Mutex<BTreeMap<String, Arc<Image>>> = Mutex::new(BTreeMap::new());
         let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(image) = opened.get(name) {
             return Ok(Arc::clone(image));
         }
-        let found = if name.starts_with('/') { cache::of_file(Path::new(name)) } else { tools::fetch(name) };
-        let (config, entry) = found.with_context(|| format!("the image {name}"))?;
+        let located = if name.starts_with('/') { cache::of_file(Path::new(name)) } else { tools::fetch(name) };
+        let (config, entry) = located.with_context(|| format!("the image {name}"))?;
         let image = Arc::new(Self { name: name.to_owned(), config, entry });
         opened.insert(name.to_owned(), Arc::clone(&image));
         Ok(image)
@@ -87,7 +91,7 @@ impl Image {
 
     /// Where a path of the image lies on the host.
     pub fn find(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
-        tree::resolve(&self.root(), path.as_ref()).ok().filter(|found| found.exists())
+        tree::resolve(&self.root(), path.as_ref()).ok().filter(|located| located.exists())
     }
 
     /// The path in the image of the program with this name: in its `PATH`, or beside its entrypoint.
@@ -103,7 +107,8 @@ impl Image {
         files.filter(|(file, _)| file.is_file()).min_by_key(|(file, _)| file.mode() & 0o111 == 0).map(|(_, path)| path)
     }
 
-    /// What it is, for `run.json`. The digests of manifests change on the way through an archive, but these don't.
+    /// Identifies the image, for `run.json`. The digests of manifests change on the way through an archive, but these
+    /// don't.
     pub fn identity(&self) -> Value {
         json!({ "name": self.name, "content": self.config.digest(), "config": self.config })
     }

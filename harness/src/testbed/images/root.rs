@@ -1,8 +1,8 @@
-//! Builds the root file system of a container, for a command that runs in an OCI image, and enters it.
+//! Builds the root file system of a container, and enters it.
 //!
-//! The root is the unpacked image under a writable *layer*, with `/proc`, `/dev`, `/sys` and the volumes. The container
-//! runs within a *machine*, the namespaces of one node, whose host names it shares. [`resolve`] follows the image's
-//! symbolic links as if `root` were `/`, so that no path leads out of it.
+//! The root is the unpacked image under a writable layer, with `/proc`, `/dev`, `/sys` and the volumes. The container
+//! runs within a machine, whose host names it shares. [`resolve`] follows the image's symbolic links as if `root` were
+//! `/`, so that no path leads out of it.
 //!
 //! `enter` is the entry point. `Container::root` is the unpacked image, whereas `root` here is where the new root is
 //! assembled. A layer is a folder with either overlayfs's `UPPER` and `WORK`, or a full `COPY` of the image.
@@ -21,8 +21,8 @@ use nix::unistd::{gethostname, pivot_root};
 
 use super::config::Account;
 use super::container::{Container, Mount, MountKind};
-use super::layers::{BEGUN, COPY, UPPER, WORK};
-use super::tree::{copy, open_up, remove, resolve, resolve_parent};
+use super::layers::{COPY, READY_MARKER, UPPER, WORK};
+use super::tree::{copy, grant_owner_access, remove, resolve, resolve_parent};
 use super::{top, voidstar};
 use crate::host::sort::SortCold;
 use crate::host::text::quoted;
@@ -48,18 +48,18 @@ pub(super) fn enter(container: &Container) -> Result<()> {
     let root = &scratch.join("root");
     fs::create_dir(root)?;
 
-    // Without a lasting layer, changes go to the tmpfs. The file `BEGUN` marks a layer that has been mounted.
+    // Without a lasting layer, changes go to the tmpfs. The file `READY_MARKER` marks a layer that has been mounted.
     let layer = container.layer.as_ref().unwrap_or(scratch);
     mount_image(&container.root, layer, root).context("failed to give the image a writable layer")?;
-    if !layer.join(BEGUN).exists() {
-        fs::write(layer.join(BEGUN), "")?;
+    if !layer.join(READY_MARKER).exists() {
+        fs::write(layer.join(READY_MARKER), "")?;
     }
 
     write_etc(root, &container.account).context("failed to write the container's /etc")?;
     mount_system(root, scratch)?;
     // Move libvoidstar.so, the native library of the Antithesis testing service, away from its usual path. Only then do
     // programs that use its SDKs log their assertions.
-    voidstar::vacate(container, root).context("failed to move libvoidstar.so")?;
+    voidstar::hide_from_sdk(container, root).context("failed to move libvoidstar.so")?;
 
     // Parents come first, so that they don't cover the mounts below them.
     let mut mounts = Vec::from_iter(&container.mounts);
@@ -94,32 +94,32 @@ fn add_mount(Mount { source, target, kind }: &Mount, root: &Path) -> Result<()> 
         }
         // This is `path` on another node's disk, `source`. It is missing if that node was wiped or has not started, and
         // an empty tmpfs then stands in.
-        MountKind::Shared(path) => Some(resolve(source, path)?).filter(|found| found.exists()),
+        MountKind::Shared(path) => Some(resolve(source, path)?).filter(|resolved| resolved.exists()),
         MountKind::Memory => None,
     };
 
-    let place = match source {
+    let mount_path = match source {
         Some(source) => bind(&source, root, target)?,
         None => {
             mount_empty(root, target).with_context(|| format!("failed to mount {} in the image", target.display()))?
         }
     };
     if matches!(kind, MountKind::ReadOnly | MountKind::Shared(_)) {
-        make_read_only(&place).with_context(|| format!("failed to protect {}", target.display()))?;
+        make_read_only(&mount_path).with_context(|| format!("failed to protect {}", target.display()))?;
     }
     Ok(())
 }
 
 /// Mounts a tmpfs at a path of the image, with the mode of the folder that it covers. Returns where that lies.
 fn mount_empty(root: &Path, target: &Path) -> Result<PathBuf> {
-    let place = resolve(root, target)?;
-    ensure!(place != root, "it is a link to /");
-    if !place.exists() {
-        fs::create_dir_all(&place)?;
-        fs::set_permissions(&place, Permissions::from_mode(0o1777))?;
+    let mount_path = resolve(root, target)?;
+    ensure!(mount_path != root, "it is a link to /");
+    if !mount_path.exists() {
+        fs::create_dir_all(&mount_path)?;
+        fs::set_permissions(&mount_path, Permissions::from_mode(0o1777))?;
     }
-    let mode = place.metadata()?.permissions().mode() & 0o7777;
-    mount_new("tmpfs", &place, &format!("mode={mode:o}")).map(|()| place)
+    let mode = mount_path.metadata()?.permissions().mode() & 0o7777;
+    mount_new("tmpfs", &mount_path, &format!("mode={mode:o}")).map(|()| mount_path)
 }
 
 /// Mounts the image writably at `root`: with overlayfs if that works, and otherwise as a copy in the layer. A layer
@@ -129,7 +129,7 @@ fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
     if !copied.exists() {
         if std::env::var_os(COPY_VARIABLE).is_none() {
             let mounted = mount_overlay(image, layer, root);
-            if mounted.is_ok() || layer.join(BEGUN).exists() {
+            if mounted.is_ok() || layer.join(READY_MARKER).exists() {
                 return mounted;
             }
         }
@@ -162,7 +162,7 @@ pub(crate) fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<(
     let options = format!("lowerdir={lower},upperdir={upper},workdir={work_folder},userxattr,volatile,index=off");
     let mounted = mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(&*options));
     // Restore the permissions that the kernel removes there, or `rm -rf` would fail on a run that was killed.
-    open_up(&work);
+    grant_owner_access(&work);
     mounted?;
 
     if statvfs(root)?.flags().contains(FsFlags::ST_RDONLY) {
@@ -239,7 +239,7 @@ fn mount_system(root: &Path, scratch: &Path) -> Result<()> {
 /// Adds the commands `temblor` and `stop-faults` to the container. They use the host's libraries, since the image's may
 /// be older or missing.
 fn add_own_programs(root: &Path) -> Result<()> {
-    let own = Path::new(OWN_PROGRAMS);
+    let programs = Path::new(OWN_PROGRAMS);
     let program = std::env::current_exe()?;
 
     // The files that this process has mapped include its dynamic loader and all its libraries.
@@ -250,25 +250,25 @@ fn add_own_programs(root: &Path) -> Result<()> {
     let mut preloaded = Vec::new();
     for library in &libraries {
         let name = library.file_name().unwrap_or_default().to_string_lossy();
-        let place = format!("{OWN_PROGRAMS}/lib/{name}");
-        bind(library, root, Path::new(&place))?;
+        let mount_path = format!("{OWN_PROGRAMS}/lib/{name}");
+        bind(library, root, Path::new(&mount_path))?;
         if name.starts_with("ld-") {
-            loader = Some(place);
+            loader = Some(mount_path);
         } else if name.contains(".so") {
-            preloaded.push(place);
+            preloaded.push(mount_path);
         }
     }
 
-    bind(&program, root, &own.join("lib/temblor"))?;
+    bind(&program, root, &programs.join("lib/temblor"))?;
 
     // Both commands are scripts that start temblor through that loader. The libraries are preloaded by path, since
     // their file names may differ from the names that the loader looks for.
     let options = format!("--library-path {OWN_PROGRAMS}/lib --preload {}", quoted(&preloaded.join(":")));
     let start = loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
-    // `stop-faults` sends the request `quiet`, which lifts all faults and begins no planned one for the time `$1`.
+    // `stop-faults` sends the request `quiet`, which heals all faults and begins no planned one for the time `$1`.
     let quiet = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
     for (name, arguments) in [("temblor", "\"$@\""), (STOP_FAULTS, &quiet)] {
-        let script = resolve(root, &own.join(name))?;
+        let script = resolve(root, &programs.join(name))?;
         fs::write(&script, format!("#!/bin/sh\nexec {start} {arguments}\n"))?;
         fs::set_permissions(&script, Permissions::from_mode(0o755))?;
     }
@@ -288,34 +288,34 @@ fn bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
 }
 
 fn create_and_bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
-    let place = resolve(root, target)?;
-    ensure!(place != root, "it is a link to /");
+    let mount_path = resolve(root, target)?;
+    ensure!(mount_path != root, "it is a link to /");
     if source.is_dir() {
-        fs::create_dir_all(&place)?;
-    } else if !place.exists() {
-        fs::create_dir_all(place.parent().expect("it lies below the root"))?;
-        File::create_new(&place)?;
+        fs::create_dir_all(&mount_path)?;
+    } else if !mount_path.exists() {
+        fs::create_dir_all(mount_path.parent().expect("it lies below the root"))?;
+        File::create_new(&mount_path)?;
     }
 
-    ensure!(source.is_dir() == place.is_dir(), "that path is a directory in the image");
-    mount(Some(source), &place, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
-    Ok(place)
+    ensure!(source.is_dir() == mount_path.is_dir(), "that path is a directory in the image");
+    mount(Some(source), &mount_path, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+    Ok(mount_path)
 }
 
 /// Makes a mount read-only. It has to keep the flags that it came with.
-fn make_read_only(place: &Path) -> nix::Result<()> {
-    let has = statvfs(place)?.flags();
+fn make_read_only(mount_path: &Path) -> nix::Result<()> {
+    let current = statvfs(mount_path)?.flags();
     let locked = [
         (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
         (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
         (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
     ];
-    let kept = locked.into_iter().filter(|(flag, _)| has.contains(*flag)).map(|(_, flag)| flag);
+    let retained = locked.into_iter().filter(|(flag, _)| current.contains(*flag)).map(|(_, flag)| flag);
     mount(
         NONE,
-        place,
+        mount_path,
         NONE,
-        MsFlags::from_iter(kept) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
+        MsFlags::from_iter(retained) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
         NONE,
     )
 }

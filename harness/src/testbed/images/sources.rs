@@ -41,7 +41,7 @@ const INDEX: &str = "index.json";
 /// An image that has not been unpacked.
 pub(super) struct Source {
     pub config: Config,
-    /// One for each layer of the configuration.
+    /// The bytes of each layer of the configuration.
     pub layers: Vec<Blob>,
 }
 

@@ -1,4 +1,5 @@
-//! Images by reference. Other tools fetch them, because those have the user's logins, mirrors and local builds.
+//! Fetches images by their references. Other tools do that, because those have the user's logins, mirrors and local
+//! builds.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,7 @@ use crate::config::node_command::has_tag;
 use crate::host::terminal::progress;
 use crate::host::text::quoted;
 
-/// In the order in which they are tried.
+/// The tools that can fetch an image, in the order in which they are tried.
 pub(crate) const TOOLS: [&str; 3] = ["docker", "podman", "skopeo"];
 
 /// Whether a text has the form of a reference. None begins like an option or a path.
@@ -35,9 +36,11 @@ pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
                 continue;
             }
         };
+
         if let Some(entry) = Entry::find(&config) {
             return Ok((config, entry));
         }
+
         let writer = Writer::begin()?;
         if let Some(entry) = Entry::find(&config) {
             return Ok((config, entry));
@@ -47,6 +50,7 @@ pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
             Err(error) => failures += &format!("\n  {tool}: {error:#}"),
         }
     }
+
     bail!(
         "no tool could fetch it:{failures}\nCheck its name, build it, or log in. skopeo works without a container \
          engine: apt-get install skopeo. Or run `docker save -o image.tar {}` elsewhere, and use that file.",
@@ -54,7 +58,7 @@ pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
     )
 }
 
-/// Asks for its configuration. As `docker run` does, an engine pulls only what it lacks.
+/// Asks a tool for the configuration of an image. As `docker run` does, an engine pulls only what it lacks.
 fn configuration(tool: &str, reference: &str) -> Result<Value> {
     let read = |output: String| serde_json::from_str::<Value>(&output).context("its output is not JSON");
     if tool == "skopeo" {
@@ -80,7 +84,8 @@ fn save(tool: &str, reference: &str, folder: &Path) -> Result<PathBuf> {
         "skopeo" => skopeo("copy", "--src-tls-verify=false", reference, "oci:skopeo:image"),
         _ => Call::of([tool, "save", &tagged]),
     };
-    (call.folder, call.output) = (Some(folder.to_owned()), (tool != "skopeo").then(|| folder.join(tool)));
+    call.folder = Some(folder.to_owned());
+    call.output = (tool != "skopeo").then(|| folder.join(tool));
     call.run().map(|_| folder.join(tool))
 }
 
@@ -88,7 +93,7 @@ fn save(tool: &str, reference: &str, folder: &Path) -> Result<PathBuf> {
 fn skopeo(verb: &str, without_tls: &str, reference: &str, last: &str) -> Call {
     let host = reference.split_once('/').and_then(|(host, _)| host.split(':').next()).unwrap_or_default();
     let is_local = host == "localhost" || host.parse::<std::net::Ipv4Addr>().is_ok_and(|address| address.is_loopback());
-    // It refuses a tag beside a digest.
+    // skopeo refuses a tag beside a digest.
     let source = format!("docker://{}", Regex::new(r":[^:/@]+@").expect("it is a pattern").replace(reference, "@"));
     Call::of(["skopeo", verb].into_iter().chain(is_local.then_some(without_tls)).chain([&*source, last]))
 }

@@ -1,4 +1,4 @@
-//! Trees of files that came from strangers: paths that stay inside, copies and removal.
+//! Handles untrusted trees of files: resolves paths so that they stay inside, copies trees, and removes them.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -17,28 +17,32 @@ const LINKS_MAX: usize = 40;
 /// Where a path leads if `root` is `/`. The result lies below `root` and has no link in it; its end need not exist.
 pub(crate) fn resolve(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let parts = |path: &Path| Vec::from_iter(path.components().rev().map(|part| part.as_os_str().to_owned()));
-    let (mut found, mut rest, mut links): (PathBuf, Vec<OsString>, usize) = (root.to_owned(), parts(path), 0);
+    let mut resolved = root.to_owned();
+    let mut rest: Vec<OsString> = parts(path);
+    let mut links = 0;
     while let Some(part) = rest.pop() {
         if part == "/" {
-            root.clone_into(&mut found);
+            root.clone_into(&mut resolved);
         } else if part == ".." {
-            _ = found != root && found.pop();
+            if resolved != root {
+                resolved.pop();
+            }
         } else if part != "." {
-            found.push(part);
-            let Ok(target) = fs::read_link(&found) else { continue };
+            resolved.push(part);
+            let Ok(target) = fs::read_link(&resolved) else { continue };
             links += 1;
             if links > LINKS_MAX {
                 return Err(Errno::ELOOP.into());
             }
-            found.pop();
+            resolved.pop();
             rest.extend(parts(&target));
         }
     }
-    assert!(found.starts_with(root), "{} has left {}", found.display(), root.display());
-    Ok(found)
+    assert!(resolved.starts_with(root), "{} has left {}", resolved.display(), root.display());
+    Ok(resolved)
 }
 
-/// The same, but a link at the end of the path is not followed.
+/// Like [`resolve`], but a link at the end of the path is not followed.
 pub(super) fn resolve_parent(root: &Path, path: &Path) -> io::Result<PathBuf> {
     match path.parent().zip(path.file_name()) {
         Some((parent, name)) => Ok(resolve(root, parent)?.join(name)),
@@ -52,33 +56,39 @@ pub(crate) fn is_plain(path: &str) -> bool {
     path.is_absolute() && path.file_name().is_some() && path.components().all(|part| part != Component::ParentDir)
 }
 
-/// Copies a file, or a folder with its links. The owner can read and remove all of the copy. Devices, pipes and sockets are left out.
+/// Copies a file, or a folder with its links. The owner can read and remove all of the copy. Devices, pipes and sockets
+/// are left out.
 pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let facts = from.metadata()?;
-    let below = if facts.is_dir() { entries(from)? } else { Vec::new() };
+    let metadata = from.metadata()?;
+    let below = if metadata.is_dir() { entries(from)? } else { Vec::new() };
+
     let mut copied: BTreeMap<(u64, u64), PathBuf> = BTreeMap::new();
-    for (source, facts) in [(from.to_owned(), facts)].into_iter().chain(below) {
+    for (source, metadata) in [(from.to_owned(), metadata)].into_iter().chain(below) {
         let rest = source.strip_prefix(from).expect("it lies below");
         let target = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
-        if facts.is_dir() {
-            if !target.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+
+        if metadata.is_dir() {
+            if !target.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
                 remove(&target)?;
                 fs::create_dir(&target)?;
             }
-            fs::set_permissions(&target, Permissions::from_mode(facts.mode() & 0o1777 | 0o700))?;
+            fs::set_permissions(&target, Permissions::from_mode(metadata.mode() & 0o1777 | 0o700))?;
             continue;
         }
         remove(&target)?;
-        if facts.is_symlink() {
+
+        if metadata.is_symlink() {
             symlink(fs::read_link(&source)?, &target)?;
-        } else if let Some(first) = copied.get(&(facts.dev(), facts.ino())) {
+        } else if let Some(first) = copied.get(&(metadata.dev(), metadata.ino())) {
             fs::hard_link(first, &target)?;
-        } else if facts.is_file() {
+        } else if metadata.is_file() {
             let mut file = File::create_new(&target)?;
             io::copy(&mut File::open(&source)?, &mut file)?;
-            file.set_permissions(Permissions::from_mode(facts.mode() & 0o777 | 0o600))?;
-            file.set_modified(facts.modified()?)?;
-            copied.extend((facts.nlink() > 1).then_some(((facts.dev(), facts.ino()), target)));
+            file.set_permissions(Permissions::from_mode(metadata.mode() & 0o777 | 0o600))?;
+            file.set_modified(metadata.modified()?)?;
+            if metadata.nlink() > 1 {
+                copied.insert((metadata.dev(), metadata.ino()), target);
+            }
         }
     }
     Ok(())
@@ -88,8 +98,8 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Ok(facts) if facts.is_dir() => fs::remove_dir_all(path).or_else(|_| {
-            open_up(path);
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path).or_else(|_| {
+            grant_owner_access(path);
             fs::remove_dir_all(path)
         }),
         _ => fs::remove_file(path),
@@ -97,13 +107,14 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Lets the owner into each folder below this one.
-pub(super) fn open_up(folder: &Path) {
+pub(super) fn grant_owner_access(folder: &Path) {
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         // Whoever needs the folder reports that it is still closed.
         let _ = fs::set_permissions(&folder, Permissions::from_mode(0o700));
         let below = fs::read_dir(&folder).into_iter().flatten().flatten();
-        folders.extend(below.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|of| of.path()));
+        folders
+            .extend(below.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()));
     }
 }
 
@@ -123,10 +134,10 @@ mod tests {
         {
             symlink(target, root.join(link)).unwrap();
         }
-        for (path, found) in
+        for (path, resolved) in
             [("/d/up/x", "x"), ("twice/passwd", "etc/passwd"), ("../../d", "d"), ("no/../twice", "etc")]
         {
-            assert_eq!(resolve(root, Path::new(path)).unwrap(), root.join(found), "{path}");
+            assert_eq!(resolve(root, Path::new(path)).unwrap(), root.join(resolved), "{path}");
         }
         assert!(resolve(root, Path::new("loop/x")).is_err());
     }

@@ -1,8 +1,8 @@
 //! Unpacks the layers of a container image into one folder, without root privileges, and checks their digests.
 //!
-//! Each layer is a tar archive, in which a *whiteout* entry deletes files of the layers below. The `tar` crate only
-//! reads the entries, because its own extraction knows no whiteouts, and refuses valid layers. Images are untrusted:
-//! sizes are limited, and [`resolve`] follows symbolic links as if the folder were `/`.
+//! Each layer is a tar archive, in which a whiteout entry deletes files of the layers below. The `tar` crate only reads
+//! the entries, because its own extraction knows no whiteouts, and refuses valid layers. Images are untrusted: sizes
+//! are limited, and [`resolve`] follows symbolic links as if the folder were `/`.
 //!
 //! `unpack` is the entry point. Its `Source` has each layer's bytes (a `Blob`, perhaps compressed) and, in
 //! `config.layers`, the digest of each uncompressed layer. `unpacked_from` decompresses a reader if need be.
@@ -35,9 +35,9 @@ const LIMIT: &str = "20GB";
 const BYTES_PER_ENTRY: u64 = 20_000;
 /// The most bytes between two files of an archive. The reader keeps long names in memory.
 pub(super) const HEADER_MAX: u64 = 1 << 20;
-/// How much is read at once, in bytes, and how many such pieces may wait.
-const PIECE: usize = 256 << 10;
-const PIECES: usize = 16;
+/// How much is read at once, in bytes, and how many such chunks may wait.
+const CHUNK_SIZE: usize = 256 << 10;
+const CHUNKS_MAX: usize = 16;
 /// An entry `.wh.NAME` deletes `NAME` of the lower layers.
 const WHITEOUT: &[u8] = b".wh.";
 /// An entry with this name deletes everything that the lower layers have in its folder.
@@ -102,18 +102,18 @@ impl<R: Read> Read for Hashed<R> {
     }
 }
 
-/// The pieces that another thread sends, as a reader.
+/// The chunks that another thread sends, as a reader.
 struct Received {
     receiver: Receiver<Vec<u8>>,
-    piece: io::Cursor<Vec<u8>>,
+    chunk: io::Cursor<Vec<u8>>,
 }
 
 impl Read for Received {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.piece.fill_buf()?.is_empty() {
-            self.piece = io::Cursor::new(self.receiver.recv().unwrap_or_default());
+        if self.chunk.fill_buf()?.is_empty() {
+            self.chunk = io::Cursor::new(self.receiver.recv().unwrap_or_default());
         }
-        self.piece.read(buffer)
+        self.chunk.read(buffer)
     }
 }
 
@@ -142,15 +142,15 @@ pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
         owners: Owners::new(),
         written: HashSet::new(),
         last: None,
-        buffer: vec![0; PIECE],
+        buffer: vec![0; CHUNK_SIZE],
     };
 
     for (number, (blob, digest)) in (1..).zip(source.layers.iter().zip(&source.config.layers)) {
-        let (sender, receiver) = sync_channel(PIECES);
+        let (sender, receiver) = sync_channel(CHUNKS_MAX);
         // Inflating and hashing a layer takes about as long as writing its files, so another thread does that.
         let done = std::thread::scope(|scope| {
             let reader = scope.spawn(|| inflate_layer(blob, digest, sender));
-            let applied = unpacker.apply(Received { receiver, piece: io::Cursor::default() });
+            let applied = unpacker.apply(Received { receiver, chunk: io::Cursor::default() });
             reader.join().expect("a panic ends the process").and(applied)
         });
         done.with_context(|| format!("layer {number} (sha256:{digest:.12})"))?;
@@ -164,15 +164,15 @@ fn inflate_layer(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Re
     // The name of a compressed layer promises a second digest, that of the compressed bytes.
     let named = blob.digest.as_deref().filter(|named| *named != expected);
     let mut packed =
-        BufReader::with_capacity(PIECE / 4, Hashed { inner: blob.bytes(), hash: named.map(|_| Sha256::new()) });
+        BufReader::with_capacity(CHUNK_SIZE / 4, Hashed { inner: blob.bytes(), hash: named.map(|_| Sha256::new()) });
     let mut plain = Hashed { inner: unpacked_from(&mut packed)?, hash: Some(Sha256::new()) };
 
     loop {
-        let piece = read_piece(&mut plain).context("it is truncated or damaged")?;
-        if piece.is_empty() {
+        let chunk = read_chunk(&mut plain).context("it is truncated or damaged")?;
+        if chunk.is_empty() {
             break;
         }
-        if sender.send(piece).is_err() {
+        if sender.send(chunk).is_err() {
             return Ok(());
         }
     }
@@ -186,25 +186,25 @@ fn inflate_layer(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Re
     check_digest(packed.into_inner().hash, named)
 }
 
-/// Reads [`PIECE`] bytes, or fewer at the end.
-fn read_piece(reader: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut piece = vec![0; PIECE];
+/// Reads [`CHUNK_SIZE`] bytes, or fewer at the end.
+fn read_chunk(reader: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut chunk = vec![0; CHUNK_SIZE];
     let mut length = 0;
-    while length < PIECE {
-        match reader.read(&mut piece[length..])? {
+    while length < CHUNK_SIZE {
+        match reader.read(&mut chunk[length..])? {
             0 => break,
             count => length += count,
         }
     }
-    piece.truncate(length);
-    Ok(piece)
+    chunk.truncate(length);
+    Ok(chunk)
 }
 
 /// Compares a hash with the expected digest, if there is one.
 fn check_digest(hash: Option<Sha256>, expected: Option<&str>) -> Result<()> {
     let (Some(hash), Some(expected)) = (hash, expected) else { return Ok(()) };
-    let found = hex(&hash.finalize());
-    ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} instead of sha256:{expected:.12}");
+    let actual = hex(&hash.finalize());
+    ensure!(actual == expected, "it has the wrong digest: sha256:{actual:.12} instead of sha256:{expected:.12}");
     Ok(())
 }
 
@@ -220,10 +220,10 @@ impl Unpacker<'_> {
 
             self.bytes = self.bytes.saturating_add(entry.size());
             self.entries += 1;
-            let most = self.limits.entries;
+            let max_entries = self.limits.entries;
             ensure!(
-                self.entries <= most,
-                "the image has more than {most} files; set {LIMIT_VARIABLE} to raise the limit"
+                self.entries <= max_entries,
+                "the image has more than {max_entries} files; set {LIMIT_VARIABLE} to raise the limit"
             );
             ensure!(self.bytes <= self.limits.bytes, "{}: {}", name.display(), self.limits.too_many_bytes());
 
@@ -281,13 +281,13 @@ impl Unpacker<'_> {
 
     /// Resolves a folder of the image to its path on the host, and creates it if need be.
     fn folder(&mut self, name: &Path) -> io::Result<PathBuf> {
-        if let Some((_, found)) = self.last.as_ref().filter(|(last, _)| last == name) {
-            return Ok(found.clone());
+        if let Some((_, resolved)) = self.last.as_ref().filter(|(last, _)| last == name) {
+            return Ok(resolved.clone());
         }
-        let found = resolve(self.root, name)?;
-        fs::create_dir_all(&found)?;
-        self.last = Some((name.to_owned(), found.clone()));
-        Ok(found)
+        let resolved = resolve(self.root, name)?;
+        fs::create_dir_all(&resolved)?;
+        self.last = Some((name.to_owned(), resolved.clone()));
+        Ok(resolved)
     }
 
     fn add_folder(&mut self, path: &Path, header: &tar::Header, mode: u32) -> io::Result<()> {

@@ -14,13 +14,13 @@ use crate::testbed::machines::sockets::{SocketState, open_sockets};
 /// What the processes of a launcher do, from the most active to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Activity {
-    /// One of them computes, or waits for a disk.
+    /// A process computes, or waits for a disk.
     Running,
-    /// One sleeps for a fixed time, or has a TCP connection.
+    /// A process sleeps for a fixed time, or has a TCP connection.
     Busy,
-    /// All wait for something else, such as a child or its output.
+    /// All processes wait for something else, such as a child or its output.
     Waiting,
-    /// None is left.
+    /// No process is left.
     Gone,
 }
 
@@ -40,24 +40,25 @@ impl Activity {
     }
 }
 
-/// The living processes of this machine, but for its first one and this one; `None` if /proc shows those of the host.
+/// The living processes of this machine, except for its supervisor and this process; `None` if /proc shows those of the
+/// host.
 pub(super) fn other_processes() -> Option<Vec<Pid>> {
-    let own = Pid::this().to_string();
-    if fs::read_link("/proc/self").ok()?.as_os_str() != &*own {
+    let own_pid = Pid::this().to_string();
+    if fs::read_link("/proc/self").ok()?.as_os_str() != &*own_pid {
         return None;
     }
-    let entries = fs::read_dir("/proc").ok()?.flatten().filter(|entry| entry.file_name() != *own);
+    let entries = fs::read_dir("/proc").ok()?.flatten().filter(|entry| entry.file_name() != *own_pid);
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter(|pid| *pid > 1);
     let is_alive = |pid: &i32| ProcStat::read(format!("/proc/{pid}")).is_some_and(|stat| stat.state != b'Z');
     Some(pids.filter(is_alive).map(Pid::from_raw).collect())
 }
 
-/// Those of these processes that listen, with their addresses.
+/// The processes among these that listen, with their addresses.
 pub(super) fn listening(processes: &[Pid]) -> Vec<(Pid, Vec<SocketAddr>)> {
     let listeners = Vec::from_iter(open_sockets().into_iter().filter(|socket| socket.serves()));
     let addresses = |pid: Pid| {
-        let own = socket_inodes(pid);
-        Vec::from_iter(listeners.iter().filter(|socket| own.contains(&socket.inode)).map(|socket| socket.address))
+        let inodes = socket_inodes(pid);
+        Vec::from_iter(listeners.iter().filter(|socket| inodes.contains(&socket.inode)).map(|socket| socket.address))
     };
     processes.iter().map(|pid| (*pid, addresses(*pid))).filter(|(_, addresses)| !addresses.is_empty()).collect()
 }
@@ -70,9 +71,9 @@ fn is_sleeping(pid: Pid) -> bool {
 }
 
 fn has_connection(processes: &[Pid]) -> bool {
-    let own = BTreeSet::from_iter(processes.iter().flat_map(|pid| socket_inodes(*pid)));
-    !own.is_empty()
-        && open_sockets().iter().any(|socket| socket.state == SocketState::Connected && own.contains(&socket.inode))
+    let inodes = BTreeSet::from_iter(processes.iter().flat_map(|pid| socket_inodes(*pid)));
+    !inodes.is_empty()
+        && open_sockets().iter().any(|socket| socket.state == SocketState::Connected && inodes.contains(&socket.inode))
 }
 
 fn socket_inodes(pid: Pid) -> BTreeSet<u64> {

@@ -1,7 +1,8 @@
-//! The key `data-folder`: where a server of a suite keeps its files, such as `--data-dir <path>`.
+//! Finds the folder in which a server of a suite keeps its files, by the description's key `data-folder`, such as
+//! `--data-dir <path>`.
 //!
-//! Its words have to follow each other in the server's arguments, in its environment, or at the start of a line in a file that an
-//! argument names. A text without `<path>` is itself the path.
+//! The words of that pattern have to follow each other in the server's arguments, in its environment, or at the start
+//! of a line in a file that an argument names. A text without `<path>` is itself the path.
 
 use std::fs;
 use std::io::Read as _;
@@ -25,7 +26,7 @@ pub(crate) enum DataFolder {
 }
 
 impl DataFolder {
-    /// The patterns of well-known servers, the most telling first.
+    /// The patterns of well-known servers, the most specific first.
     pub const USUAL: [&str; 12] = [
         "--data-dir <path>",
         "--datadir <path>",
@@ -41,7 +42,7 @@ impl DataFolder {
         "PGDATA=<path>",
     ];
 
-    /// The position of the first usual pattern that fits a server.
+    /// The index of the first pattern in [`Self::USUAL`] that fits a server.
     pub fn guess(command: &ServerCommand) -> Option<usize> {
         Self::USUAL.iter().position(|text| Self::parse(text).is_ok_and(|pattern| pattern.find(command).is_some()))
     }
@@ -97,8 +98,8 @@ fn path_in_file(words: &[Regex], path: &Path) -> Option<String> {
 }
 
 fn path_at_start(words: &[Regex], tokens: &[&str]) -> Option<String> {
-    let found = words.iter().zip(tokens.get(..words.len())?).map(|(word, token)| word.captures(token));
-    found.collect::<Option<Vec<_>>>()?.iter().find_map(|found| Some(found.get(1)?.as_str().to_owned()))
+    let captures = words.iter().zip(tokens.get(..words.len())?).map(|(word, token)| word.captures(token));
+    captures.collect::<Option<Vec<_>>>()?.iter().find_map(|captures| Some(captures.get(1)?.as_str().to_owned()))
 }
 
 #[cfg(test)]
@@ -128,8 +129,8 @@ mod tests {
                 folder: here.clone(),
                 ..ServerCommand::default()
             };
-            let found = DataFolder::parse(pattern).unwrap().find(&command);
-            assert_eq!(found, expected.map(|name| here.join(name)), "{pattern}");
+            let actual = DataFolder::parse(pattern).unwrap().find(&command);
+            assert_eq!(actual, expected.map(|name| here.join(name)), "{pattern}");
         }
     }
 

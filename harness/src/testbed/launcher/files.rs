@@ -1,8 +1,8 @@
 //! Chooses and copies the files that a server gets on its node's disk, as the launcher has left them.
 //!
-//! A project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and the top of the
-//! project. Everything else is *shared*: it stays in the workspace, where no disk fault reaches it. Programs always are, because a
-//! read error in a program's own code says nothing about that program.
+//! A project may have gigabytes, and a served disk is in memory. So a node gets what the launcher has written, and the
+//! top of the project. Everything else is shared: it stays in the workspace, where no disk fault reaches it. Programs
+//! always are, because a read error in a program's own code says nothing about that program.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, Metadata, Permissions};
@@ -18,8 +18,8 @@ use crate::testbed::disk::directory::entries;
 use crate::testbed::images::remove;
 
 /// How much of the project is copied although the launcher has not written it, in entries and bytes.
-const SPARE_ENTRIES: usize = 200;
-const SPARE_BYTES: u64 = 4 << 20;
+const OPTIONAL_ENTRIES_MAX: usize = 200;
+const OPTIONAL_BYTES_MAX: u64 = 4 << 20;
 /// The most that a node gets in all.
 const ENTRIES_MAX: usize = 50_000;
 const BYTES_MAX: u64 = 1 << 30;
@@ -46,7 +46,7 @@ enum Entry {
     Link,
 }
 
-/// What decides on the files of one server.
+/// The inputs for choosing the files of one server.
 pub(crate) struct Choice<'a> {
     pub workspace: &'a Workspace,
     pub command: &'a ServerCommand,
@@ -60,15 +60,15 @@ struct Walk<'a> {
     choice: &'a Choice<'a>,
     /// The server's working directory.
     folder: Option<PathBuf>,
-    /// That, and the paths in its arguments.
+    /// The working directory, and the paths in the server's arguments.
     named: Vec<PathBuf>,
     data: Vec<PathBuf>,
-    /// The workspace's own place, if that is within the project.
-    own: Option<PathBuf>,
+    /// The path of the workspace itself, if it lies within the project.
+    workspace_path: Option<PathBuf>,
     files: NodeFiles,
     queue: VecDeque<PathBuf>,
-    spare_entries: usize,
-    spare_bytes: u64,
+    optional_entries_left: usize,
+    optional_bytes_left: u64,
     bytes: u64,
 }
 
@@ -80,18 +80,20 @@ impl Choice<'_> {
         };
         let words = self.command.arguments.iter().skip(1).flat_map(|word| word.split(['=', ',', ':', ' ']));
         let tops = TEMPORARY.map(|(name, _)| name).into_iter().chain([PROJECT]).map(PathBuf::from);
+
         let mut walk = Walk {
             choice: self,
             folder: in_project(Path::new(".")),
             named: words.chain(["."]).filter_map(|word| in_project(Path::new(word))).collect(),
             data: self.data.iter().filter_map(|path| in_project(path)).collect(),
-            own: in_project(&self.workspace.folder.canonicalize()?),
+            workspace_path: in_project(&self.workspace.folder.canonicalize()?),
             files: NodeFiles(tops.clone().map(|top| (top, Entry::Folder)).collect()),
             queue: tops.collect(),
-            spare_entries: SPARE_ENTRIES,
-            spare_bytes: SPARE_BYTES,
+            optional_entries_left: OPTIONAL_ENTRIES_MAX,
+            optional_bytes_left: OPTIONAL_BYTES_MAX,
             bytes: 0,
         };
+
         while let Some(folder) = walk.queue.pop_front() {
             walk.visit(&folder)?;
         }
@@ -110,15 +112,15 @@ impl Walk<'_> {
         let listed = fs::read_dir(self.choice.workspace.folder.join(folder)).into_iter().flatten().flatten();
         let listed = listed.filter_map(|entry| Some((folder.join(entry.file_name()), entry.metadata().ok()?)));
         let mut listed = Vec::from_iter(listed);
-        listed.sort_by(|(path, facts), (other, its)| {
-            (facts.is_dir(), facts.len(), path).cmp(&(its.is_dir(), its.len(), other))
+        listed.sort_by(|(path, metadata), (other, other_metadata)| {
+            (metadata.is_dir(), metadata.len(), path).cmp(&(other_metadata.is_dir(), other_metadata.len(), other))
         });
 
-        for (path, facts) in listed {
-            let entry = match facts.file_type() {
+        for (path, metadata) in listed {
+            let entry = match metadata.file_type() {
                 kind if kind.is_dir() => self.choose_folder(&path),
-                kind if kind.is_file() => self.choose_file(&path, &facts),
-                kind if kind.is_symlink() => Entry::Copy(facts.ctime(), facts.ctime_nsec()),
+                kind if kind.is_file() => self.choose_file(&path, &metadata),
+                kind if kind.is_symlink() => Entry::Copy(metadata.ctime(), metadata.ctime_nsec()),
                 _ => continue,
             };
             self.files.0.insert(path, entry);
@@ -131,54 +133,57 @@ impl Walk<'_> {
 
     fn choose_folder(&mut self, path: &Path) -> Entry {
         let source = self.choice.workspace.folder.join(path);
-        if self.named.iter().chain(&self.data).any(|named| named.starts_with(path)) && !self.is_of_tools(path) {
-            // Its files get the first share of the spare bytes.
+        if self.named.iter().chain(&self.data).any(|named| named.starts_with(path)) && !self.is_tool_folder(path) {
+            // Its files get the first share of the optional bytes.
             self.queue.push_front(path.to_owned());
             return Entry::Folder;
         }
-        if self.is_of_tools(path) || self.own.as_ref().is_some_and(|own| own.starts_with(path)) {
+        if self.is_tool_folder(path)
+            || self.workspace_path.as_ref().is_some_and(|workspace| workspace.starts_with(path))
+        {
             return Entry::Mount;
         }
         if !self.is_needed(path) {
-            let count = fs::read_dir(source).map_or(usize::MAX, |listed| listed.take(self.spare_entries + 1).count());
-            if count > self.spare_entries || (self.choice.is_secret)(path) {
+            let count =
+                fs::read_dir(source).map_or(usize::MAX, |listed| listed.take(self.optional_entries_left + 1).count());
+            if count > self.optional_entries_left || (self.choice.is_secret)(path) {
                 return Entry::Mount;
             }
-            self.spare_entries -= count;
+            self.optional_entries_left -= count;
         }
         self.queue.push_back(path.to_owned());
         Entry::Folder
     }
 
-    fn choose_file(&mut self, path: &Path, facts: &Metadata) -> Entry {
+    fn choose_file(&mut self, path: &Path, metadata: &Metadata) -> Entry {
         let mut header = [0; 4];
         let Ok(mut file) = File::open(self.choice.workspace.folder.join(path)) else { return Entry::Link };
         if file.read_exact(&mut header).is_ok() && header == ELF || path.extension().is_some_and(|end| end == "jar") {
             return Entry::Mount;
         }
         if !self.is_needed(path) {
-            if facts.len() > self.spare_bytes || (self.choice.is_secret)(path) {
+            if metadata.len() > self.optional_bytes_left || (self.choice.is_secret)(path) {
                 return Entry::Link;
             }
-            self.spare_bytes -= facts.len();
+            self.optional_bytes_left -= metadata.len();
         }
-        self.bytes += facts.len();
-        Entry::Copy(facts.ctime(), facts.ctime_nsec())
+        self.bytes += metadata.len();
+        Entry::Copy(metadata.ctime(), metadata.ctime_nsec())
     }
 
-    /// Whether the launcher has written it, or the description or the server's arguments ask for it.
+    /// Whether the launcher has written this path, or the description or the server's arguments ask for it.
     fn is_needed(&self, path: &Path) -> bool {
         let Ok(below) = path.strip_prefix(PROJECT) else { return true };
         // A folder around the working directory may be the whole project.
         let mut named =
-            self.named.iter().filter(|named| self.folder.as_ref().is_none_or(|own| !own.starts_with(named)));
+            self.named.iter().filter(|named| self.folder.as_ref().is_none_or(|folder| !folder.starts_with(named)));
         self.choice.workspace.changes(PROJECT).join(below).symlink_metadata().is_ok()
             || self.data.iter().any(|data| path.starts_with(data))
             || named.any(|named| named != Path::new(PROJECT) && path.starts_with(named))
                 && !(self.choice.is_secret)(path)
     }
 
-    fn is_of_tools(&self, path: &Path) -> bool {
+    fn is_tool_folder(&self, path: &Path) -> bool {
         let source = self.choice.workspace.folder.join(path);
         let is_wanted = self.data.iter().any(|data| data.starts_with(path));
         !is_wanted
@@ -195,9 +200,9 @@ impl NodeFiles {
     /// Copies the files from the workspace beside these logs to a data directory, unless it got them with `earlier`.
     pub fn copy(&self, logs: &Path, data: &Path, earlier: &Self) -> io::Result<()> {
         let workspace = Workspace::folder_in(logs);
-        let is_due =
+        let needs_copy =
             |(path, entry): &(&PathBuf, &Entry)| **entry == Entry::Folder || earlier.0.get(*path) != Some(entry);
-        for (path, entry) in self.0.iter().filter(is_due) {
+        for (path, entry) in self.0.iter().filter(needs_copy) {
             match copy_entry(path, &workspace.join(path), &data.join(path), *entry) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(io::Error::new(error.kind(), format!("failed to copy {}: {error}", path.display())));
@@ -210,14 +215,14 @@ impl NodeFiles {
 }
 
 fn copy_entry(path: &Path, source: &Path, target: &Path, entry: Entry) -> io::Result<()> {
-    let facts = source.symlink_metadata()?;
-    if facts.is_dir() {
+    let metadata = source.symlink_metadata()?;
+    if metadata.is_dir() {
         fs::create_dir_all(target)?;
-        return fs::set_permissions(target, Permissions::from_mode(facts.mode() & 0o1777 | 0o700));
+        return fs::set_permissions(target, Permissions::from_mode(metadata.mode() & 0o1777 | 0o700));
     }
     remove(target)?;
     match entry {
-        _ if facts.is_symlink() => symlink(fs::read_link(source)?, target),
+        _ if metadata.is_symlink() => symlink(fs::read_link(source)?, target),
         Entry::Mount => File::create_new(target).map(drop),
         Entry::Link => symlink(Path::new(WORKSPACE_INSIDE).join(path), target),
         _ => fs::copy(source, target).map(drop),
@@ -225,14 +230,14 @@ fn copy_entry(path: &Path, source: &Path, target: &Path, entry: Entry) -> io::Re
 }
 
 impl Workspace {
-    /// How many bytes the files have that were written to each shared folder, by its usual path.
+    /// The bytes that were written to each shared folder, by its path on the host.
     pub fn written(&self) -> BTreeMap<PathBuf, u64> {
         let mut written = BTreeMap::new();
         for (name, root) in [(PROJECT, Some(&self.roots.project)), (HOME, self.roots.home.as_ref())] {
             let (changes, Some(root)) = (self.changes(name), root) else { continue };
-            for (path, facts) in entries(&changes).into_iter().flatten().filter(|(_, facts)| facts.is_file()) {
+            for (path, metadata) in entries(&changes).into_iter().flatten().filter(|(_, metadata)| metadata.is_file()) {
                 let folder = path.parent().and_then(|folder| folder.strip_prefix(&changes).ok());
-                *written.entry(root.join(folder.unwrap_or(Path::new("")))).or_default() += facts.len();
+                *written.entry(root.join(folder.unwrap_or(Path::new("")))).or_default() += metadata.len();
             }
         }
         written

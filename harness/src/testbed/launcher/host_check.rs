@@ -10,7 +10,7 @@ use super::Workspace;
 use crate::host::containment::{Wait, fork, reap};
 use crate::testbed::machines::{Refusal, examine_shared_localhost, try_contained};
 
-/// Tries it within a containment, as in a run. There must be no other thread.
+/// Runs the test within a containment, as in a run. There must be no other thread.
 pub(crate) fn examine_contained() -> Result<(), Refusal> {
     try_contained(|| examine().map_err(|error| Refusal::from_output(&format!("{error:#}"))))
 }

@@ -1,14 +1,15 @@
-//! Launchers: a user's command that starts servers, each of which temblor runs on a machine of its own (`harness/docs/launchers.md`).
+//! Runs a launcher: a user's command that starts servers. temblor runs each server on a machine of its own
+//! (`harness/docs/launchers.md`).
 //!
 //! ```text
 //! launcher's machine   `tracer`     runs the launcher, and turns each exec of a server into a stand-in
 //!                      `stand_in`   reports the server's command, then passes on signals, output and the exit status
 //! controller                        gives that server a node, and copies the launcher's `files` to the node's disk
-//! node's machine       `server`     is the daemon: it mounts those files where the launcher had them, and runs the command
+//! node's machine       `server`     is the daemon: mounts those files at the launcher's paths, and runs the command
 //! ```
 //!
-//! **Why is the launcher traced, instead of mounting temblor over the server's program?** The launcher may build that program first,
-//! the program may be an interpreter, and its other uses have to run in place.
+//! **Why is the launcher traced, instead of mounting temblor over the server's program?** The launcher may build that
+//! program first, the program may be an interpreter, and its other uses have to run in place.
 
 mod activity;
 mod data_folder;
@@ -49,9 +50,11 @@ pub(crate) const LAUNCHER: &str = "launcher";
 pub(crate) const SOCKET: &str = "temblor-launcher";
 
 /// A line from the tracer to the controller.
+///
+/// A survey is a trial in which all servers run in place, and the tracer only reports what it observes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
-    /// What the launcher does now, and how many stand-ins it has started in all.
+    /// The launcher's current activity, and how many stand-ins it has started in all.
     Activity { activity: Activity, stand_ins: usize },
     /// The launcher's first process has ended with this status.
     Ended(String),
@@ -59,7 +62,8 @@ pub(crate) enum Report {
     Listeners(Vec<Listener>),
     /// In a survey: the launcher has run a command for the first time.
     NewCommand,
-    /// In the survey of a suite: it has started a server, so that this many with its pattern run. `data_folder` is a guess.
+    /// In the survey of a suite: a server has started, and `running` servers now match its pattern. `data_folder` is a
+    /// guess.
     Server { pattern: usize, running: usize, arguments: Vec<String>, data_folder: Option<usize> },
 }
 
@@ -90,7 +94,7 @@ pub(crate) enum Reply {
 /// Why a command counts as a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Match {
-    /// The position of the pattern.
+    /// The index of the pattern.
     pub pattern: usize,
     /// The value of its `<number>`.
     pub number: Option<usize>,
@@ -100,13 +104,13 @@ pub(crate) struct Match {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ServerCommand {
     pub program: String,
-    /// The first one is the name under which the program runs.
+    /// The arguments, beginning with the name under which the program runs.
     pub arguments: Vec<String>,
     pub environment: BTreeMap<String, String>,
     pub folder: PathBuf,
     pub umask: u32,
     pub open_files: Option<u64>,
-    /// Its stdin, if an argument says that it reads that.
+    /// The server's input, if an argument tells it to read stdin.
     pub input: Option<String>,
 }
 
@@ -126,7 +130,7 @@ pub(crate) fn run_if_asked(verb: &str, mut words: impl Iterator<Item = String>) 
     exit(PROVISIONING_FAILED.into())
 }
 
-/// The command of a hidden verb.
+/// The command line that runs a hidden verb of temblor, with `argument` as JSON.
 fn command_of(verb: &str, argument: &impl Serialize) -> std::io::Result<Vec<String>> {
     // Once a new build has replaced the program, the kernel marks its path.
     let temblor = std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").to_owned();

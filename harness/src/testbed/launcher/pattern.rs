@@ -1,14 +1,15 @@
 //! Patterns for commands, such as `etcd --name infra<number>`.
 //!
-//! The first word is the name of a program. Each other word has to match a whole argument, or its file name, in this order. Other
-//! arguments may lie between them. `<*>` stands for any text, `<number>` for digits, and `--name=x` counts as `--name x`.
+//! The first word is the name of a program. Each other word has to match a whole argument, or its file name, in this
+//! order. Other arguments may lie between them. `<*>` stands for any text, `<number>` for digits, and `--name=x` counts
+//! as `--name x`.
 
 use regex_lite::{Regex, escape};
 
 /// Programs whose first operand names what they run.
 const INTERPRETERS: [&str; 6] = ["python", "pypy", "node", "ruby", "perl", "php"];
-/// With only such an argument, no program serves.
-const QUESTIONS: [&str; 5] = ["--version", "-version", "-V", "--help", "-h"];
+/// A program whose only argument is one of these prints a text and exits, so it is no server.
+const INFO_FLAGS: [&str; 5] = ["--version", "-version", "-V", "--help", "-h"];
 const NUMBER: &str = "<number>";
 
 #[derive(Clone, Debug)]
@@ -43,7 +44,8 @@ impl Pattern {
         self.program.is_match(program) || is_interpreter(program)
     }
 
-    /// `None` unless the command matches. Otherwise the value of `<number>`, if the pattern has one.
+    /// Matches a command. Returns `None` if it does not match, and otherwise the value of `<number>`, if the pattern
+    /// has one.
     pub fn find(&self, program: &str, arguments: &[String]) -> Option<Option<usize>> {
         let mut arguments = arguments;
         if !self.program.is_match(program) {
@@ -54,22 +56,22 @@ impl Pattern {
             }
             arguments = &arguments[script + 1..];
         }
-        if matches!(arguments, [only] if QUESTIONS.contains(&&**only)) {
+        if matches!(arguments, [only] if INFO_FLAGS.contains(&&**only)) {
             return None;
         }
 
         let mut rest = tokens(arguments.iter().map(String::as_str)).into_iter();
         let mut number = None;
         for word in &self.arguments {
-            let found = rest.find_map(|argument| word.captures(argument))?;
-            number = number.or(found.get(1).map(|digits| digits.as_str().parse().unwrap_or(usize::MAX)));
+            let matched = rest.find_map(|argument| word.captures(argument))?;
+            number = number.or(matched.get(1).map(|digits| digits.as_str().parse().unwrap_or(usize::MAX)));
         }
         Some(number)
     }
 }
 
-/// Arguments without each run that one of `removed` matches, and with `added` in place of the first such run or at the end.
-/// Also returns which of `removed` have matched.
+/// Removes each sequence of arguments that one of `removed` matches, and puts `added` in place of the first such
+/// sequence or at the end. Also returns which of `removed` have matched.
 pub(crate) fn edited(arguments: &[String], removed: &[String], added: &[String]) -> (Vec<String>, Vec<bool>) {
     let patterns =
         Vec::from_iter(removed.iter().map(|text| {
@@ -77,29 +79,29 @@ pub(crate) fn edited(arguments: &[String], removed: &[String], added: &[String])
         }));
     let mut has_matched = vec![false; removed.len()];
     let mut added = Some(added);
-    let mut kept = Vec::new();
+    let mut result = Vec::new();
 
     let mut rest = arguments;
     while let Some(first) = rest.first() {
-        let found = patterns.iter().enumerate().find_map(|(at, words)| Some((at, run_length(words, rest)?)));
-        match found {
+        let matched = patterns.iter().enumerate().find_map(|(at, words)| Some((at, match_length(words, rest)?)));
+        match matched {
             Some((at, length)) => {
                 has_matched[at] = true;
-                kept.extend_from_slice(added.take().unwrap_or_default());
+                result.extend_from_slice(added.take().unwrap_or_default());
                 rest = &rest[length..];
             }
             None => {
-                kept.push(first.clone());
+                result.push(first.clone());
                 rest = &rest[1..];
             }
         }
     }
-    kept.extend_from_slice(added.unwrap_or_default());
-    (kept, has_matched)
+    result.extend_from_slice(added.unwrap_or_default());
+    (result, has_matched)
 }
 
 /// How many of the first arguments these words match exactly.
-fn run_length(words: &[Regex], arguments: &[String]) -> Option<usize> {
+fn match_length(words: &[Regex], arguments: &[String]) -> Option<usize> {
     (1..=words.len().min(arguments.len())).find(|length| {
         let run = tokens(arguments[..*length].iter().map(String::as_str));
         run.len() == words.len() && words.iter().zip(run).all(|(word, token)| word.is_match(token))

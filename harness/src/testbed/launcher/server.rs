@@ -1,7 +1,7 @@
 //! `temblor server`: the daemon of a node whose server a launcher has started.
 //!
-//! It enters the node's [`View`], runs the launcher's command, and ends as the server does. A server that goes into the background
-//! lives until its last process ends.
+//! It enters the node's [`View`], runs the launcher's command, and ends as the server does. A server that goes into the
+//! background counts as running until its last process ends.
 
 use std::fs::{self, File};
 use std::io::{self, Seek as _, Write as _};
@@ -30,9 +30,9 @@ pub(super) const VERB: &str = "server";
 /// The variable with the [`ServerStart`], as JSON. The machine inherits it, so it is in no file.
 pub(crate) const SERVER_VARIABLE: &str = "TEMBLOR_SERVER";
 /// The variables that the machine sets at each start.
-const OF_MACHINE: [&str; 3] = ["TEMBLOR_DATA_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
-/// The file that shows that the server has run in this life of its machine.
-const HAS_RUN: &str = "/dev/shm/.temblor-server";
+const MACHINE_VARIABLES: [&str; 3] = ["TEMBLOR_DATA_DIR", "ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
+/// The file that shows that the server has run in this incarnation of its machine.
+const HAS_RUN_MARKER: &str = "/dev/shm/.temblor-server";
 /// The exit code of a shell for a command that it can't start.
 const NOT_FOUND: i32 = 127;
 const PIDS_TRIED: i32 = 4_096;
@@ -58,7 +58,7 @@ pub(super) fn main(view: &View) -> Result<()> {
     let start: ServerStart = serde_json::from_str(&std::env::var(SERVER_VARIABLE)?)?;
     let signals = SigSet::from_iter(FORWARDED.into_iter().chain([Signal::SIGCHLD]));
     signals.thread_block()?;
-    let is_restart = File::create_new(HAS_RUN).is_err() || start.background_marker.is_none();
+    let is_restart = File::create_new(HAS_RUN_MARKER).is_err() || start.background_marker.is_none();
     view.enter()?;
 
     prctl::set_child_subreaper(true)?;
@@ -105,7 +105,7 @@ fn command(start: &ServerStart, is_restart: bool) -> Result<Command> {
     let mut command = Command::new(if program.contains('/') { program.clone() } else { format!("./{program}") });
     command.arg0(&arguments[0]).args(if is_restart { &start.restart_arguments } else { &arguments[1..] });
     command.env_clear().envs(environment);
-    command.envs(OF_MACHINE.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    command.envs(MACHINE_VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
     if let Some(text) = input {
         let mut file = tempfile::tempfile_in("/dev/shm")?;
         file.write_all(text.as_bytes()).and_then(|()| file.rewind())?;
@@ -114,7 +114,7 @@ fn command(start: &ServerStart, is_restart: bool) -> Result<Command> {
     Ok(command)
 }
 
-/// Whether the end of this child is that of the server.
+/// Whether the exit of this child ends the server.
 fn ends_server(child: Pid, first: Pid, status: ExitStatus) -> bool {
     let has_failed = if child == first { !status.success() } else { crash_signal(&status_text(status)).is_some() };
     has_failed || !has_child(Id::All)

@@ -1,7 +1,7 @@
 //! `temblor stand-in`: the process that a launcher gets in place of a server.
 //!
-//! Until the launcher is done, it passes on signals, prints the server's output, and ends as the server does. After that it
-//! only waits, so that the launcher never reacts to a fault.
+//! Until the launcher is done, the stand-in passes on signals, prints the server's output, and ends as the server does.
+//! After that it only waits, so that the launcher never reacts to a fault.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -30,7 +30,7 @@ pub(super) const VERB: &str = "stand-in";
 pub(super) const FORWARDED: [Signal; 6] =
     [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGUSR2];
 /// How often the server's logs are read, in ms.
-const LOOK_MS: u8 = 5;
+const POLL_MS: u8 = 5;
 /// The most that a server may get on its stdin, in bytes.
 const INPUT_MAX: u64 = 32 << 10;
 
@@ -41,7 +41,7 @@ struct Log {
 }
 
 /// `words` are the server's program and all its arguments.
-pub(super) fn main(found: Match, mut words: Vec<String>) -> Result<()> {
+pub(super) fn main(matched: Match, mut words: Vec<String>) -> Result<()> {
     let program = words.remove(0);
     // Launchers look for their servers by name.
     let _ = prctl::set_name(&std::ffi::CString::new(program.rsplit('/').next().unwrap_or_default())?);
@@ -49,7 +49,7 @@ pub(super) fn main(found: Match, mut words: Vec<String>) -> Result<()> {
     forwarded.thread_block()?;
     let signals = SignalFd::with_flags(&forwarded, SfdFlags::SFD_NONBLOCK)?;
 
-    let start = Request::Start(found, Box::new(server_command(program, words)?));
+    let start = Request::Start(matched, Box::new(server_command(program, words)?));
     // Every error of the connection means that the controller no longer listens to the launcher.
     if let Ok(status) = stand_in(&start, &signals) {
         end_as(status);
@@ -81,7 +81,7 @@ fn server_command(program: String, arguments: Vec<String>) -> Result<ServerComma
 
 /// Whether stdin is the launcher's own, on which nothing ever comes. The tracer has given that pipe a mode of its own.
 fn has_endless_input() -> bool {
-    fstat(io::stdin().as_fd()).is_ok_and(|facts| facts.st_mode & 0o777 == super::tracer::INPUT_MODE)
+    fstat(io::stdin().as_fd()).is_ok_and(|metadata| metadata.st_mode & 0o777 == super::tracer::INPUT_MODE)
 }
 
 /// Returns the status with which the server has ended.
@@ -93,8 +93,8 @@ fn stand_in(start: &Request, signals: &SignalFd) -> io::Result<ExitStatus> {
     loop {
         let mut polled = [controller.as_fd(), signals.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
         let has_reply =
-            !replies.buffer().is_empty() || poll(&mut polled, LOOK_MS).is_ok() && polled[0].any() == Some(true);
-        logs.iter_mut().for_each(Log::print_news);
+            !replies.buffer().is_empty() || poll(&mut polled, POLL_MS).is_ok() && polled[0].any() == Some(true);
+        logs.iter_mut().for_each(Log::print_new_output);
         while let Some(signal) = signals.read_signal()? {
             controller.write_all(&line(&Request::Signal(signal.ssi_signo.cast_signed())))?;
         }
@@ -107,7 +107,7 @@ fn stand_in(start: &Request, signals: &SignalFd) -> io::Result<ExitStatus> {
         match serde_json::from_str(&reply)? {
             Reply::Logs(paths) => logs = paths.into_iter().map(|(path, position)| Log { path, position }).collect(),
             Reply::Ended(status) => {
-                logs.iter_mut().for_each(Log::print_news);
+                logs.iter_mut().for_each(Log::print_new_output);
                 return Ok(parse_status(&status));
             }
         }
@@ -116,19 +116,19 @@ fn stand_in(start: &Request, signals: &SignalFd) -> io::Result<ExitStatus> {
 
 impl Log {
     /// A log has both streams of a server, and the launcher may read either. So both get it, unless they are one file.
-    fn print_news(&mut self) {
-        let news = read_from(&self.path, self.position).unwrap_or_default();
-        self.position += news.len() as u64;
-        if news.is_empty() {
+    fn print_new_output(&mut self) {
+        let output = read_from(&self.path, self.position).unwrap_or_default();
+        self.position += output.len() as u64;
+        if output.is_empty() {
             return;
         }
         let (mut out, mut err) = unfiltered();
         let [first, second] =
-            [1, 2].map(|number| stat(&*format!("/proc/self/fd/{number}")).map(|it| (it.st_dev, it.st_ino)));
+            [1, 2].map(|number| stat(&*format!("/proc/self/fd/{number}")).map(|file| (file.st_dev, file.st_ino)));
         // The launcher may have stopped reading.
-        let _ = out.write_all(&news).and_then(|()| out.flush());
+        let _ = out.write_all(&output).and_then(|()| out.flush());
         if first != second {
-            let _ = err.write_all(&news);
+            let _ = err.write_all(&output);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Traced processes. A [`Tracee`] has stopped right after an `exec`, before the first instruction of its new program.
 //!
-//! Its stack then has the number of arguments, their addresses, those of the environment, and the auxiliary vector (see the System V ABI).
+//! Its stack then has the number of arguments, their addresses, those of the environment, and the auxiliary vector (see
+//! the System V ABI).
 
 // nix can't pass on a real-time signal, and has no PTRACE_LISTEN.
 #![allow(unsafe_code)]
@@ -25,9 +26,9 @@ use crate::host::terminal::note;
 const NOT_FOUND: i32 = 127;
 /// The position of `startstack` in /proc/PID/stat, counted from the field after the program's name.
 const START_OF_STACK: usize = 25;
-const WORD: u64 = 8;
+const WORD_SIZE: u64 = 8;
 /// Words that are written lie this far below the stack pointer at most. The kernel has mapped much more.
-const SCRATCH: u64 = 16 << 10;
+const SCRATCH_SIZE: u64 = 16 << 10;
 
 pub(super) struct Tracee {
     pid: Pid,
@@ -45,19 +46,20 @@ impl Tracee {
     pub fn program(&self) -> io::Result<String> {
         let mut at = self.environment();
         while read(self.pid, at)? != 0 {
-            at += WORD;
+            at += WORD_SIZE;
         }
-        at += WORD;
+        at += WORD_SIZE;
         loop {
             match read(self.pid, at)? {
-                libc::AT_EXECFN => return self.text(read(self.pid, at + WORD)?),
+                libc::AT_EXECFN => return self.text(read(self.pid, at + WORD_SIZE)?),
                 libc::AT_NULL => return Err(io::ErrorKind::NotFound.into()),
-                _ => at += 2 * WORD,
+                _ => at += 2 * WORD_SIZE,
             }
         }
     }
 
-    /// The arguments that were passed to `exec`, from the program's name on. The kernel has put a script's interpreter before them.
+    /// The arguments that were passed to `exec`, from the program's name on. The kernel has put a script's interpreter
+    /// before them.
     pub fn arguments(&self, program: &str) -> io::Result<Vec<String>> {
         let all = (0..self.argument_count).map(|at| self.text(read(self.pid, self.argument(at))?));
         let mut all = all.collect::<io::Result<Vec<_>>>()?;
@@ -75,22 +77,22 @@ impl Tracee {
             return Ok(None);
         }
         let arguments = self.arguments(&program)?;
-        let found = patterns.enumerate().find_map(|(position, pattern)| {
+        let matched = patterns.enumerate().find_map(|(position, pattern)| {
             Some(Match { pattern: position, number: pattern.find(&program, arguments.get(1..)?)? })
         });
-        Ok(found.map(|found| (found, program, arguments)))
+        Ok(matched.map(|matched| (matched, program, arguments)))
     }
 
     /// Makes the process run another command once it continues: `words`, followed by the last `kept` of its arguments.
     pub fn redirect(&self, words: &[String], kept: usize) -> io::Result<()> {
-        let arguments = self.argument(self.argument_count - kept as u64) - words.len() as u64 * WORD;
-        let texts = self.stack - SCRATCH;
+        let arguments = self.argument(self.argument_count - kept as u64) - words.len() as u64 * WORD_SIZE;
+        let texts = self.stack - SCRATCH_SIZE;
         write_words(self.pid, words, arguments, texts)?;
         processor::call_execve(self.pid, [texts, arguments, self.environment()])
     }
 
     fn argument(&self, position: u64) -> u64 {
-        self.stack + (1 + position) * WORD
+        self.stack + (1 + position) * WORD_SIZE
     }
 
     fn environment(&self) -> u64 {
@@ -100,8 +102,8 @@ impl Tracee {
     fn text(&self, address: u64) -> io::Result<String> {
         let mut bytes = Vec::new();
         // Aligned words never reach beyond the end of the stack.
-        let mut skipped = (address % WORD) as usize;
-        for at in (address - address % WORD..).step_by(WORD as usize) {
+        let mut skipped = (address % WORD_SIZE) as usize;
+        for at in (address - address % WORD_SIZE..).step_by(WORD_SIZE as usize) {
             let word = &read(self.pid, at)?.to_ne_bytes()[std::mem::take(&mut skipped)..];
             let end = word.iter().position(|byte| *byte == 0);
             bytes.extend(&word[..end.unwrap_or(word.len())]);
@@ -142,30 +144,30 @@ pub(super) fn replace(thread: Pid, words: &[String]) -> io::Result<()> {
     let stat = fs::read(format!("/proc/{thread}/stat"))?;
     let fields = String::from_utf8_lossy(stat.rsplit(|byte| *byte == b')').next().unwrap_or_default());
     let stack = fields.split_whitespace().nth(START_OF_STACK).and_then(|field| field.parse::<u64>().ok());
-    let arguments = stack.and_then(|stack| stack.checked_sub(SCRATCH)).ok_or(io::ErrorKind::NotFound)?;
+    let arguments = stack.and_then(|stack| stack.checked_sub(SCRATCH_SIZE)).ok_or(io::ErrorKind::NotFound)?;
 
-    let end = arguments + words.len() as u64 * WORD;
+    let end = arguments + words.len() as u64 * WORD_SIZE;
     write(thread, end, 0)?;
-    write_words(thread, words, arguments, end + WORD)?;
-    processor::call_execve(thread, [end + WORD, arguments, end])
+    write_words(thread, words, arguments, end + WORD_SIZE)?;
+    processor::call_execve(thread, [end + WORD_SIZE, arguments, end])
 }
 
 /// Writes texts from the address `texts` on, and the list of their addresses to `list`.
 fn write_words(pid: Pid, words: &[String], list: u64, texts: u64) -> io::Result<()> {
     let mut next = texts;
     for (at, word) in (0..).zip(words) {
-        write(pid, list + at * WORD, next)?;
+        write(pid, list + at * WORD_SIZE, next)?;
         let mut bytes = word.as_bytes().to_vec();
-        bytes.resize((bytes.len() + 1).next_multiple_of(WORD as usize), 0);
+        bytes.resize((bytes.len() + 1).next_multiple_of(WORD_SIZE as usize), 0);
         for chunk in bytes.as_chunks().0 {
             write(pid, next, u64::from_ne_bytes(*chunk))?;
-            next += WORD;
+            next += WORD_SIZE;
         }
     }
     Ok(())
 }
 
-/// Lets a stopped process go on, with this signal unless that is 0. It may have been killed meanwhile.
+/// Resumes a stopped process, with this signal unless that is 0. It may have been killed meanwhile.
 pub(super) fn resume(pid: Pid, signal: i32) {
     // SAFETY: this request takes a number, and touches no memory of this process.
     unsafe { libc::ptrace(libc::PTRACE_CONT, pid.as_raw(), 0_usize, signal as usize) };
@@ -203,7 +205,8 @@ mod processor {
         let mut registers = ptrace::getregs(pid)?;
         [registers.rdi, registers.rsi, registers.rdx] = arguments;
         // An interrupted system call must not be restarted, and the code must not reach into the next page.
-        (registers.orig_rax, registers.rax) = (u64::MAX, 0);
+        registers.orig_rax = u64::MAX;
+        registers.rax = 0;
         registers.rip &= !7;
         write(pid, registers.rip, u64::from_ne_bytes(CODE))?;
         Ok(ptrace::setregs(pid, registers)?)

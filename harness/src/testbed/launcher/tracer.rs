@@ -1,7 +1,8 @@
 //! `temblor launcher`: runs a launcher under ptrace(2), and turns each process that executes a server into a stand-in.
 //!
-//! It is the adapter of the launcher's machine. It writes [`Report`]s to stdout, and stops watching what the launcher does when
-//! its stdin ends. In a *survey* the servers run in place, and it reports which of them listen.
+//! The tracer is the adapter of the launcher's machine. It writes [`Report`]s to stdout, and stops watching what the
+//! launcher does when its stdin ends. In a survey (see [`Report`]) the servers run in place, and it reports which of
+//! them listen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -31,10 +32,10 @@ use crate::testbed::machines::{MachineSpec, Program, watch_children};
 pub(super) const VERB: &str = "launcher";
 /// The mode of the pipe that is the launcher's stdin. Other pipes have 0o600.
 pub(super) const INPUT_MODE: u32 = 0o400;
-/// How often the launcher's activity is looked at, in ms.
-const LOOK_MS: u8 = 10;
+/// How often the launcher's activity is sampled, in ms.
+const POLL_MS: u8 = 10;
 
-/// What the tracer has to run.
+/// The launcher that the tracer runs, and how to recognize its servers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LauncherJob {
     pub command: Vec<String>,
@@ -49,7 +50,7 @@ struct Tracer {
     patterns: Vec<Pattern>,
     stand_ins: BTreeSet<Pid>,
     stand_in_count: usize,
-    /// Whether a process has begun or ended since the last look.
+    /// Whether a process has begun or ended since the last sample.
     has_changed: bool,
     was_running: bool,
     reported: Option<(Activity, usize)>,
@@ -85,11 +86,11 @@ pub(crate) fn machine_spec(logs: PathBuf, command: Vec<String>, environment: BTr
     }
 }
 
-pub(super) fn main(job: &LauncherJob) -> Result<()> {
-    job.view.enter()?;
-    let patterns = job.patterns.iter().map(|text| Pattern::parse(text).map_err(|why| anyhow!(why)));
+pub(super) fn main(spec: &LauncherJob) -> Result<()> {
+    spec.view.enter()?;
+    let patterns = spec.patterns.iter().map(|text| Pattern::parse(text).map_err(|why| anyhow!(why)));
     let patterns = patterns.collect::<Result<Vec<_>>>()?;
-    let (root, _input) = start(job)?;
+    let (root, _input) = start(spec)?;
     let survey = patterns.is_empty().then(Survey::default);
     let stand_ins = BTreeSet::new();
     Tracer {
@@ -106,11 +107,11 @@ pub(super) fn main(job: &LauncherJob) -> Result<()> {
 }
 
 /// Starts the launcher. Its stdin stays open, because some launchers stop their servers at the end of their input.
-fn start(job: &LauncherJob) -> Result<(Pid, OwnedFd)> {
+fn start(spec: &LauncherJob) -> Result<(Pid, OwnedFd)> {
     let (input, writer) = pipe2(OFlag::O_CLOEXEC)?;
     fchmod(&input, Mode::from_bits_truncate(INPUT_MODE))?;
-    let mut command = Command::new(&job.command[0]);
-    command.args(&job.command[1..]).current_dir(&job.folder).env("PWD", &job.folder);
+    let mut command = Command::new(&spec.command[0]);
+    command.args(&spec.command[1..]).current_dir(&spec.folder).env("PWD", &spec.folder);
     // This process's own stdout is for its reports.
     command.stdin(input).stdout(stderr_for_child());
     Ok((start_traced(command, Options::empty(), || Ok(()))?, writer))
@@ -120,24 +121,24 @@ impl Tracer {
     fn run(mut self) -> Result<()> {
         let children = watch_children()?;
         let stdin = io::stdin();
-        let mut next_look = Some(Instant::now());
+        let mut next_sample = Some(Instant::now());
         loop {
             while children.read_signal()?.is_some() {}
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 self.handle(pid, status);
             }
-            if next_look.is_some_and(|time| time <= Instant::now()) {
-                self.look();
-                next_look = Some(Instant::now() + Duration::from_millis(LOOK_MS.into()));
+            if next_sample.is_some_and(|time| time <= Instant::now()) {
+                self.sample_activity();
+                next_sample = Some(Instant::now() + Duration::from_millis(POLL_MS.into()));
             }
 
             let mut polled = [children.as_fd(), stdin.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
-            let _ = match next_look {
-                Some(_) => poll(&mut polled, LOOK_MS),
+            let _ = match next_sample {
+                Some(_) => poll(&mut polled, POLL_MS),
                 None => poll(&mut polled[..1], PollTimeout::NONE),
             };
             if polled[1].any() == Some(true) {
-                next_look = None;
+                next_sample = None;
             }
         }
     }
@@ -175,14 +176,14 @@ impl Tracer {
         if let Some(survey) = &mut self.survey {
             let program = tracee.program()?;
             let arguments = tracee.arguments(&program)?.into_iter().skip(1);
-            survey.note_command(pid, [program].into_iter().chain(arguments).collect());
+            survey.record_command(pid, [program].into_iter().chain(arguments).collect());
             return Ok(());
         }
 
         if !self.stand_ins.contains(&pid)
-            && let Some((found, program, arguments)) = tracee.find(self.patterns.iter())?
+            && let Some((matched, program, arguments)) = tracee.find(self.patterns.iter())?
         {
-            tracee.redirect(&[command_of(stand_in::VERB, &found)?, vec![program]].concat(), arguments.len())?;
+            tracee.redirect(&[command_of(stand_in::VERB, &matched)?, vec![program]].concat(), arguments.len())?;
             self.stand_ins.insert(pid);
             self.stand_in_count += 1;
             self.report_activity(Activity::Running);
@@ -191,7 +192,7 @@ impl Tracer {
     }
 
     /// Reports what the launcher does, apart from its servers.
-    fn look(&mut self) {
+    fn sample_activity(&mut self) {
         let mut processes = activity::other_processes();
         if let Some(processes) = &mut processes {
             processes.retain(|pid| !self.stand_ins.contains(pid));
@@ -221,7 +222,7 @@ impl Tracer {
 }
 
 impl Survey {
-    fn note_command(&mut self, pid: Pid, command: Vec<String>) {
+    fn record_command(&mut self, pid: Pid, command: Vec<String>) {
         if self.seen.insert(command.clone()) {
             report(&Report::NewCommand);
         }

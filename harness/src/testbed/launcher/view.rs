@@ -21,8 +21,9 @@ use crate::testbed::machines::{become_user, seen_inside, user_inside};
 /// Where a view has the whole workspace, for the links in a node's copy.
 pub(super) const WORKSPACE_INSIDE: &str = "/dev/shm/.temblor-workspace";
 /// The folders that a machine has for itself, or that keep no files.
-const OF_MACHINE: [&str; 5] = ["/dev", "/proc", "/run", "/var/run", "/sys"];
+const MACHINE_FOLDERS: [&str; 5] = ["/dev", "/proc", "/run", "/var/run", "/sys"];
 
+/// The file system as a launcher or one of its servers sees it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct View {
     /// The run's folder for the nodes, which has the workspace.
@@ -30,7 +31,7 @@ pub(crate) struct View {
     pub roots: Roots,
     /// Paths of the host that have to stay visible, even in a temporary folder.
     pub kept: Vec<PathBuf>,
-    /// The launcher has none.
+    /// The node's copy of the workspace; `None` in the launcher's view.
     pub copy: Option<NodeCopy>,
 }
 
@@ -49,28 +50,28 @@ impl View {
         self.mount()
     }
 
-    /// The same for a process that has a mount namespace of its own already.
+    /// Mounts this view, in a process that already has a mount namespace of its own.
     pub(super) fn mount(&self) -> Result<()> {
         let workspace = Workspace::folder_in(&self.logs);
-        let own = self.copy.as_ref().map_or(&workspace, |copy| &copy.data);
+        let files_root = self.copy.as_ref().map_or(&workspace, |copy| &copy.data);
         for path in self.copy.iter().flat_map(|copy| &copy.mounts) {
             // The launcher may have removed a file since.
             if let Ok(source) = open(&workspace.join(path)) {
-                bind(&source, &own.join(path))?;
+                bind(&source, &files_root.join(path))?;
             }
         }
 
         // Later mounts cover earlier ones.
         let mut mounts = Vec::new();
         for (name, path) in TEMPORARY.into_iter().filter(|(_, path)| Path::new(path).is_dir()) {
-            mounts.push((own.join(name), PathBuf::from(path)));
+            mounts.push((files_root.join(name), PathBuf::from(path)));
         }
         // The machine's own /tmp has only what its programs need of the host's.
         let needed = fs::read_dir("/tmp")?.flatten().map(|entry| entry.path());
         let kept = self.kept.iter().cloned().chain(std::env::current_exe()).filter(|path| path.starts_with("/var/tmp"));
         mounts.extend(needed.chain(kept).filter(|path| path.exists()).map(|path| (path.clone(), path)));
         mounts.extend(self.roots.home.clone().map(|home| (workspace.join(HOME), home)));
-        mounts.push((own.join(PROJECT), self.roots.project.clone()));
+        mounts.push((files_root.join(PROJECT), self.roots.project.clone()));
         mounts.push((self.logs.clone(), self.logs.clone()));
         mounts.push((workspace.clone(), WORKSPACE_INSIDE.into()));
 
@@ -85,7 +86,7 @@ impl View {
     }
 
     fn protect_host(&self) -> io::Result<()> {
-        let mut writable = Vec::from(OF_MACHINE.map(PathBuf::from));
+        let mut writable = Vec::from(MACHINE_FOLDERS.map(PathBuf::from));
         writable.extend([self.roots.project.clone(), self.logs.canonicalize()?, seen_inside(&self.logs, &self.logs)]);
         writable.extend(self.roots.home.clone());
 
@@ -98,7 +99,8 @@ impl View {
                 continue;
             }
 
-            // A mount has to keep the flags that it came with. One that another mount covers can't be reached, and needs no change.
+            // A mount has to keep the flags that it came with. One that another mount covers can't be reached, and
+            // needs no change.
             let locked = [("nosuid", MsFlags::MS_NOSUID), ("nodev", MsFlags::MS_NODEV), ("noexec", MsFlags::MS_NOEXEC)];
             let kept = locked.into_iter().filter(|(name, _)| options.contains(name)).map(|(_, flag)| flag);
             let flags = MsFlags::from_iter(kept) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;

@@ -17,7 +17,7 @@ use crate::testbed::images::{UPPER, mount_overlay, remove};
 /// The names of the folders in a workspace. A node's data directory has the same ones, but for the home.
 pub(super) const PROJECT: &str = "project";
 pub(super) const HOME: &str = "home";
-/// The temporary ones, each with its usual path.
+/// The temporary folders, each with its usual path.
 pub(super) const TEMPORARY: [(&str, &str); 2] = [("tmp", "/tmp"), ("var-tmp", "/var/tmp")];
 
 /// The paths of the host that a workspace covers.
@@ -27,7 +27,7 @@ pub(crate) struct Roots {
     pub home: Option<PathBuf>,
 }
 
-/// Dropping it removes all its files.
+/// A run's private copy of the folders that a launcher may change. Dropping it removes all its files.
 #[derive(Debug)]
 pub(crate) struct Workspace {
     pub(super) folder: PathBuf,
@@ -41,14 +41,14 @@ impl Workspace {
         logs.join(format!(".{LAUNCHER}.files"))
     }
 
-    /// Creates one for a launcher that starts in `folder`.
+    /// Creates a workspace for a launcher that starts in `folder`.
     pub fn create(logs: &Path, folder: &Path) -> Result<Self> {
         ensure!(has_own_mounts(), "a launcher needs temblor's own mount namespace; see `temblor doctor`");
-        Self::create_here(logs, folder)
+        Self::create_in_own_namespace(logs, folder)
     }
 
-    /// The same in the mount namespace that this process has made for itself.
-    pub(super) fn create_here(logs: &Path, folder: &Path) -> Result<Self> {
+    /// Creates a workspace in the mount namespace that this process has made for itself.
+    pub(super) fn create_in_own_namespace(logs: &Path, folder: &Path) -> Result<Self> {
         let home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
         let is_project = |above: &&Path| above.join(".git").exists() && home.as_deref() != Some(above);
         let project = folder.ancestors().find(is_project).unwrap_or(folder).to_owned();
@@ -87,7 +87,8 @@ impl Workspace {
     }
 
     fn overlay(&mut self, name: &str, lower: &Path) -> Result<()> {
-        let (layer, root) = (self.layer(name), self.folder.join(name));
+        let layer = self.layer(name);
+        let root = self.folder.join(name);
         fs::create_dir_all(&layer)?;
         fs::create_dir(&root)?;
         if mount_overlay(lower, &layer, &root).is_err() {

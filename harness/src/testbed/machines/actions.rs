@@ -1,4 +1,4 @@
-//! The commands that a machine runs beside its daemons: those of an operator, and tests.
+//! Runs the commands of a machine other than its daemons: actions, tests, and the other kinds of [`JobId`].
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
@@ -18,12 +18,12 @@ use crate::host::pattern::contains;
 use crate::store::event_logs::reader::without_colours;
 use crate::testbed::clock::keep_true_clock;
 
-/// The end of its output that counts as its evidence, in bytes, and the same for a test.
-const EVIDENCE: u64 = 400;
-const EVIDENCE_OF_TEST: u64 = 4_000;
+/// How many bytes at the end of the output are reported, for most commands and for a test.
+const TAIL_BYTES: u64 = 400;
+const TEST_TAIL_BYTES: u64 = 4_000;
 /// How much of a failed test's output is searched for the cause.
-const SEARCHED: u64 = 60_000;
-/// The most output of one command. Beyond that size a log only gets the evidence.
+const FAILED_TEST_TAIL_BYTES: u64 = 60_000;
+/// The most output of one command. Beyond that size a log only gets the end of the output.
 const OUTPUT_MAX: u64 = 64 << 20;
 /// The most that a node may print as its copy, in bytes.
 pub(super) const COPY_MAX: u64 = 1 << 20;
@@ -36,9 +36,10 @@ pub(super) struct Action {
     pub job: JobId,
     pub pid: Pid,
     log: PathBuf,
-    /// Its output, which goes to the log when it has ended: another run of the action may write at the same time.
+    /// The command's output, which goes to the log when it has ended: another run of the action may write at the same
+    /// time.
     output: File,
-    /// Its stdout, if that is data and so is kept apart.
+    /// The command's stdout, if that is data and so is kept apart.
     data: Option<File>,
     is_test: bool,
     /// The texts that make a failure of this test count.
@@ -47,7 +48,7 @@ pub(super) struct Action {
 }
 
 impl Action {
-    /// Starts it; a test has a folder. The error says why that failed.
+    /// Starts a command. Only a test has a `folder`. The error is the reason why it could not start.
     pub fn begin(
         machine_spec: &MachineSpec,
         job: JobId,
@@ -64,12 +65,15 @@ impl Action {
             Some(folder) => begin_session(command.current_dir(folder).env("PWD", folder)),
             None => _ = command.process_group(0),
         }
+
         let data = matches!(job, JobId::Copy(_)).then(|| tempfile::tempfile_in("/tmp")).transpose().map_err(failed)?;
         if let Some(data) = &data {
             command.stdout(data.try_clone().map_err(failed)?);
         }
+
         command.env_remove(FAIL_ON_VARIABLE);
         let fail_on = program.environment.get(FAIL_ON_VARIABLE).and_then(|texts| serde_json::from_str(texts).ok());
+
         let pid = match &data {
             Some(data) => resident::ask_or_spawn(program, keep_true_clock(command), data)?,
             None => spawn(program, keep_true_clock(command))?,
@@ -87,40 +91,41 @@ impl Action {
     }
 
     pub fn kill(&self) {
-        // It may have ended in this moment.
+        // The command may have just ended.
         let _ = killpg(self.pid, Signal::SIGKILL);
     }
 
-    /// Ends it if it has written too much: its output is in memory.
+    /// Kills the command if it has written too much, because its output is in memory.
     pub fn limit_output(&mut self) {
         if self
             .data
             .iter()
             .chain([&self.output])
-            .any(|file| file.metadata().is_ok_and(|facts| facts.len() > OUTPUT_MAX))
+            .any(|file| file.metadata().is_ok_and(|metadata| metadata.len() > OUTPUT_MAX))
         {
             self.has_flooded = true;
             self.kill();
         }
     }
 
-    /// What the harness learns of its end.
+    /// Logs the output of a command that has ended, and builds the response for the controller.
     pub fn end(self, status: ExitStatus) -> Response {
         if self.is_test {
             self.kill();
         }
         let has_failed = !status.success();
         let status = if self.has_flooded { FLOODED.to_owned() } else { status_text(status) };
-        let end = self.keep_output(&self.output, has_failed).unwrap_or_default();
+        let tail = self.log_output(&self.output, has_failed).unwrap_or_default();
+
         let output = match (&self.data, self.job) {
             (Some(data), _) => {
-                let end_of_data = self.keep_output(data, has_failed).unwrap_or_default();
+                let data_tail = self.log_output(data, has_failed).unwrap_or_default();
                 match read_copy(data) {
                     _ if has_failed => {
-                        if end.is_empty() {
-                            end_of_data
+                        if tail.is_empty() {
+                            data_tail
                         } else {
-                            end
+                            tail
                         }
                     }
                     Ok(copy) => copy,
@@ -130,31 +135,37 @@ impl Action {
             (None, JobId::Background(_)) => {
                 serde_json::json!(count_successes(&self.output).unwrap_or_default()).to_string()
             }
-            _ => end,
+            _ => tail,
         };
         Response::Ran { job: self.job, status: Some(status), output }
     }
 
     /// Appends the output to the log, and returns its end, or all of it if `fail-on` may match.
-    fn keep_output(&self, mut output: &File, has_failed: bool) -> io::Result<String> {
+    fn log_output(&self, mut output: &File, has_failed: bool) -> io::Result<String> {
         let mut bytes = Vec::new();
-        let (length, evidence) = (output.metadata()?.len(), if self.is_test { EVIDENCE_OF_TEST } else { EVIDENCE });
+        let length = output.metadata()?.len();
+        let tail_bytes = if self.is_test { TEST_TAIL_BYTES } else { TAIL_BYTES };
         let mut log = File::options().append(true).create(true).open(&self.log)?;
-        let kept = if log.metadata()?.len() + length > OUTPUT_MAX { length.min(evidence) } else { length };
+        let kept = if log.metadata()?.len() + length > OUTPUT_MAX { length.min(tail_bytes) } else { length };
         output.seek(SeekFrom::Start(length - kept))?;
         io::copy(&mut output.take(kept), &mut log)?;
-        let evidence = if self.is_test && has_failed { SEARCHED } else { evidence };
-        let evidence =
-            if has_failed && length > evidence && has_any(output, &self.fail_on)? { OUTPUT_MAX } else { evidence };
-        output.seek(SeekFrom::Start(length.saturating_sub(evidence)))?;
-        output.take(evidence).read_to_end(&mut bytes)?;
+
+        let tail_bytes = if self.is_test && has_failed { FAILED_TEST_TAIL_BYTES } else { tail_bytes };
+        let tail_bytes = if has_failed && length > tail_bytes && contains_any(output, &self.fail_on)? {
+            OUTPUT_MAX
+        } else {
+            tail_bytes
+        };
+        output.seek(SeekFrom::Start(length.saturating_sub(tail_bytes)))?;
+        output.take(tail_bytes).read_to_end(&mut bytes)?;
+
         let text = String::from_utf8_lossy(&bytes);
-        // `fail-on` tells quoted source code by its indentation.
+        // `fail-on` recognizes quoted source code by its indentation.
         Ok(if self.fail_on.is_empty() { text.trim() } else { text.trim_end() }.to_owned())
     }
 }
 
-fn has_any(mut output: &File, texts: &[String]) -> io::Result<bool> {
+fn contains_any(mut output: &File, texts: &[String]) -> io::Result<bool> {
     if texts.is_empty() {
         return Ok(false);
     }

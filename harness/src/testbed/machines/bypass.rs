@@ -1,21 +1,22 @@
-//! Carries the packets of a launcher's machine. It is no node, so they meet no fault, and appear in no trace.
+//! Carries the packets of a launcher's machine. The launcher is no node, so no fault hits them, and they appear in no
+//! trace.
+
+use std::sync::Arc;
 
 use super::packet::PacketHeaders;
-use super::switch::Switch;
+use super::tap::Tap;
 
-impl Switch {
-    /// Delivers a frame if it is from or for the launcher, whose address follows those of the nodes. Returns whether it was.
-    pub(super) fn bypass(&self, frame: &[u8]) -> bool {
-        let Some(launcher) = &self.launcher else { return false };
-        let Some(packet) = PacketHeaders::read(frame) else { return false };
-        let position = self.taps.len();
-        if packet.to.machine == position {
-            launcher.write(frame);
-        } else if packet.from.machine != position {
-            return false;
-        } else if let Some(Some(tap)) = self.taps.get(packet.to.machine) {
-            tap.write(frame);
-        }
-        true
+/// Delivers a frame if it is from or for the launcher, whose address follows those of the nodes. Returns whether it
+/// was.
+pub(super) fn deliver(frame: &[u8], launcher: &Tap, nodes: &[Option<Arc<Tap>>]) -> bool {
+    let Some(packet) = PacketHeaders::read(frame) else { return false };
+    let position = nodes.len();
+    if packet.to.machine == position {
+        launcher.write(frame);
+    } else if packet.from.machine != position {
+        return false;
+    } else if let Some(Some(tap)) = nodes.get(packet.to.machine) {
+        tap.write(frame);
     }
+    true
 }

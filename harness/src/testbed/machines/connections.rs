@@ -1,14 +1,11 @@
-//! Tracks the connections between *machines* (the nodes' network namespaces), from the packets that the router sees.
+//! Tracks the connections between machines, from the packets that the router sees.
 //!
 //! Faults need this to forge TCP resets with valid sequence numbers. It also shortens recovery: after a partition, TCP
-//! would wait for a long retransmission timeout, so the router keeps the last lost packets and delivers them *late*.
+//! would wait for a long retransmission timeout, so the router keeps the last lost packets and delivers them at the
+//! heal.
 //!
-//! A *frame* is a packet's raw bytes, and a *link* is an ordered pair of machines. In a TCP [`Segment`], `expects` is
-//! the acknowledgement number, `opens` and `finishes` are SYN and FIN, and `length` counts sequence numbers.
-//!
-//! The router calls `note` for each packet, and then `passed`, `lost` or `reset`, as the faults decide. It calls `late`
-//! when a link heals. Machines are identified by their indexes. The free function
-//! `reset(from, to, sequence, acknowledged)` forges the frame of a TCP reset.
+//! The router calls `record_sent` for each packet, and then `record_passed`, `record_lost` or `reset`, as the faults
+//! decide. It calls `resend_lost` when a link heals. Machines are identified by their indexes.
 
 use std::collections::BTreeMap;
 
@@ -49,12 +46,12 @@ struct Connection {
     /// The end that opened the connection.
     opener: Endpoint,
     /// What the lower and the higher end have sent.
-    ways: [Way; 2],
+    directions: [Direction; 2],
     /// Whether the router has reset the connection; then no packets pass any more.
     is_reset: bool,
-    /// Whether the connection was *dropped silently*: the accepter was reset, and the opener finds out only by sending.
-    is_silent: bool,
-    /// Whether its SYN was seen. Otherwise `opener` is only the end that was heard first.
+    /// Whether the connection was dropped silently: the accepter was reset, and the opener finds out only by sending.
+    is_silently_dropped: bool,
+    /// Whether its SYN was seen. Otherwise `opener` is only the end whose packet was seen first.
     is_opener_known: bool,
     usage: Usage,
 }
@@ -62,32 +59,32 @@ struct Connection {
 /// Whether packets of a connection's opener pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Usage {
-    /// None has passed since the handshake.
+    /// No packet has passed since the handshake.
     Unused,
     InUse,
-    /// None has passed since a fault dropped a packet.
+    /// No packet has passed since a fault dropped one.
     Interrupted,
 }
 
 /// The data sent by one end of a connection.
 #[derive(Debug, Default)]
-struct Way {
+struct Direction {
     /// When this end last sent a packet, in ns.
     last_ns: u64,
     /// The sequence number after the last byte that has passed.
     next: Option<u32>,
-    /// The sequence number that it expects from the other end.
-    expects: Option<u32>,
-    /// The acknowledgement that it waits for. Until that passes, TCP retransmits at growing intervals.
-    awaits: Option<u32>,
+    /// The sequence number that this end expects from the other one.
+    acknowledgement: Option<u32>,
+    /// The acknowledgement that this end waits for. Until that passes, TCP retransmits at growing intervals.
+    awaited_ack: Option<u32>,
     /// Whether the other end has announced a zero window.
     is_blocked: bool,
     /// The last lost frame with data, a SYN or a FIN, if no such frame has passed since.
-    late_data: Option<Vec<u8>>,
+    lost_data: Option<Vec<u8>>,
     /// The last frame, if it was lost and had no data, SYN or FIN: a bare ACK or a reset.
-    late_control: Option<Vec<u8>>,
+    lost_control: Option<Vec<u8>>,
     /// The last lost FIN or reset, if none has passed since.
-    late_end: Option<Vec<u8>>,
+    lost_fin_or_reset: Option<Vec<u8>>,
     /// Whether a FIN of this end has passed, or a reset of either.
     has_ended: bool,
 }
@@ -110,34 +107,34 @@ pub enum ResetTarget {
 
 impl Connections {
     /// Records a packet that was sent, before any fault acts on it. Returns `false` if its connection has been reset.
-    pub fn note(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
+    pub fn record_sent(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
         if self.all.len() >= CONNECTIONS_MAX {
             self.forget_older_half();
         }
 
         let (ends, at) = ends(packet);
-        let opens = packet.segment.is_some_and(|segment| segment.opens);
+        let is_initial_syn = packet.segment.is_some_and(|segment| segment.is_initial_syn);
         let connection = self.all.entry(ends).or_insert_with(|| Connection::new(packet.from));
-        if opens {
-            connection.begin_anew(packet.from);
+        if is_initial_syn {
+            connection.reopen(packet.from);
         }
 
-        let way = &mut connection.ways[at];
-        way.last_ns = now_ns;
+        let direction = &mut connection.directions[at];
+        direction.last_ns = now_ns;
         if let Some(segment) = packet.segment {
-            way.note(segment);
+            direction.record_sent(segment);
         }
         !connection.is_reset
     }
 
     /// Records that a packet passes.
-    pub fn passed(&mut self, packet: &PacketHeaders) {
+    pub fn record_passed(&mut self, packet: &PacketHeaders) {
         let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return };
         if connection.usage != Usage::InUse && connection.is_used_by(packet) {
             let port = packet.segment.map(|_| packet.to.port);
             let route = Route { client: packet.from.machine, server: packet.to.machine, port };
-            let sent_ns = connection.ways[at].last_ns;
+            let sent_ns = connection.directions[at].last_ns;
             if connection.usage == Usage::Unused {
                 self.opened.insert(route, sent_ns);
             } else {
@@ -146,38 +143,39 @@ impl Connections {
             connection.usage = Usage::InUse;
         }
 
-        let ways = &mut connection.ways;
-        let way = &mut ways[at];
-        way.late_control = None;
+        let directions = &mut connection.directions;
+        let direction = &mut directions[at];
+        direction.lost_control = None;
         let Some(segment) = packet.segment else { return };
 
         // This segment supersedes the lost ones of its kind.
         if segment.length > 0 || segment.resets {
-            way.late_data = None;
+            direction.lost_data = None;
         }
-        if segment.finishes || segment.resets {
-            way.has_ended = true;
-            way.late_end = None;
+        if segment.is_fin || segment.resets {
+            direction.has_ended = true;
+            direction.lost_fin_or_reset = None;
         }
-        way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
+        direction.next = later(direction.next, Some(segment.sequence.wrapping_add(segment.length)));
         if segment.resets {
-            way.awaits = None;
+            direction.awaited_ack = None;
         }
 
         // The other end stops retransmitting after a reset, or once all its data is acknowledged.
-        let other = &mut ways[1 - at];
+        let other = &mut directions[1 - at];
         other.has_ended |= segment.resets;
         other.is_blocked = segment.has_zero_window && !segment.resets;
-        if segment.resets || later(other.awaits, segment.expects) == segment.expects {
-            other.awaits = None;
+        if segment.resets || later(other.awaited_ack, segment.acknowledgement) == segment.acknowledgement {
+            other.awaited_ack = None;
         }
     }
 
     /// When a connection on each route was last opened or resumed, in ns, for those since the last call.
     pub(super) fn take_used(&mut self, now_ns: u64) -> BTreeMap<Route, u64> {
         let mut used = std::mem::take(&mut self.opened);
-        let stays_open =
-            |connection: &Connection| !connection.is_reset && !connection.ways.iter().any(|way| way.has_ended);
+        let stays_open = |connection: &Connection| {
+            !connection.is_reset && !connection.directions.iter().any(|direction| direction.has_ended)
+        };
         self.resuming.retain(|ends, Resumption { route, sent_ns, until_ns }| {
             let is_decided = now_ns >= *until_ns.get_or_insert(now_ns + CLOSING_NS);
             if is_decided && self.all.get(ends).is_some_and(stays_open) {
@@ -192,57 +190,59 @@ impl Connections {
     /// Whether a packet has data of the programs, and not only of a handshake.
     pub(super) fn has_data(&self, packet: &PacketHeaders) -> bool {
         let has_bytes =
-            packet.segment.is_some_and(|segment| !segment.opens && segment.length > u32::from(segment.finishes));
-        has_bytes && self.all.get(&ends(packet).0).is_some_and(Connection::has_shaken_hands)
+            packet.segment.is_some_and(|segment| !segment.is_initial_syn && segment.length > u32::from(segment.is_fin));
+        has_bytes && self.all.get(&ends(packet).0).is_some_and(Connection::is_established)
     }
 
-    /// Whether an open connection on this link has unacknowledged data; only one with one of `ports`, if any are listed.
+    /// Whether an open connection on this link has unacknowledged data; only one with one of `ports`, if any are
+    /// listed.
     pub(super) fn has_data_in_flight(&self, ports: &[u16], link: (usize, usize)) -> bool {
         self.all.iter().any(|(ends, connection)| {
-            let is_waiting = connection.ways.iter().any(|way| way.awaits.is_some() && !way.has_ended);
+            let is_waiting =
+                connection.directions.iter().any(|direction| direction.awaited_ack.is_some() && !direction.has_ended);
             is_waiting && connection.is_open() && connection.is_on(ends, ports, link)
         })
     }
 
     /// Records that a fault drops a packet.
-    pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
+    pub fn record_lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return };
         if connection.usage == Usage::InUse {
             connection.usage = Usage::Interrupted;
         }
 
-        let way = &mut connection.ways[at];
-        if packet.segment.is_some_and(|segment| segment.finishes || segment.resets) {
-            way.late_end = Some(frame.to_vec());
+        let direction = &mut connection.directions[at];
+        if packet.segment.is_some_and(|segment| segment.is_fin || segment.resets) {
+            direction.lost_fin_or_reset = Some(frame.to_vec());
         }
         match packet.segment {
             Some(segment) if segment.length > 0 => {
-                way.late_data = Some(frame.to_vec());
-                way.late_control = None;
+                direction.lost_data = Some(frame.to_vec());
+                direction.lost_control = None;
             }
-            Some(_) => way.late_control = Some(frame.to_vec()),
+            Some(_) => direction.lost_control = Some(frame.to_vec()),
             None => {}
         }
     }
 
     /// Passes the last frames that each connection has lost on this link, so that TCP continues at once; otherwise it
     /// could wait for as long as the cut lasted.
-    pub fn late(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
-        let mut late = Vec::new();
-        // Skip idle connections that were dropped silently: a late frame would draw a reset, and so reveal the drop.
+    pub fn resend_lost(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
+        let mut frames = Vec::new();
+        // Skip idle connections that were dropped silently: a resent frame would draw a reset, and so reveal the drop.
         for ((_, low, high), connection) in self.all.iter_mut().filter(|(_, connection)| !connection.stays_silent()) {
-            for (way, (sender, receiver)) in connection.ways.iter_mut().zip([(low, high), (high, low)]) {
+            for (direction, (sender, receiver)) in connection.directions.iter_mut().zip([(low, high), (high, low)]) {
                 if (sender.machine, receiver.machine) == (from, to) {
-                    late.extend([way.late_data.take(), way.late_control.take()].into_iter().flatten());
+                    frames.extend([direction.lost_data.take(), direction.lost_control.take()].into_iter().flatten());
                 }
             }
         }
 
-        for packet in late.iter().filter_map(|frame| PacketHeaders::read(frame)) {
-            self.passed(&packet);
+        for packet in frames.iter().filter_map(|frame| PacketHeaders::read(frame)) {
+            self.record_passed(&packet);
         }
-        late.into_iter().map(|frame| (to, frame)).collect()
+        frames.into_iter().map(|frame| (to, frame)).collect()
     }
 
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
@@ -263,7 +263,7 @@ impl Connections {
         let mut count = 0;
         for (ends, connection) in &mut self.all {
             let can_reset = match target {
-                ResetTarget::Opener => connection.is_reset && !connection.is_silent,
+                ResetTarget::Opener => connection.is_reset && !connection.is_silently_dropped,
                 ResetTarget::AccepterSilently => connection.is_open() && !connection.has_ended(),
                 ResetTarget::Both | ResetTarget::Accepter => connection.is_open(),
             };
@@ -286,11 +286,11 @@ impl Connections {
         let was_open = connection.is_open();
         let mut sent = if was_open { connection.reset(&ends, ResetTarget::Both) } else { Vec::new() };
         connection.is_reset = true;
-        connection.ways[at].awaits = None;
+        connection.directions[at].awaited_ack = None;
 
         // Also answer the packet itself, as a host without this connection would.
-        let behind = segment.sequence.wrapping_add(segment.length);
-        let answer = reset(packet.to, packet.from, segment.expects.unwrap_or(0), behind);
+        let next_sequence = segment.sequence.wrapping_add(segment.length);
+        let answer = reset(packet.to, packet.from, segment.acknowledgement.unwrap_or(0), next_sequence);
         sent.push((packet.from.machine, answer));
         (sent, was_open && !connection.has_ended())
     }
@@ -298,26 +298,29 @@ impl Connections {
     /// Forgets the lost FINs and resets of a machine that has lost its power, since its kernel can't send them again.
     pub(super) fn forget_ends(&mut self, machine: usize) {
         for ((_, low, high), connection) in &mut self.all {
-            for (way, _) in connection.ways.iter_mut().zip([low, high]).filter(|(_, end)| end.machine == machine) {
-                way.late_end = None;
+            for (direction, _) in
+                connection.directions.iter_mut().zip([low, high]).filter(|(_, end)| end.machine == machine)
+            {
+                direction.lost_fin_or_reset = None;
             }
         }
     }
 
     /// Forgets a machine's side of its connections. A connection stays only if the peer still has data to send, or has
-    /// missed the machine's FIN or reset. That frame is kept for `late`, because a real kernel outlives a killed
+    /// missed the machine's FIN or reset. That frame is kept for `resend_lost`, because a real kernel outlives a killed
     /// process, and would send it again.
     pub fn forget(&mut self, machine: usize) {
         self.all.retain(|(_, low, high), connection| {
             let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
-            let late_end = connection.ways[at].late_end.take();
-            connection.ways[at] = Way { late_control: late_end.clone(), late_end, ..Way::default() };
+            let lost_fin_or_reset = connection.directions[at].lost_fin_or_reset.take();
+            connection.directions[at] =
+                Direction { lost_control: lost_fin_or_reset.clone(), lost_fin_or_reset, ..Direction::default() };
             connection.is_reset = false;
-            connection.is_silent = false;
+            connection.is_silently_dropped = false;
 
-            let peer = &connection.ways[1 - at];
-            let peer_lacks_end = connection.ways[at].late_end.is_some() && peer.next.is_some();
-            peer.awaits.is_some() || peer.is_blocked || peer_lacks_end
+            let peer = &connection.directions[1 - at];
+            let peer_lacks_end = connection.directions[at].lost_fin_or_reset.is_some() && peer.next.is_some();
+            peer.awaited_ack.is_some() || peer.is_blocked || peer_lacks_end
         });
     }
 
@@ -327,20 +330,22 @@ impl Connections {
     }
 
     /// The resets for senders on this link that still retransmit on connections which were dropped silently.
-    pub(super) fn resets_after_silence(&self, link: (usize, usize)) -> Vec<Vec<u8>> {
-        self.early_resets(|connection, machines| connection.is_silent && machines == link)
+    pub(super) fn resets_after_silent_drop(&self, link: (usize, usize)) -> Vec<Vec<u8>> {
+        self.early_resets(|connection, machines| connection.is_silently_dropped && machines == link)
     }
 
     /// Forges a reset for each sender with unacknowledged data whose receiver `is_gone`. Its next retransmission would
-    /// cause one anyway, but TCP's backoff can delay that for as long as the fault lasted. A sender with a late frame
+    /// cause one anyway, but TCP's backoff can delay that for as long as the fault lasted. A sender with a lost frame
     /// is skipped: it gets its reset when that frame is delivered.
     fn early_resets(&self, is_gone: impl Fn(&Connection, (usize, usize)) -> bool) -> Vec<Vec<u8>> {
         let mut resets = Vec::new();
         for ((_, low, high), connection) in &self.all {
-            for (way, (sender, receiver)) in connection.ways.iter().zip([(low, high), (high, low)]) {
-                let has_late = way.late_data.is_some() || way.late_control.is_some();
-                if is_gone(connection, (sender.machine, receiver.machine)) && !has_late {
-                    resets.extend(way.awaits.map(|awaits| reset(*receiver, *sender, way.expects.unwrap_or(0), awaits)));
+            for (direction, (sender, receiver)) in connection.directions.iter().zip([(low, high), (high, low)]) {
+                let has_lost_frame = direction.lost_data.is_some() || direction.lost_control.is_some();
+                if is_gone(connection, (sender.machine, receiver.machine)) && !has_lost_frame {
+                    resets.extend(direction.awaited_ack.map(|awaited_ack| {
+                        reset(*receiver, *sender, direction.acknowledgement.unwrap_or(0), awaited_ack)
+                    }));
                 }
             }
         }
@@ -355,16 +360,16 @@ impl Connections {
     }
 }
 
-impl Way {
-    /// Records that its end has sent a segment, whatever becomes of it.
-    fn note(&mut self, segment: Segment) {
-        self.expects = segment.expects.or(self.expects);
+impl Direction {
+    /// Records that this end has sent a segment, whatever becomes of it.
+    fn record_sent(&mut self, segment: Segment) {
+        self.acknowledgement = segment.acknowledgement.or(self.acknowledgement);
         let end = segment.sequence.wrapping_add(segment.length);
         if segment.length > 0 {
-            self.awaits = later(self.awaits, Some(end));
+            self.awaited_ack = later(self.awaited_ack, Some(end));
         } else if self.is_blocked && self.next == Some(end.wrapping_add(1)) {
             // A window probe: at least one more byte waits to be sent.
-            self.awaits = later(self.awaits, self.next.map(|next| next.wrapping_add(1)));
+            self.awaited_ack = later(self.awaited_ack, self.next.map(|next| next.wrapping_add(1)));
         }
     }
 }
@@ -373,9 +378,9 @@ impl Connection {
     fn new(opener: Endpoint) -> Self {
         Self {
             opener,
-            ways: [Way::default(), Way::default()],
+            directions: [Direction::default(), Direction::default()],
             is_reset: false,
-            is_silent: false,
+            is_silently_dropped: false,
             is_opener_known: false,
             usage: Usage::Unused,
         }
@@ -383,31 +388,31 @@ impl Connection {
 
     /// When either end last sent a packet, in ns.
     fn last_ns(&self) -> u64 {
-        self.ways[0].last_ns.max(self.ways[1].last_ns)
+        self.directions[0].last_ns.max(self.directions[1].last_ns)
     }
 
     /// Starts over for a new connection on the same ports, with new sequence numbers.
-    fn begin_anew(&mut self, opener: Endpoint) {
+    fn reopen(&mut self, opener: Endpoint) {
         self.opener = opener;
         self.is_reset = false;
-        self.is_silent = false;
+        self.is_silently_dropped = false;
         self.is_opener_known = true;
         self.usage = Usage::Unused;
-        for way in &mut self.ways {
-            *way = Way { last_ns: way.last_ns, ..Way::default() };
+        for direction in &mut self.directions {
+            *direction = Direction { last_ns: direction.last_ns, ..Direction::default() };
         }
     }
 
     /// Whether packets of both ends have passed.
-    fn has_shaken_hands(&self) -> bool {
-        self.ways.iter().all(|way| way.next.is_some())
+    fn is_established(&self) -> bool {
+        self.directions.iter().all(|direction| direction.next.is_some())
     }
 
     fn is_open(&self) -> bool {
-        !self.is_reset && self.has_shaken_hands()
+        !self.is_reset && self.is_established()
     }
 
-    /// Whether it was opened over this link, and has one of `ports`, if any are listed.
+    /// Whether the connection was opened over this link, and has one of `ports`, if any are listed.
     fn is_on(&self, (_, low, high): &Ends, ports: &[u16], link: (usize, usize)) -> bool {
         let accepter = if self.opener == *low { high } else { low };
         (self.opener.machine, accepter.machine) == link
@@ -418,7 +423,7 @@ impl Connection {
     fn is_used_by(&self, packet: &PacketHeaders) -> bool {
         let goes_on = match packet.segment {
             Some(segment) => {
-                self.is_opener_known && self.is_open() && !segment.opens && !segment.resets && !segment.finishes
+                self.is_opener_known && self.is_open() && !segment.is_initial_syn && !segment.resets && !segment.is_fin
             }
             None => i32::from(packet.protocol) == IPPROTO_UDP,
         };
@@ -427,18 +432,18 @@ impl Connection {
 
     /// Whether the connection was dropped silently, and nobody retransmits on it.
     fn stays_silent(&self) -> bool {
-        self.is_silent && self.ways.iter().all(|way| way.awaits.is_none())
+        self.is_silently_dropped && self.directions.iter().all(|direction| direction.awaited_ack.is_none())
     }
 
     /// Whether the ends have closed or refused the connection themselves. A reset is then no evidence of an effect.
     fn has_ended(&self) -> bool {
-        self.ways.iter().all(|way| way.has_ended)
+        self.directions.iter().all(|direction| direction.has_ended)
     }
 
     /// Marks the connection as reset. Returns a forged reset for each end that `target` selects.
     fn reset(&mut self, (_, low, high): &Ends, target: ResetTarget) -> Vec<RouterFrame> {
         self.is_reset = true;
-        self.is_silent = target == ResetTarget::AccepterSilently;
+        self.is_silently_dropped = target == ResetTarget::AccepterSilently;
 
         let mut frames = Vec::new();
         for (at, end, peer) in [(0, *low, *high), (1, *high, *low)] {
@@ -449,9 +454,9 @@ impl Connection {
             };
             if is_selected {
                 // An end accepts only the sequence number that it expects next, which may be ahead of its last ACK.
-                let sequence = later(self.ways[at].expects, self.ways[1 - at].next).unwrap_or(0);
+                let sequence = later(self.directions[at].acknowledgement, self.directions[1 - at].next).unwrap_or(0);
                 frames.push((end.machine, reset(peer, end, sequence, 0)));
-                self.ways[at].awaits = None;
+                self.directions[at].awaited_ack = None;
             }
         }
         frames

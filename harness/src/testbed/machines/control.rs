@@ -1,6 +1,8 @@
-//! The control channel between the harness and the first process of a machine: two pipes, with one line of JSON for each message.
+//! The control channel between the controller and the supervisor of a machine: two pipes, with one line of JSON for
+//! each message.
 //!
-//! It carries what only that process can do: to run a command within the machine, and to stop daemons but not the adapter.
+//! The channel carries requests that only the supervisor can execute: to run a command within the machine, and to stop
+//! daemons but not the adapter.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -21,7 +23,7 @@ pub(super) const VARIABLE: &str = "TEMBLOR_CONTROL";
 /// The folder beside the logs that has the socket for scripts, and the name under which each machine sees it.
 pub(crate) const CONTROL_FOLDER: &str = "control.d";
 pub(crate) const CONTROL_INSIDE: &str = "/tmp/temblor-control";
-/// That socket, the variable with its path, and the program beside it that asks for a pause of the faults.
+/// The name of the socket for scripts, the variable with its path, and the program beside it that pauses the faults.
 pub(crate) const SOCKET: &str = "socket";
 pub(crate) const SOCKET_VARIABLE: &str = "TEMBLOR_SOCKET";
 pub(crate) const STOP_FAULTS: &str = "stop-faults";
@@ -32,12 +34,12 @@ pub(crate) const FAIL_ON_VARIABLE: &str = "TEMBLOR_FAIL_ON";
 /// The variable that gives the stdout of a daemon a log of its own, and the ending of that file.
 pub(crate) const STDOUT_VARIABLE: &str = "TEMBLOR_SEPARATE_STDOUT";
 pub(crate) const STDOUT_LOG: &str = "stdout.log";
-/// The fault of the SIGTERM that ends a run, which has none.
+/// Stands in for the fault id in the SIGTERM at the end of a run, which belongs to no fault.
 pub(crate) const END_OF_RUN: u32 = u32::MAX;
 /// The status of a command that was ended for its output.
 pub(crate) const FLOODED: &str = "more than 64 MB of output";
 
-/// Who a command on a machine belongs to. Each kind has numbers of its own.
+/// Identifies a command on a machine by its purpose. Each kind is numbered separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum JobId {
     Fault(u32),
@@ -48,7 +50,8 @@ pub(crate) enum JobId {
     Test(u32),
     /// The command before or after an upgrade; one runs at a time.
     Upgrade,
-    /// The command that prints a node's own copy. Its evidence is its whole stdout, or the end of its stderr if it fails.
+    /// The command that prints a node's own copy. Its evidence is its whole stdout, or the end of its stderr if it
+    /// fails.
     Copy(u32),
     /// A command that sends background requests. Its evidence is [`Successes`] as JSON.
     Background(u32),
@@ -72,11 +75,11 @@ pub(crate) enum Request {
     Run { job: JobId, program: Program },
     /// Run a test, in this folder and a session of its own. Its end is that of all its processes.
     Test { job: JobId, program: Program, folder: std::path::PathBuf },
-    /// Kill such a command.
+    /// Kill the command of a `Run` or a `Test`.
     Cancel { job: JobId },
     /// Send SIGTERM to the daemons. The machine then waits to be killed.
     Terminate { fault: u32 },
-    /// The same, but wait for the adapter too. It gets the signal, unless its input has ended.
+    /// Like `Terminate`, but wait for the adapter too. The adapter gets the signal, unless its input has ended.
     Close { fault: u32, by_signal: bool },
     /// Pass a signal of the launcher on to a daemon.
     Signal { daemon: String, signal: i32 },
@@ -92,7 +95,7 @@ pub(crate) enum Request {
 pub enum DaemonOrder {
     /// SIGKILL.
     Kill,
-    /// Start it again.
+    /// Start the daemon again.
     Start,
     /// SIGSTOP.
     Stop,
@@ -103,19 +106,19 @@ pub enum DaemonOrder {
 /// A message from the machine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
-    /// The command of an action has ended. Without a status it never started, and the output says why.
+    /// The command of an action has ended. Without a status it never started, and the output has the reason.
     Ran { job: JobId, status: Option<String>, output: String },
-    /// The daemons have ended with these statuses, or have had their time.
+    /// The daemons have ended with these statuses, or their grace period is over.
     Terminated { fault: u32, statuses: BTreeMap<String, String>, is_complete: bool },
     /// A daemon has ended, after SIGTERM or by itself. In the second case the machine ends too.
     Ended { daemon: String, status: String, is_terminated: bool },
     /// A daemon has exited, and its restart policy covers that. It waits to be released.
     Exited { daemon: String, status: String },
-    /// So many threads were busy when daemons that log their events got a fault's SIGKILL or SIGTERM.
+    /// The number of threads that were busy when daemons that log their events got a fault's SIGKILL or SIGTERM.
     Interrupted { busy_threads: u64 },
     /// The adapter may end now without ending the machine.
     Closing,
-    /// It runs again.
+    /// A daemon is starting again under its restart policy.
     Restarted { daemon: String },
     /// An order for one daemon has had this effect, or was impossible for this reason.
     Done { fault: u32, effect: Result<String, String> },
@@ -124,16 +127,17 @@ pub(crate) enum Response {
 /// One end of the channel.
 #[derive(Debug)]
 pub(crate) struct Channel {
-    /// What the other end writes.
+    /// The pipe from the other end.
     pub input: OwnedFd,
-    /// What it reads.
+    /// The pipe to the other end.
     pub output: OwnedFd,
 }
 
 impl Channel {
     /// Opens a channel to the machine that this command starts.
     pub fn open(command: &mut Command) -> io::Result<Self> {
-        let ((requests, output), (input, responses)) = (pipe2(OFlag::O_CLOEXEC)?, pipe2(OFlag::O_CLOEXEC)?);
+        let (requests, output) = pipe2(OFlag::O_CLOEXEC)?;
+        let (input, responses) = pipe2(OFlag::O_CLOEXEC)?;
         command.env(VARIABLE, format!("{},{}", requests.as_raw_fd(), responses.as_raw_fd()));
         pass_on(command, requests);
         pass_on(command, responses);
@@ -144,7 +148,8 @@ impl Channel {
     pub(super) fn inherited() -> io::Result<Option<Self>> {
         let numbers = std::env::var(VARIABLE).unwrap_or_default();
         let Some((input, output)) = numbers.split_once(',') else { return Ok(None) };
-        let (input, output) = (adopt(input, File::options().read(true))?, adopt(output, File::options().write(true))?);
+        let input = adopt(input, File::options().read(true))?;
+        let output = adopt(output, File::options().write(true))?;
         Ok(Some(Self { input: input.into(), output: output.into() }))
     }
 }

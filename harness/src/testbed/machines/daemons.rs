@@ -1,6 +1,7 @@
 //! The daemons of a running machine, and the faults that hit a single one.
 //!
-//! A signal goes to the daemon and its descendants. A process that it has detached goes on, as it does on a real machine.
+//! A signal goes to the daemon and its descendants. A process that it has detached goes on, as it does on a real
+//! machine.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,10 +42,10 @@ impl<'a> Daemons<'a> {
         let at = self.running.iter().position(|(_, daemon)| daemon.name == name).ok_or("it is not running")?;
         let mut processes = vec![self.running[at].0];
         // A stopped process makes no more children, so this ends.
-        let mut known = 0;
-        while known < processes.len() {
-            send(&processes[known..], Signal::SIGSTOP);
-            known = processes.len();
+        let mut stopped_count = 0;
+        while stopped_count < processes.len() {
+            send(&processes[stopped_count..], Signal::SIGSTOP);
+            stopped_count = processes.len();
             let children =
                 parents().into_iter().filter(|(pid, parent)| processes.contains(parent) && !processes.contains(pid));
             processes.extend(children.map(|(pid, _)| pid).collect::<Vec<_>>());
@@ -83,8 +84,8 @@ impl<'a> Daemons<'a> {
         self.awaited
             .iter_mut()
             .filter(|signalled| signalled.processes[0] == pid)
-            .for_each(|it| it.status = Some(status));
-        self.running.iter().position(|(its, _)| *its == pid).map(|at| self.running.remove(at).1)
+            .for_each(|signalled| signalled.status = Some(status));
+        self.running.iter().position(|(daemon_pid, _)| *daemon_pid == pid).map(|at| self.running.remove(at).1)
     }
 
     pub fn is_waiting(&self) -> bool {
@@ -107,7 +108,8 @@ impl Signalled {
     fn effect(&self) -> Option<Result<String, String>> {
         if self.signal == Signal::SIGKILL {
             // A descendant may still hold the daemon's port.
-            let (status, living) = (self.status?, parents());
+            let status = self.status?;
+            let living = parents();
             return self.processes.iter().all(|pid| !living.contains_key(pid)).then(|| Ok(status_text(status)));
         }
         match waitid(Id::Pid(self.processes[0]), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT) {
@@ -118,16 +120,17 @@ impl Signalled {
     }
 }
 
-/// A process may have ended in this moment.
+/// Signals these processes, and ignores those that have just ended.
 pub(super) fn send<'a>(processes: impl IntoIterator<Item = &'a Pid>, signal: Signal) {
     for pid in processes {
         let _ = kill(*pid, signal);
     }
 }
 
-/// The parent of each living process of the machine. Empty if /proc shows those of the host, whose numbers mean nothing here.
+/// The parent of each living process of the machine. Empty if /proc shows those of the host, whose numbers mean nothing
+/// here.
 pub(super) fn parents() -> BTreeMap<Pid, Pid> {
-    let is_ours = fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == "1");
+    let is_ours = fs::read_link("/proc/self").is_ok_and(|target| target.as_os_str() == "1");
     if !is_ours {
         return BTreeMap::new();
     }

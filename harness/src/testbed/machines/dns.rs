@@ -29,23 +29,23 @@ const UNSUPPORTED: u8 = 4;
 pub(crate) struct Zone(Vec<(Ipv4Addr, Vec<String>)>);
 
 struct Question {
-    /// In lower case, without a final dot.
+    /// The queried name in lower case, without a final dot.
     name: String,
     kind: u16,
-    /// Where it ends in its message.
+    /// The offset of the question's end in its message.
     end: usize,
 }
 
 impl Zone {
-    /// That of these machines, some of which have host names of their own.
+    /// The zone of these machines, some of which have host names of their own.
     pub fn new<'a>(
         machines: impl Iterator<Item = (&'a String, Ipv4Addr)>,
-        own: &BTreeMap<String, Vec<String>>,
+        custom_names: &BTreeMap<String, Vec<String>>,
     ) -> Self {
         let entry = |(name, address): (&String, Ipv4Addr)| {
             // A name that the description gives to one machine must not lead to another.
-            let usual = Some(name).filter(|name| own.values().all(|hosts| !hosts.contains(name)));
-            (address, own.get(name).into_iter().flatten().chain(usual).cloned().collect())
+            let default_name = Some(name).filter(|name| custom_names.values().all(|hosts| !hosts.contains(name)));
+            (address, custom_names.get(name).into_iter().flatten().chain(default_name).cloned().collect())
         };
         Self([(Ipv4Addr::LOCALHOST, vec!["localhost".to_owned()])].into_iter().chain(machines.map(entry)).collect())
     }
@@ -58,17 +58,20 @@ impl Zone {
     /// The reply to a message; `None` if that is no query.
     pub(super) fn answer(&self, query: &[u8]) -> Option<Vec<u8>> {
         let header = query.first_chunk::<HEADER>().filter(|header| header[2] & 0x80 == 0)?;
-        // An authoritative reply with the query's id and opcode. It offers recursion, or resolvers would try another server.
+        // An authoritative reply with the query's id and opcode. It offers recursion, or resolvers would try another
+        // server.
         let head = |code: u8, questions| {
             vec![header[0], header[1], header[2] & 0x79 | 0x84, 0x80 | code, 0, questions, 0, 0, 0, 0, 0, 0]
         };
         if header[2] & 0x78 != 0 {
             return Some(head(UNSUPPORTED, 0));
         }
+
         let Some(question) = Question::read(query) else { return Some(head(MALFORMED, 0)) };
         let records = self.records(&question.name);
         let mut reply = head(if records.is_empty() { UNKNOWN_NAME } else { 0 }, 1);
         reply.extend(&query[HEADER..question.end]);
+
         for (kind, data) in records.iter().filter(|(kind, _)| [*kind, ANY].contains(&question.kind)) {
             // Its name points to that of the question.
             let fixed = [0xC000 | HEADER as u16, *kind, INTERNET].map(u16::to_be_bytes);
@@ -95,7 +98,7 @@ impl Zone {
             }
             names
                 .iter()
-                .any(|its| its.trim_end_matches('.').eq_ignore_ascii_case(name))
+                .any(|known_name| known_name.trim_end_matches('.').eq_ignore_ascii_case(name))
                 .then(|| (A, address.octets().to_vec()))
         };
         self.0.iter().filter_map(record).collect()
@@ -105,7 +108,8 @@ impl Zone {
 impl Question {
     /// The only question of a query with a whole header.
     fn read(query: &[u8]) -> Option<Self> {
-        let (mut labels, mut at) = (Vec::new(), HEADER);
+        let mut labels = Vec::new();
+        let mut at = HEADER;
         while let length @ 1..=63 = usize::from(*query.get(at)?) {
             labels.push(String::from_utf8_lossy(query.get(at + 1..=at + length)?).to_ascii_lowercase());
             at += 1 + length;
@@ -128,8 +132,8 @@ mod tests {
     #[test]
     fn a_name_has_the_addresses_of_all_its_machines_and_nothing_else() {
         let names = ["n1", "n2"].map(str::to_owned);
-        let own = names.clone().map(|name| (name, vec!["db".to_owned()])).into();
-        let zone = Zone::new(names.iter().zip((0..).map(address)), &own);
+        let custom_names = names.clone().map(|name| (name, vec!["db".to_owned()])).into();
+        let zone = Zone::new(names.iter().zip((0..).map(address)), &custom_names);
         let code_and_count = |name, kind| zone.answer(&query(name, kind)).map(|reply| (reply[3] & 15, reply[7]));
         assert_eq!(code_and_count(b"\x02DB", 1), Some((0, 2)));
         assert_eq!(code_and_count(b"\x02n1", 28), Some((0, 0)));

@@ -5,35 +5,36 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::dns::{self, Zone};
-use super::envelope::Envelope;
+use super::ip_header::IpHeader;
 use super::packet::{HEADERS, Segment, TCP, UDP, checksum, reset_between};
 use super::veth::position;
 
-/// Its address.
+/// The gateway's address.
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 254);
 const ICMP: u8 = 1;
 const ECHO_REQUEST: u8 = 8;
-/// The ICMP header for a prohibited network (RFC 1122). Linux does not tell a UDP socket of one that is merely unreachable.
+/// The ICMP header for a prohibited network (RFC 1122). Linux does not notify a UDP socket of a network that is merely
+/// unreachable.
 const PROHIBITED: [u8; 8] = [3, 9, 0, 0, 0, 0, 0, 0];
 
 /// The reply to a frame; `None` if it is for machines, or must not get one.
 pub(super) fn reply(frame: &[u8], zone: &Zone) -> Option<Vec<u8>> {
-    let (envelope, payload) = Envelope::open(frame).filter(|(envelope, _)| is_outside(envelope.to))?;
-    let (from, to) = envelope.ends(payload)?;
-    match envelope.protocol {
+    let (ip_header, payload) = IpHeader::parse(frame).filter(|(ip_header, _)| is_outside(ip_header.to))?;
+    let (from, to) = ip_header.ends(payload)?;
+    match ip_header.protocol {
         // An ICMP error that arrives while `connect` holds the socket would only count at the next attempt.
         TCP => {
-            let Segment { sequence, length, expects, .. } =
-                Segment::read(payload, payload.len()).filter(|of| !of.resets)?;
-            Some(reset_between(to, from, expects.unwrap_or(0), sequence.wrapping_add(length)))
+            let Segment { sequence, length, acknowledgement, .. } =
+                Segment::read(payload, payload.len()).filter(|segment| !segment.resets)?;
+            Some(reset_between(to, from, acknowledgement.unwrap_or(0), sequence.wrapping_add(length)))
         }
         UDP if to == (dns::SERVER, dns::PORT).into() => {
             let answer = zone.answer(payload.get(8..)?)?;
             // Over IPv4, UDP needs no checksum.
             let header = [to.port(), from.port(), 8 + answer.len() as u16, 0].map(u16::to_be_bytes);
             Some(
-                Envelope { from: to.ip(), to: from.ip(), protocol: UDP }
-                    .around(&[header.as_flattened(), &answer].concat()),
+                IpHeader { from: to.ip(), to: from.ip(), protocol: UDP }
+                    .frame_with(&[header.as_flattened(), &answer].concat()),
             )
         }
         ICMP if payload[0] != ECHO_REQUEST => None,
@@ -42,7 +43,7 @@ pub(super) fn reply(frame: &[u8], zone: &Zone) -> Option<Vec<u8>> {
             let mut error = [&PROHIBITED, quoted].concat();
             let sum = checksum(&error);
             error[2..4].copy_from_slice(&sum.to_be_bytes());
-            Some(Envelope { from: GATEWAY.into(), to: from.ip(), protocol: ICMP }.around(&error))
+            Some(IpHeader { from: GATEWAY.into(), to: from.ip(), protocol: ICMP }.frame_with(&error))
         }
     }
 }

@@ -1,13 +1,14 @@
 //! `temblor machine`: a node as a machine, from its first process to its end.
 //!
 //! ```text
-//! the harness starts   `temblor machine FILE`, in the network namespace of the node
-//!   whose child is     process 1 of a PID namespace: when it ends, the kernel ends all others in it
-//!     which starts     the daemons and the adapter, and buries whoever loses its parent
+//! the controller starts   `temblor machine FILE`, in the network namespace of the node
+//!   whose child is        the supervisor, process 1 of a PID namespace: when it ends, the kernel ends all others
+//!     which starts        the daemons and the adapter, and reaps orphans
 //! ```
 //!
-//! Signals come from outside: SIGKILL to the first process ends everything. There is a second process because only a child can
-//! enter a new PID namespace. The outer one answers the system calls that are [intercepted](super::interception).
+//! Signals come from outside: SIGKILL to the first process ends everything. There is a second process because only a
+//! child can enter a new PID namespace. The outer one answers the system calls that are
+//! [intercepted](super::interception).
 
 use std::fs::File;
 use std::io;
@@ -26,7 +27,7 @@ use temblor_checkers::status::ProcessStatus;
 use super::control::{Channel, SDK_VARIABLE, STDOUT_LOG, STDOUT_VARIABLE, VARIABLE};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::machine_spec::{MachineSpec, Program};
-use super::provision::{BOOT_VARIABLE, HOSTS_VARIABLE, part, provision, seen_inside};
+use super::provision::{BOOT_VARIABLE, HOSTS_VARIABLE, enter_namespaces, provision, seen_inside};
 use super::refusal::Refusal;
 use super::restarts::RESTART_VARIABLE;
 use super::reuse;
@@ -41,11 +42,11 @@ use crate::testbed::disk::mount::{VIEWS_VARIABLE, mount};
 pub const PROVISIONING_FAILED: u8 = 125;
 /// The number of lines to show from the log of a daemon that exited.
 const LOG_LINES: usize = 4;
-/// What follows the name of such a daemon.
+/// The text after a daemon's name in the message about its exit.
 pub(crate) const EXITED: &str = " exited by itself ";
 
-/// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this before there
-/// is any other thread.
+/// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this
+/// before there is any other thread.
 pub fn run(file: Option<&Path>) -> u8 {
     let machine_spec = match file.map_or_else(|| Ok(trial()), MachineSpec::read) {
         Ok(machine_spec) => machine_spec,
@@ -55,7 +56,7 @@ pub fn run(file: Option<&Path>) -> u8 {
         Ok(channel) => channel,
         Err(error) => return failed(&format!("failed to open the control channel: {error}")),
     };
-    begin(&machine_spec, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
+    outer_main(&machine_spec, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
 }
 
 /// The machine that tests whether machines work here, and their clocks if it has one.
@@ -72,32 +73,32 @@ fn failed(why: &str) -> u8 {
     PROVISIONING_FAILED
 }
 
-/// The main function of the process that the harness knows.
-fn begin(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, Refusal> {
-    part()?;
+/// The main function of the outer process, which the controller has started.
+fn outer_main(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, Refusal> {
+    enter_namespaces()?;
     if !reuse::is_wanted() {
         mount(&machine_spec.data).map_err(|error| Refusal::of("mount a disk", error))?;
     }
     let interceptor = Interceptor::install(&machine_spec.data).map_err(Refusal::of_interception)?;
     let failed = |error| Refusal::of("start the first process", error);
-    let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
+    let (parent_pipe, writer) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
     let Some(first) = fork().map_err(failed)? else {
-        drop((line, interceptor));
-        exit(live(machine_spec, &end, channel).into());
+        drop((writer, interceptor));
+        exit(supervisor_main(machine_spec, &parent_pipe, channel).into());
     };
-    let _ = let_go();
+    let _ = release_stdio();
     let status = match interceptor {
         Some(interceptor) => Some(interceptor.serve(first).map_err(Refusal::of_interception)?),
         None => reap(first, Wait::Block).map(|(_, status)| status),
     };
-    drop(line);
+    drop(writer);
     Ok(status.map_or(PROVISIONING_FAILED, code))
 }
 
-/// The main function of the first process. `end` shows whether its parent is alive.
-fn live(machine_spec: &MachineSpec, end: &OwnedFd, channel: Option<Channel>) -> u8 {
+/// The main function of the supervisor. `parent_pipe` shows whether its parent is alive.
+fn supervisor_main(machine_spec: &MachineSpec, parent_pipe: &OwnedFd, channel: Option<Channel>) -> u8 {
     // A parent that died before this call sends no signal, but its end is closed.
-    if prctl::set_pdeathsig(Signal::SIGKILL).is_err() || has_ended(end) {
+    if prctl::set_pdeathsig(Signal::SIGKILL).is_err() || is_closed(parent_pipe) {
         return PROVISIONING_FAILED;
     }
     let _ = prctl::set_name(c"temblor-machine");
@@ -108,41 +109,44 @@ fn live(machine_spec: &MachineSpec, end: &OwnedFd, channel: Option<Channel>) -> 
         Some(channel) if reuse::is_wanted() => {
             reuse::run(machine_spec, channel).map_or_else(|error| failed(&error.to_string()), |()| 0)
         }
-        channel => work(machine_spec, channel).unwrap_or_else(|why| failed(&why)),
+        channel => run_programs(machine_spec, channel).unwrap_or_else(|why| failed(&why)),
     }
 }
 
 /// Starts the programs and waits until one ends. Returns the machine's exit code.
-fn work(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, String> {
+fn run_programs(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, String> {
     for program in &machine_spec.preparations {
         let status = await_end(start(machine_spec, program)?);
         if !status.success() {
-            let usual = failed(&obituary(machine_spec, program, status));
+            let usual_code = failed(&exit_message(machine_spec, program, status));
             // The history has to show a fatal signal, because a crash at a start is never tolerated.
             let is_crash = ProcessStatus::Code(code(status).into()).crash_signal().is_some();
-            return Ok(if is_crash { code(status) } else { usual });
+            return Ok(if is_crash { code(status) } else { usual_code });
         }
     }
     if has_disk() && !machine_spec.preparations.is_empty() {
-        // A power failure must not undo the set-up. But what a killed life has left unsynced stays so.
+        // A power failure must not undo the set-up. But what a killed incarnation has left unsynced stays so.
         sync();
     }
     let _ = std::fs::remove_file(machine_spec.logs.join(super::preparing(&machine_spec.name)));
+
     let daemons: Result<Vec<(Pid, &Program)>, String> =
         machine_spec.daemons.iter().map(|daemon| Ok((start(machine_spec, daemon)?, daemon))).collect();
     let daemons = daemons?;
+
     let mut adapter = command(&machine_spec.adapter);
     // Without daemons, the adapter is itself the node.
     if !daemons.is_empty() {
         keep_true_clock(&mut adapter);
     }
     let adapter = spawn(&machine_spec.adapter, &mut adapter)?;
-    let _ = let_go();
+    let _ = release_stdio();
+
     let ended = Supervisor::new(machine_spec, adapter, daemons, channel).run();
     match ended.map_err(|error| format!("failed to supervise the machine: {error}"))? {
         (status, None) => Ok(code(status)),
         (status, Some(daemon)) => {
-            note(&obituary(machine_spec, daemon, status));
+            note(&exit_message(machine_spec, daemon, status));
             // A daemon must not exit, whatever its exit code.
             Ok(code(status).max(1))
         }
@@ -168,7 +172,8 @@ pub(super) fn start(machine_spec: &MachineSpec, program: &Program) -> Result<Pid
 
 /// The command of a program that runs in the data directory, and writes to this file.
 pub(super) fn daemon(machine_spec: &MachineSpec, program: &Program, output: &File) -> io::Result<Command> {
-    let (mut command, data) = (logged(program, output)?, seen_inside(&machine_spec.logs, &machine_spec.data));
+    let mut command = logged(program, output)?;
+    let data = seen_inside(&machine_spec.logs, &machine_spec.data);
     command.current_dir(&data).env("HOME", program.environment.get("HOME").map_or(&*data, Path::new));
     Ok(command)
 }
@@ -179,7 +184,7 @@ pub(super) fn logged(program: &Program, output: &File) -> io::Result<Command> {
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
     if let Some(prefix) = program.environment.get(SDK_VARIABLE) {
         // Some SDKs empty their file at each start.
-        let mut folders = (1..).map(|life| PathBuf::from(format!("{prefix}@{life}")));
+        let mut folders = (1..).map(|incarnation| PathBuf::from(format!("{prefix}@{incarnation}")));
         let folder = folders.find(|folder| !folder.exists()).expect("there is a number for each start");
         std::fs::create_dir_all(&folder)?;
         command.env("ANTITHESIS_SDK_LOCAL_OUTPUT", folder.join("local.jsonl")).env("ANTITHESIS_OUTPUT_DIR", folder);
@@ -221,17 +226,19 @@ fn await_end(child: Pid) -> ExitStatus {
 }
 
 /// Why the machine ends: the program, its exit status, and the end of its log.
-fn obituary(machine_spec: &MachineSpec, program: &Program, status: ExitStatus) -> String {
+fn exit_message(machine_spec: &MachineSpec, program: &Program, status: ExitStatus) -> String {
     let how = match (status.code(), status.signal()) {
         (Some(code), _) => format!("with exit code {code}"),
         (None, signal) => format!("after signal {}", signal.unwrap_or_default()),
     };
     let lines = last_lines(&machine_spec.log(program), LOG_LINES).join("\n");
-    let words = if lines.is_empty() { " and wrote nothing".to_owned() } else { format!("; its last lines:\n{lines}") };
-    format!("{}{EXITED}{how}{words}", program.name)
+    let log_tail =
+        if lines.is_empty() { " and wrote nothing".to_owned() } else { format!("; its last lines:\n{lines}") };
+    format!("{}{EXITED}{how}{log_tail}", program.name)
 }
 
-/// The program whose end has ended a machine, with the line of the machine's stderr that says so. `None` if it was the adapter.
+/// The program whose end has ended a machine, with the line of the machine's stderr that reports it. `None` if it was
+/// the adapter.
 pub(crate) fn ended_daemon(stderr: &Path) -> Option<(String, String)> {
     last_lines(stderr, usize::MAX).into_iter().rev().find_map(|line| {
         let name = line.trim_start_matches("error: ").split_once(EXITED)?.0.to_owned();
@@ -246,14 +253,14 @@ pub(super) fn code(status: ExitStatus) -> u8 {
 }
 
 /// Closes stdin and stdout, which belong to the adapter.
-fn let_go() -> io::Result<()> {
+fn release_stdio() -> io::Result<()> {
     let nowhere = File::options().read(true).write(true).open("/dev/null")?;
     dup2_stdin(&nowhere)?;
     Ok(dup2_stdout(&nowhere)?)
 }
 
 /// Whether the other end of a pipe is closed.
-fn has_ended(end: &OwnedFd) -> bool {
-    let mut polled = [PollFd::new(end.as_fd(), PollFlags::POLLIN)];
+fn is_closed(parent_pipe: &OwnedFd) -> bool {
+    let mut polled = [PollFd::new(parent_pipe.as_fd(), PollFlags::POLLIN)];
     poll(&mut polled, PollTimeout::ZERO).is_ok() && polled[0].any() == Some(true)
 }

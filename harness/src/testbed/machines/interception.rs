@@ -1,6 +1,6 @@
 //! Intercepts the system calls of a machine that the kernel would get wrong. The machine's outer process answers them.
 //!
-//! That process has one thread, and must never wait for a program of the machine or touch its data directory.
+//! The outer process has one thread, and must never wait for a program of the machine or touch its data directory.
 
 use std::fs::File;
 use std::io;
@@ -21,7 +21,7 @@ use crate::testbed::seccomp::{Call, Listener, Signals};
 /// The variable that is set for a machine with a served disk.
 pub(crate) const DISK_VARIABLE: &str = "TEMBLOR_DISK";
 /// How often to ask a busy clock whether it takes calls again, in ms.
-const LOOK_MS: u8 = 100;
+const POLL_MS: u8 = 100;
 
 /// Whether this machine has a served disk.
 pub(super) fn has_disk() -> bool {
@@ -65,14 +65,16 @@ impl<'a> Interceptor<'a> {
                 self.syncs.ended(&self.listener, pid, status);
                 self.clock.iter_mut().for_each(|clock| clock.changed(pid, status));
             }
+
             let mut polled =
                 [children.as_fd(), self.listener.as_fd()].map(|input| PollFd::new(input, PollFlags::POLLIN));
             // A pause of the machine interrupts the call, which does no harm.
             let _ = if self.clock.as_ref().is_none_or(Tracer::is_ready) {
                 poll(&mut polled, PollTimeout::NONE)
             } else {
-                poll(&mut polled[..1], LOOK_MS)
+                poll(&mut polled[..1], POLL_MS)
             };
+
             let has_call = polled[1].any() == Some(true);
             while children.read_signal()?.is_some() {}
             if let Some(call) = has_call.then(|| self.listener.receive()).flatten() {

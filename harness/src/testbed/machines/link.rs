@@ -1,4 +1,4 @@
-//! A link: one ordered pair of machines. It decides the fate of packets, and keeps those that wait.
+//! A link between two machines. It applies faults to packets, and queues those that have to wait.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,75 +18,75 @@ const WAITING_MAX: usize = 4 << 20;
 pub struct MachineLink {
     /// The faults in force.
     pub policy: Policy,
-    /// Its counters.
+    /// The link's counters.
     pub counters: LinkCounters,
     /// Waiting frames, in their order. Those of a port that a fault names don't hold the others up.
-    lines: BTreeMap<Ports, VecDeque<Kept>>,
-    /// Frames that faults have set aside, so that others overtake them.
-    aside: Vec<Kept>,
+    queues: BTreeMap<Ports, VecDeque<QueuedFrame>>,
+    /// Frames that a reordering fault delays, so that others overtake them.
+    reordered: Vec<QueuedFrame>,
     /// Frames that a fault has dropped after they had waited, until the switch takes them.
     pub(super) dropped: Vec<Vec<u8>>,
-    waiting: usize,
+    queued_bytes: usize,
     /// The number of frames so far.
     count: u64,
 }
 
-/// The fate of a frame.
+/// What a link does with a new frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forwarding {
-    /// It passes, this many times.
+    /// The frame passes, this many times.
     Passes(u32),
-    /// It waits because this fault delays it or a frame before it; until this time, in ns, if known.
+    /// The frame waits because this fault delays it or a frame before it; until this time, in ns, if known.
     Waits(Option<u32>, Option<u64>),
-    /// This fault drops it.
+    /// This fault drops the frame.
     Lost(u32),
-    /// This fault drops it and resets its connection.
+    /// This fault drops the frame and resets its connection.
     Reset(u32),
 }
 
 /// A frame that waits.
 #[derive(Debug)]
-struct Kept {
+struct QueuedFrame {
     frame: Vec<u8>,
     in_ns: u64,
     gate: Gate,
     ports: Ports,
-    /// Its position among all frames.
-    place: u64,
-    /// The fault that set it aside, until another frame overtakes it.
-    overtakes: Option<u32>,
+    /// The frame's position among all frames of the link.
+    sequence: u64,
+    /// The reordering fault that delays the frame, until another frame overtakes it.
+    reordered_by: Option<u32>,
 }
 
 /// What a waiting frame must do now.
-enum Next {
+enum QueueAction {
     Go,
     Stay(Option<u64>),
     Lost(u32),
 }
 
 impl MachineLink {
-    /// A fault begins.
+    /// Begins a fault.
     pub fn apply(&mut self, fault: ActiveFault) {
         self.policy.add(fault);
     }
 
-    /// A fault ends; gives what it did, or `None` if it was not in force here.
-    pub fn lift(&mut self, id: u32) -> Option<FaultEffects> {
+    /// Ends a fault. Returns its effects, or `None` if it was not in force here.
+    pub fn heal_fault(&mut self, id: u32) -> Option<FaultEffects> {
         self.policy.remove(id)
     }
 
     /// Whether frames wait.
     pub fn is_waiting(&self) -> bool {
-        !self.lines.is_empty() || !self.aside.is_empty()
+        !self.queues.is_empty() || !self.reordered.is_empty()
     }
 
-    /// Decides the fate of a new frame. `on_link` is the frame from the point of view of faults.
+    /// Applies the faults to a new frame without ports.
     #[cfg(test)]
     fn admit(&mut self, seed: u64, on_link: Frame<'_>, frame: &[u8]) -> Forwarding {
         self.admit_between(seed, on_link, [0; 2], frame)
     }
 
-    /// The same for a packet between these ports.
+    /// Applies the faults to a new packet between these ports. `on_link` is the frame as the faults see it.
     pub(super) fn admit_between(&mut self, seed: u64, on_link: Frame<'_>, ports: Ports, frame: &[u8]) -> Forwarding {
         self.counters.tally.frames_in += 1;
         self.counters.tally.bytes_in += on_link.bytes;
@@ -95,10 +95,10 @@ impl MachineLink {
             return Forwarding::Passes(1);
         }
         let decision = self.policy.decide_between(seed, on_link, ports);
-        self.obey(decision, on_link.at_ns, (self.policy.named(ports), frame))
+        self.apply_decision(decision, on_link.at_ns, (self.policy.named_ports(ports), frame))
     }
 
-    fn obey(&mut self, decision: Decision, in_ns: u64, (ports, frame): (Ports, &[u8])) -> Forwarding {
+    fn apply_decision(&mut self, decision: Decision, in_ns: u64, (ports, frame): (Ports, &[u8])) -> Forwarding {
         let tally = &mut self.counters.tally;
         let gate = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
@@ -119,13 +119,15 @@ impl MachineLink {
             }
             (None, None) => Gate::Open,
         };
+
         let copies = 1 + u32::from(decision.blocked.is_none() && decision.doubled_by.is_some());
         self.counters.tally.doubled += u64::from(copies - 1);
-        if gate == Gate::Open && !self.lines.contains_key(&ports) {
+        if gate == Gate::Open && !self.queues.contains_key(&ports) {
             return Forwarding::Passes(copies);
         }
+
         for _ in 0..copies {
-            if let Some(id) = self.keep((ports, frame), in_ns, gate, decision.set_aside_by) {
+            if let Some(id) = self.enqueue((ports, frame), in_ns, gate, decision.set_aside_by) {
                 return Forwarding::Lost(id);
             }
         }
@@ -137,18 +139,24 @@ impl MachineLink {
     }
 
     /// Queues a frame. If there is no room, returns the responsible fault.
-    fn keep(&mut self, (ports, frame): (Ports, &[u8]), in_ns: u64, gate: Gate, overtakes: Option<u32>) -> Option<u32> {
-        if self.waiting + frame.len() > WAITING_MAX {
-            let fault = self.lines.values().flatten().chain(&self.aside).find_map(Kept::fault);
+    fn enqueue(
+        &mut self,
+        (ports, frame): (Ports, &[u8]),
+        in_ns: u64,
+        gate: Gate,
+        reordered_by: Option<u32>,
+    ) -> Option<u32> {
+        if self.queued_bytes + frame.len() > WAITING_MAX {
+            let fault = self.queues.values().flatten().chain(&self.reordered).find_map(QueuedFrame::fault);
             self.counters.tally.dropped += 1;
             return Some(fault.unwrap_or(0));
         }
-        self.waiting += frame.len();
-        let kept = Kept { frame: frame.to_vec(), in_ns, gate, ports, place: self.count, overtakes };
-        if overtakes.is_some() {
-            self.aside.push(kept)
+        self.queued_bytes += frame.len();
+        let queued = QueuedFrame { frame: frame.to_vec(), in_ns, gate, ports, sequence: self.count, reordered_by };
+        if reordered_by.is_some() {
+            self.reordered.push(queued)
         } else {
-            self.lines.entry(ports).or_default().push_back(kept)
+            self.queues.entry(ports).or_default().push_back(queued)
         }
         None
     }
@@ -156,62 +164,62 @@ impl MachineLink {
     /// Sends the frames that are due. Returns when the next one is due, in ns, if known.
     pub fn release(&mut self, now_ns: u64, mut send: impl FnMut(&[u8])) -> Option<u64> {
         let mut due_ns = None;
-        let mut lines = std::mem::take(&mut self.lines);
-        for line in lines.values_mut() {
-            while let Some(first) = line.front_mut() {
-                let next = first.next(&mut self.policy, now_ns);
-                if let Next::Stay(until_ns) = next {
+        let mut queues = std::mem::take(&mut self.queues);
+        for queue in queues.values_mut() {
+            while let Some(first) = queue.front_mut() {
+                let action = first.action(&mut self.policy, now_ns);
+                if let QueueAction::Stay(until_ns) = action {
                     due_ns = due_ns.into_iter().chain(until_ns).min();
                     break;
                 }
-                let kept = line.pop_front().expect("it was just seen");
-                self.part_with(&kept, &next, now_ns, &mut send);
+                let queued = queue.pop_front().expect("it was just seen");
+                self.dequeue(&queued, &action, now_ns, &mut send);
             }
         }
-        lines.retain(|_, line| !line.is_empty());
-        self.lines = lines;
-        for kept in std::mem::take(&mut self.aside) {
-            let mut kept = kept;
-            match kept.next(&mut self.policy, now_ns) {
-                Next::Stay(until_ns) => {
+        queues.retain(|_, queue| !queue.is_empty());
+        self.queues = queues;
+
+        for mut queued in std::mem::take(&mut self.reordered) {
+            match queued.action(&mut self.policy, now_ns) {
+                QueueAction::Stay(until_ns) => {
                     due_ns = due_ns.into_iter().chain(until_ns).min();
-                    self.aside.push(kept);
+                    self.reordered.push(queued);
                 }
-                next => self.part_with(&kept, &next, now_ns, &mut send),
+                action => self.dequeue(&queued, &action, now_ns, &mut send),
             }
         }
         due_ns
     }
 
     /// Records that a frame has left the queue.
-    fn part_with(&mut self, kept: &Kept, next: &Next, now_ns: u64, send: &mut impl FnMut(&[u8])) {
-        self.waiting -= kept.frame.len();
-        if let Next::Lost(id) = next {
+    fn dequeue(&mut self, queued: &QueuedFrame, action: &QueueAction, now_ns: u64, send: &mut impl FnMut(&[u8])) {
+        self.queued_bytes -= queued.frame.len();
+        if let QueueAction::Lost(id) = action {
             self.counters.tally.dropped += 1;
-            self.dropped.push(kept.frame.clone());
+            self.dropped.push(queued.frame.clone());
             return self.policy.count_hits(*id, 1);
         }
-        send(&kept.frame);
-        let stay_ns = now_ns.saturating_sub(kept.in_ns);
-        if let Some(id) = kept.fault() {
-            self.policy.kept(id, stay_ns, 1);
+        send(&queued.frame);
+        let queueing_delay_ns = now_ns.saturating_sub(queued.in_ns);
+        if let Some(id) = queued.fault() {
+            self.policy.kept(id, queueing_delay_ns, 1);
         }
-        self.counters.kept.add(stay_ns, 1);
-        self.left(kept.frame.len(), kept.place);
+        self.counters.kept.add(queueing_delay_ns, 1);
+        self.record_departure(queued.frame.len(), queued.sequence);
     }
 
     /// Records that a frame has passed immediately.
-    pub fn passed(&mut self, length: usize, stay_ns: u64) {
-        self.counters.own.add(stay_ns, 1);
-        self.left(length, self.count);
+    pub fn record_passed(&mut self, length: usize, queueing_delay_ns: u64) {
+        self.counters.own.add(queueing_delay_ns, 1);
+        self.record_departure(length, self.count);
     }
 
-    /// Records that the frame at this position has left, and has overtaken earlier frames that were set aside.
-    fn left(&mut self, length: usize, place: u64) {
+    /// Records that the frame at this position has left, and has overtaken the earlier frames in `reordered`.
+    fn record_departure(&mut self, length: usize, sequence: u64) {
         self.counters.tally.frames_out += 1;
         self.counters.tally.bytes_out += (length - HEADERS) as u64;
-        for kept in self.aside.iter_mut().filter(|kept| kept.place < place) {
-            if let Some(id) = kept.overtakes.take() {
+        for queued in self.reordered.iter_mut().filter(|queued| queued.sequence < sequence) {
+            if let Some(id) = queued.reordered_by.take() {
                 self.counters.tally.overtaken += 1;
                 self.policy.count_hits(id, 1);
             }
@@ -219,8 +227,8 @@ impl MachineLink {
     }
 }
 
-impl Kept {
-    /// The fault that delays it.
+impl QueuedFrame {
+    /// The fault that delays this frame.
     fn fault(&self) -> Option<u32> {
         match self.gate {
             Gate::Open => None,
@@ -228,19 +236,19 @@ impl Kept {
         }
     }
 
-    /// What it must do now, with the current faults.
-    fn next(&mut self, policy: &mut Policy, now_ns: u64) -> Next {
+    /// What this frame must do now, with the current faults.
+    fn action(&mut self, policy: &mut Policy, now_ns: u64) -> QueueAction {
         match (policy.after_between(self.gate, self.ports), self.gate) {
-            (After::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => Next::Go,
-            (After::Stay, Gate::Until(_, until_ns)) => Next::Stay(Some(until_ns)),
-            (After::Stay, _) => Next::Stay(None),
-            (After::Go, _) => Next::Go,
+            (After::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => QueueAction::Go,
+            (After::Stay, Gate::Until(_, until_ns)) => QueueAction::Stay(Some(until_ns)),
+            (After::Stay, _) => QueueAction::Stay(None),
+            (After::Go, _) => QueueAction::Go,
             (After::Held(id), _) => {
                 self.gate = Gate::Lift(id);
                 policy.count_hits(id, 1);
-                Next::Stay(None)
+                QueueAction::Stay(None)
             }
-            (After::Lost, _) => Next::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
+            (After::Lost, _) => QueueAction::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
         }
     }
 }
@@ -270,16 +278,16 @@ mod tests {
         let frame = [&[0; HEADERS][..], &[name]].concat();
         let fate = link.admit(7, Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns }, &frame);
         if let Forwarding::Passes(copies) = fate {
-            (0..copies).for_each(|_| link.passed(frame.len(), 0));
+            (0..copies).for_each(|_| link.record_passed(frame.len(), 0));
         }
         fate
     }
 
     /// The frames that leave at this time, and when to check again.
     fn release(link: &mut MachineLink, now_ns: u64) -> (String, Option<u64>) {
-        let mut left = String::new();
-        let due_ns = link.release(now_ns, |frame| left.push(char::from(frame[HEADERS])));
-        (left, due_ns)
+        let mut sent = String::new();
+        let due_ns = link.release(now_ns, |frame| sent.push(char::from(frame[HEADERS])));
+        (sent, due_ns)
     }
 
     #[test]
@@ -292,7 +300,7 @@ mod tests {
             let mut link = link(&[cut(mode)]);
             assert_eq!([send(&mut link, b'a', 1), send(&mut link, b'b', 2)], [fate, fate]);
             assert_eq!(release(&mut link, 9), (String::new(), None));
-            assert_eq!(link.lift(1).unwrap().frames, 2);
+            assert_eq!(link.heal_fault(1).unwrap().frames, 2);
             assert_eq!(release(&mut link, 9), (later.to_owned(), None));
             assert_eq!(send(&mut link, b'c', 10), Forwarding::Passes(1));
         }
@@ -305,8 +313,8 @@ mod tests {
         assert_eq!([send(&mut link, b'a', 0), send(&mut link, b'b', 500)], [until(1_000), until(1_500)]);
         assert_eq!(release(&mut link, 999), (String::new(), Some(1_000)));
         assert_eq!(release(&mut link, 1_000), ("a".to_owned(), Some(1_500)));
-        let marks = link.lift(1).unwrap();
-        assert_eq!((marks.frames, marks.residence.summary().frames), (2, 1));
+        let effects = link.heal_fault(1).unwrap();
+        assert_eq!((effects.frames, effects.residence.summary().frames), (2, 1));
         assert_eq!(release(&mut link, 1_001), ("b".to_owned(), None));
     }
 
@@ -314,16 +322,16 @@ mod tests {
     fn what_is_set_aside_is_overtaken_and_only_then_counts() {
         let mut link = link(&[Kind::Reorder { chance_ppm: CERTAIN, delay_us: 1, links: vec![] }]);
         send(&mut link, b'a', 0);
-        assert_eq!(link.lift(1).unwrap().frames, 0);
+        assert_eq!(link.heal_fault(1).unwrap().frames, 0);
         link.apply(ActiveFault::new(2, &Kind::Reorder { chance_ppm: CERTAIN, delay_us: 1, links: vec![] }).unwrap());
         release(&mut link, 0);
         send(&mut link, b'b', 0);
         link.apply(ActiveFault::new(3, &Kind::Bites { frames: vec![], silent: vec![] }).unwrap());
-        link.passed(HEADERS, 0);
+        link.record_passed(HEADERS, 0);
         assert_eq!(link.counters.tally.overtaken, 0, "a frame does not overtake itself");
         send(&mut link, b'c', 10);
         assert_eq!(release(&mut link, 1_005), ("b".to_owned(), Some(1_010)));
-        assert_eq!(link.lift(2).unwrap().frames, 0, "b left first");
+        assert_eq!(link.heal_fault(2).unwrap().frames, 0, "b left first");
     }
 
     #[test]
@@ -345,7 +353,7 @@ mod tests {
             link.admit_between(7, Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns: 0 }, ports, &frame);
         }
         assert_eq!(release(&mut link, 1_000), ("b".to_owned(), None));
-        assert_eq!(link.lift(1).unwrap().frames, 2);
+        assert_eq!(link.heal_fault(1).unwrap().frames, 2);
         assert_eq!(release(&mut link, 1_001), ("ac".to_owned(), None));
     }
 
@@ -353,6 +361,6 @@ mod tests {
     fn a_doubled_frame_leaves_twice() {
         let mut link = link(&[Kind::Duplicate { chance_ppm: CERTAIN, links: vec![] }]);
         assert_eq!(send(&mut link, b'a', 0), Forwarding::Passes(2));
-        assert_eq!((link.counters.tally.doubled, link.lift(1).unwrap().frames), (1, 1));
+        assert_eq!((link.counters.tally.doubled, link.heal_fault(1).unwrap().frames), (1, 1));
     }
 }

@@ -7,18 +7,16 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::provision::entry_of;
-
-/// One machine, for one life.
+/// What one incarnation of a machine runs, and where it keeps its files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MachineSpec {
-    /// Its host name.
+    /// The machine's host name.
     pub name: String,
     /// The names and addresses of all machines, for its /etc/hosts.
     pub hosts: BTreeMap<String, Ipv4Addr>,
-    /// Its data directory, which is also the daemons' working directory. It survives crashes. This path is absolute, like all
-    /// paths here.
+    /// The data directory, which is also the daemons' working directory. It survives crashes. This path is absolute,
+    /// like all paths here.
     pub data: PathBuf,
     /// The folder for the daemons' logs.
     pub logs: PathBuf,
@@ -28,7 +26,8 @@ pub struct MachineSpec {
     /// The daemons. If one of them ends, the machine ends.
     #[serde(default)]
     pub daemons: Vec<Program>,
-    /// The adapter, which talks to the harness over stdin and stdout. If it ends, the machine ends with its exit code.
+    /// The adapter, which talks to the controller over stdin and stdout. If it ends, the machine ends with its exit
+    /// code.
     pub adapter: Program,
 }
 
@@ -36,7 +35,7 @@ pub struct MachineSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Program {
-    /// Its name in logs.
+    /// The program's name in logs.
     pub name: String,
     /// The program and its arguments.
     pub command: Vec<String>,
@@ -46,10 +45,10 @@ pub struct Program {
 }
 
 impl MachineSpec {
-    /// Reads one.
+    /// Reads a spec from a JSON file.
     ///
     /// # Errors
-    /// There is no such file, or it is none of these.
+    /// The file can't be read, or is no valid spec.
     pub fn read(file: &Path) -> Result<Self, String> {
         let text = fs::read(file).map_err(|error| error.to_string());
         let read = text.and_then(|text| serde_json::from_slice(&text).map_err(|error| error.to_string()));
@@ -59,7 +58,9 @@ impl MachineSpec {
     /// A machine that ends at once.
     pub fn of_nothing() -> Self {
         let adapter = Program { name: "nothing".to_owned(), command: vec!["true".to_owned()], environment: [].into() };
-        let (hosts, data, logs) = (BTreeMap::new(), PathBuf::from("/"), PathBuf::from("/"));
+        let hosts = BTreeMap::new();
+        let data = PathBuf::from("/");
+        let logs = PathBuf::from("/");
         let name = "nobody".to_owned();
         Self { name, hosts, data, logs, preparations: Vec::new(), daemons: Vec::new(), adapter }
     }
@@ -69,35 +70,40 @@ impl MachineSpec {
         self.logs.join(format!("{}.{}.log", self.name, program.name))
     }
 
-    /// The entries of `folder` that it mentions.
+    /// The entries of `folder` that this spec mentions.
     pub fn named_in(&self, folder: &Path) -> Vec<PathBuf> {
         let mut entries = Vec::from_iter(self.paths_in(folder).iter().filter_map(|path| entry_of(folder, path)));
         entries.dedup();
         entries
     }
 
-    /// The paths below `folder` that its words may mean, sorted.
+    /// The paths below `folder` that the spec's arguments and variables may mean, sorted.
     pub(super) fn paths_in(&self, folder: &Path) -> Vec<PathBuf> {
         let programs = self.preparations.iter().chain(&self.daemons).chain([&self.adapter]);
         let words = programs.flat_map(|program| program.command.iter().chain(program.environment.values()));
         let paths = [&self.data, &self.logs].map(|path| path.to_string_lossy().into_owned());
-        let beginning = format!("{}/", folder.display());
-        let ends = |c: char| ":,;= '\"".contains(c);
+        let prefix = format!("{}/", folder.display());
+        let is_separator = |c: char| ":,;= '\"".contains(c);
         // A link from elsewhere may lead into the folder.
         let targets = words.clone().filter(|word| word.starts_with('/')).filter_map(|word| fs::canonicalize(word).ok());
         let targets: Vec<String> = targets.map(|target| target.to_string_lossy().into_owned()).collect();
         let rests = words.chain(&paths).chain(&targets).flat_map(|word| {
-            let starts = word.match_indices(&beginning).filter(|(at, _)| *at == 0 || word[..*at].ends_with(ends));
-            starts.map(|(at, _)| &word[at + beginning.len()..])
+            let starts = word.match_indices(&prefix).filter(|(at, _)| *at == 0 || word[..*at].ends_with(is_separator));
+            starts.map(|(at, _)| &word[at + prefix.len()..])
         });
-        // Such a character may end the path, or be a part of a name.
-        let named = rests.flat_map(|rest| rest.match_indices(ends).map(|(at, _)| &rest[..at]).chain([rest]));
+        // A separator may end the path, or be a part of a name.
+        let named = rests.flat_map(|rest| rest.match_indices(is_separator).map(|(at, _)| &rest[..at]).chain([rest]));
         let mut entries: Vec<PathBuf> = named.map(|entry| folder.join(entry)).collect();
         entries.sort_unstable();
         entries.dedup();
         entries.retain(|entry| entry != folder);
         entries
     }
+}
+
+/// The entry of `folder` below which a path lies.
+pub(super) fn entry_of(folder: &Path, path: &Path) -> Option<PathBuf> {
+    path.strip_prefix(folder).ok()?.components().next().map(|entry| folder.join(entry))
 }
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
-//! Machines: each node has its own network, processes and files, without root.
+//! Runs each node as a machine, with its own network, processes and files, without root.
 //!
-//! **Why does temblor have its own packet router, instead of the kernel's bridge with netem?** It needs no root, no module and
-//! no tool, and uses the same function as all executors (`workloads::link::decide`): the same faults, the same evidence. The
-//! price is 20 to 50 us per round trip.
+//! **Why does temblor have its own packet router, instead of the kernel's bridge with netem?** It needs no root, no
+//! module and no tool, and uses the same function as all executors (`workloads::link::decide`): the same faults, the
+//! same evidence. The price is 20 to 50 us per round trip.
 //!
-//! **Why does a lost packet arrive after a partition?** TCP waits twice as long after each attempt, so a connection that was
-//! cut for seconds would sleep for some seconds more. The router sends the last lost packet of each connection, as if it were
-//! late. So a test waits for the system, not for the kernel's clock.
+//! **Why does a lost packet arrive after a partition?** TCP waits twice as long after each attempt, so a connection
+//! that was cut for seconds would sleep for some seconds more. The router sends the last lost packet of each
+//! connection, as if it were late. So a test waits for the system, not for the kernel's clock.
 //!
-//! **Why does a machine get a new network after each crash?** A restarted machine has no old connections, and all its ports are
-//! free. Until then the old network stays: a machine with a crashed daemon refuses connections, and only one without power is
-//! silent.
+//! **Why does a machine get a new network after each crash?** A restarted machine has no old connections, and all its
+//! ports are free. Until then the old network stays: a machine with a crashed daemon refuses connections, and only one
+//! without power is silent.
 
 mod actions;
 mod bypass;
@@ -19,12 +19,11 @@ mod connections;
 pub(crate) mod control;
 mod daemons;
 mod dns;
-mod envelope;
 mod gateway;
 mod host_check;
 mod init;
 pub(crate) mod interception;
-mod journal;
+mod ip_header;
 mod link;
 mod localhost;
 mod machine_spec;
@@ -32,6 +31,7 @@ mod netlink;
 mod network;
 mod packet;
 mod packet_socket;
+mod packet_trace;
 pub(crate) mod probe;
 mod provision;
 mod refusal;

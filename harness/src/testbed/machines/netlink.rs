@@ -1,4 +1,5 @@
-//! Interfaces, addresses and routes over rtnetlink(7): the requests that connect a machine. Also its sockets, over sock_diag(7).
+//! Interfaces, addresses and routes over rtnetlink(7): the requests that connect a machine. Also its sockets, over
+//! sock_diag(7).
 //!
 //! Requests apply to the network namespace of the thread that opens the connection.
 
@@ -19,8 +20,9 @@ const HEADER: usize = 16;
 /// `VETH_INFO_PEER` of linux/veth.h.
 const VETH_INFO_PEER: u16 = 1;
 /// `IFLA_INFO_KIND` and `IFLA_INFO_DATA` of linux/if_link.h.
-const INFO: (u16, u16) = (1, 2);
-/// `IFLA_INET_CONF` of linux/if_link.h, and `IPV4_DEVCONF_ACCEPT_LOCAL` and `IPV4_DEVCONF_ROUTE_LOCALNET` of linux/ip.h.
+const LINK_INFO: (u16, u16) = (1, 2);
+/// `IFLA_INET_CONF` of linux/if_link.h, and `IPV4_DEVCONF_ACCEPT_LOCAL` and `IPV4_DEVCONF_ROUTE_LOCALNET` of
+/// linux/ip.h.
 const INET_CONF: u16 = 1;
 const LOOPBACK_SETTINGS: [u16; 2] = [23, 26];
 /// `SOCK_DIAG_BY_FAMILY` of linux/sock_diag.h.
@@ -35,9 +37,9 @@ pub struct Netlink {
 /// One end of a pair of connected interfaces.
 #[derive(Clone, Copy, Debug)]
 pub struct VethEnd<'a> {
-    /// Its name.
+    /// The interface's name.
     pub name: &'a str,
-    /// Its number.
+    /// The interface's index.
     pub index: u32,
 }
 
@@ -47,7 +49,7 @@ impl Netlink {
         Self::open_for(SockProtocol::NetlinkRoute)
     }
 
-    /// Connects for questions about the sockets of that namespace.
+    /// Connects to look up the sockets of this thread's network namespace.
     pub fn open_sockets() -> io::Result<Self> {
         Self::open_for(SockProtocol::NetlinkSockDiag)
     }
@@ -58,7 +60,8 @@ impl Netlink {
 
     /// Whether a socket would take a new TCP connection or a UDP datagram between these addresses.
     pub fn has_receiver(&self, protocol: u8, mut from: SocketAddr, to: SocketAddr) -> bool {
-        // The kernel wants the receiver first for TCP, and last for UDP. Without the client's port, it finds only listeners.
+        // The kernel wants the receiver first for TCP, and last for UDP. Without the client's port, it finds only
+        // listeners.
         let ends = if i32::from(protocol) == libc::IPPROTO_TCP {
             from.set_port(0);
             [to, from]
@@ -66,7 +69,8 @@ impl Netlink {
             [from, to]
         };
 
-        // struct inet_diag_req_v2: family, protocol, extensions, padding, states; ports, addresses, interface, no cookie.
+        // struct inet_diag_req_v2: family, protocol, extensions, padding, states; ports, addresses, interface, no
+        // cookie.
         let mut body = [[family_and_octets(to.ip()).0, protocol, 0, 0], [u8::MAX; 4]].concat();
         body.extend(ends.iter().flat_map(|end| end.port().to_be_bytes()));
         for end in ends {
@@ -81,18 +85,18 @@ impl Netlink {
         reply.is_ok_and(|reply| reply.get(4..6) == Some(&FIND_SOCKET.to_ne_bytes()))
     }
 
-    /// Creates a pair of interfaces, both down: `here`, and `there` in another network namespace.
-    pub fn connect(&self, here: VethEnd<'_>, there: VethEnd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    /// Creates a pair of interfaces, both down: `local`, and `peer_end` in another network namespace.
+    pub fn connect(&self, local: VethEnd<'_>, peer_end: VethEnd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
         // Disables ARP, because a cut link must not look like a failure of ARP.
         let flags = libc::IFF_NOARP as u32;
         let describe = |end: VethEnd<'_>| {
             let name = attribute(libc::IFLA_IFNAME, &[end.name.as_bytes(), &[0]].concat());
             [interface(end.index, flags), attribute(libc::IFLA_ADDRESS, &MAC), name].concat()
         };
-        let place = attribute(libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes());
-        let peer = attribute(VETH_INFO_PEER, &[describe(there), place].concat());
-        let kind = [attribute(INFO.0, b"veth"), attribute(INFO.1, &peer)].concat();
-        let body = [describe(here), attribute(libc::IFLA_LINKINFO, &kind)].concat();
+        let target_namespace = attribute(libc::IFLA_NET_NS_FD, &namespace.as_raw_fd().to_ne_bytes());
+        let peer = attribute(VETH_INFO_PEER, &[describe(peer_end), target_namespace].concat());
+        let kind = [attribute(LINK_INFO.0, b"veth"), attribute(LINK_INFO.1, &peer)].concat();
+        let body = [describe(local), attribute(libc::IFLA_LINKINFO, &kind)].concat();
         self.request(libc::RTM_NEWLINK, libc::NLM_F_CREATE | libc::NLM_F_EXCL, &body)
     }
 
@@ -140,7 +144,8 @@ impl Netlink {
         self.request(libc::RTM_NEWNEIGH, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, &body.concat())
     }
 
-    /// Lets an interface exchange packets of 127.0.0.0/8 with the router. Unlike /proc/sys, this works in a container too.
+    /// Lets an interface exchange packets of 127.0.0.0/8 with the router. Unlike /proc/sys, this works in a container
+    /// too.
     pub fn allow_loopback_addresses(&self, index: u32) -> io::Result<()> {
         let settings = LOOPBACK_SETTINGS.map(|setting| attribute(setting, &1_u32.to_ne_bytes())).concat();
         let of_v4 = attribute(libc::AF_INET as u16, &attribute(INET_CONF, &settings));

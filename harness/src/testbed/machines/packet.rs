@@ -1,11 +1,12 @@
-//! Parses the IP, TCP and UDP headers of packets between *machines* (the nodes' network namespaces), and forges resets.
+//! Parses the IP, TCP and UDP headers of packets between machines, and forges resets.
 //!
-//! temblor's router uses the headers to decide which faults a packet meets. A *frame* is a packet's raw bytes, with the
-//! link-level headers. Each machine has one IPv4 and one IPv6 address, derived from its *position* among the nodes.
+//! temblor's router uses the headers to decide which faults apply to a packet. It reads and writes Ethernet frames,
+//! each after a virtio header. Each machine has one IPv4 and one IPv6 address, derived from its position among the
+//! nodes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::envelope::Envelope;
+use super::ip_header::IpHeader;
 use super::veth::{BROADCAST, address, address6, position, position6};
 
 /// The headers before IP: struct virtio_net_hdr and Ethernet's.
@@ -33,7 +34,7 @@ pub enum IpVersion {
     V6,
 }
 
-/// One end of a conversation.
+/// One end of a connection or of a flow of datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     /// The machine's position.
@@ -65,13 +66,13 @@ pub struct Segment {
     /// How many sequence numbers the segment uses: one per byte, and one each for SYN and FIN.
     pub length: u32,
     /// The acknowledged sequence number, if any.
-    pub expects: Option<u32>,
+    pub acknowledgement: Option<u32>,
     /// Whether the segment opens a connection: SYN without ACK.
-    pub opens: bool,
+    pub is_initial_syn: bool,
     /// Whether RST is set.
     pub resets: bool,
     /// Whether FIN is set.
-    pub finishes: bool,
+    pub is_fin: bool,
     /// Whether the sender has no room for more data.
     pub has_zero_window: bool,
 }
@@ -100,7 +101,7 @@ impl PacketHeaders {
         };
         let Header { version, ends: (from, to), protocol, begin, end } = header;
 
-        // Ignore multicasts other than UDP. Kernels announce their groups by IGMP and MLD, and a fault that met only
+        // Ignore multicasts other than UDP. Kernels announce their groups by IGMP and MLD, and a fault that hit only
         // those would seem to have had an effect.
         if to == EVERYONE && protocol != UDP {
             return None;
@@ -185,10 +186,10 @@ impl Segment {
         Some(Self {
             sequence: u32::from_be_bytes(field(fixed, 4)),
             length: bytes + u32::from(flags & SYN != 0) + u32::from(flags & FIN != 0),
-            expects: (flags & ACK != 0).then(|| u32::from_be_bytes(field(fixed, 8))),
-            opens: flags & (SYN | ACK) == SYN,
+            acknowledgement: (flags & ACK != 0).then(|| u32::from_be_bytes(field(fixed, 8))),
+            is_initial_syn: flags & (SYN | ACK) == SYN,
             resets: flags & RST != 0,
-            finishes: flags & FIN != 0,
+            is_fin: flags & FIN != 0,
             has_zero_window: fixed[14..16] == [0, 0],
         })
     }
@@ -216,11 +217,10 @@ pub(super) fn reset_between(from: SocketAddr, to: SocketAddr, sequence: u32, ack
     // The length of the header, flags, no window, the checksum, nothing urgent.
     let mut tcp = [&ports.concat()[..], &numbers.concat(), &[5 << 4, RST | ACK, 0, 0, 0, 0, 0, 0]].concat();
 
-    // The envelope adds the IP and link-level headers.
-    let envelope = Envelope { from: from.ip(), to: to.ip(), protocol: TCP };
-    let sum = checksum(&[&envelope.pseudo_header(tcp.len())[..], &tcp].concat());
+    let ip_header = IpHeader { from: from.ip(), to: to.ip(), protocol: TCP };
+    let sum = checksum(&[&ip_header.pseudo_header(tcp.len())[..], &tcp].concat());
     tcp[16..18].copy_from_slice(&sum.to_be_bytes());
-    envelope.around(&tcp)
+    ip_header.frame_with(&tcp)
 }
 
 /// The checksum of the Internet's protocols (RFC 1071) over an even number of bytes.
@@ -250,10 +250,10 @@ mod tests {
             let segment = Segment {
                 sequence: 7,
                 length: 0,
-                expects: Some(9),
-                opens: false,
+                acknowledgement: Some(9),
+                is_initial_syn: false,
                 resets: true,
-                finishes: false,
+                is_fin: false,
                 has_zero_window: true,
             };
             assert_eq!(

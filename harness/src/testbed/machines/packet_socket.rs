@@ -1,6 +1,7 @@
 //! A packet socket, which reads and writes the frames of an interface.
 //!
-//! See packet(7). With a virtio header before each frame, incomplete checksums and segments of up to 64 KiB pass unchanged.
+//! See packet(7). With a virtio header before each frame, incomplete checksums and segments of up to 64 KiB pass
+//! unchanged.
 
 // Packet sockets have options and addresses without safe functions; each call explains why it is sound.
 #![allow(unsafe_code)]
@@ -17,14 +18,14 @@ const IGNORE_OUTGOING: libc::c_int = 23;
 /// The size of the read and write buffers, in bytes. An ordinary user gets less.
 const BUFFER: libc::c_int = 64 << 20;
 
-/// It never blocks.
+/// A non-blocking packet socket.
 #[derive(Debug)]
 pub struct PacketSocket {
     socket: OwnedFd,
 }
 
 impl PacketSocket {
-    /// Opens it on the interface with this number, in the network namespace of this thread.
+    /// Opens a socket on the interface with this number, in the network namespace of this thread.
     pub fn open(interface: u32) -> io::Result<Self> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let opened = Self { socket: socket(AddressFamily::Packet, SockType::Raw, flags, None)? };
@@ -53,17 +54,19 @@ impl PacketSocket {
         // struct tpacket_stats: all packets, and the lost ones.
         let mut counts = [0_u32; 2];
         let mut size = size_of_val(&counts) as libc::socklen_t;
-        let (fd, to) = (self.socket.as_raw_fd(), counts.as_mut_ptr().cast());
+        let fd = self.socket.as_raw_fd();
+        let to = counts.as_mut_ptr().cast();
         // SAFETY: `counts` is valid for writes of `size` bytes during the call.
-        let done = unsafe { libc::getsockopt(fd, libc::SOL_PACKET, libc::PACKET_STATISTICS, to, &raw mut size) };
-        if done == 0 { counts[1].into() } else { 0 }
+        let result = unsafe { libc::getsockopt(fd, libc::SOL_PACKET, libc::PACKET_STATISTICS, to, &raw mut size) };
+        if result == 0 { counts[1].into() } else { 0 }
     }
 
     fn set(&self, level: libc::c_int, option: libc::c_int, value: libc::c_int) -> io::Result<()> {
-        let (from, size) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
+        let from = (&raw const value).cast();
+        let size = size_of_val(&value) as libc::socklen_t;
         // SAFETY: `value` is valid for reads of its size during the call.
-        let done = unsafe { libc::setsockopt(self.socket.as_raw_fd(), level, option, from, size) };
-        Ok(Errno::result(done).map(drop)?)
+        let result = unsafe { libc::setsockopt(self.socket.as_raw_fd(), level, option, from, size) };
+        Ok(Errno::result(result).map(drop)?)
     }
 
     fn bind(&self, interface: u32) -> io::Result<()> {
@@ -76,7 +79,8 @@ impl PacketSocket {
             sll_halen: 0,
             sll_addr: [0; 8],
         };
-        let (from, size) = ((&raw const address).cast(), size_of_val(&address) as libc::socklen_t);
+        let from = (&raw const address).cast();
+        let size = size_of_val(&address) as libc::socklen_t;
         // SAFETY: `address` is a whole address of this family, valid for reads of its size during the call.
         Ok(Errno::result(unsafe { libc::bind(self.socket.as_raw_fd(), from, size) }).map(drop)?)
     }
@@ -91,8 +95,9 @@ impl AsFd for PacketSocket {
 /// Lets a socket of any kind receive only the packets that this program of classic BPF keeps.
 pub(super) fn attach_filter(socket: BorrowedFd<'_>, code: &mut [libc::sock_filter]) -> io::Result<()> {
     let program = libc::sock_fprog { len: code.len().try_into().map_err(io::Error::other)?, filter: code.as_mut_ptr() };
-    let (from, size) = ((&raw const program).cast(), size_of_val(&program) as libc::socklen_t);
+    let from = (&raw const program).cast();
+    let size = size_of_val(&program) as libc::socklen_t;
     // SAFETY: `program` and the code that it points to are valid for reads during the call.
-    let done = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, from, size) };
-    Ok(Errno::result(done).map(drop)?)
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, from, size) };
+    Ok(Errno::result(result).map(drop)?)
 }

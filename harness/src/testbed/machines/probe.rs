@@ -1,14 +1,13 @@
 //! `temblor ready-probe`: runs a node's `ready` command, its health check, until that succeeds.
 //!
-//! The harness normally learns that a node is ready when its *adapter* (its client process) answers an `init` message.
-//! For a node without an adapter, this hidden subcommand stands in, on the node's *machine* (its set of namespaces).
+//! The controller normally learns that a node is ready when its adapter answers an `init` message. For a node without
+//! an adapter, this hidden subcommand takes the adapter's place on the machine.
 //!
-//! The times mean what they mean for Docker's health checks (`daemon/health.go` in Moby). Failures go to the harness
-//! with the command's output and the machine's open ports. Only the harness gives up.
+//! The times mean what they mean for Docker's health checks (`daemon/health.go` in Moby). Failures go to the controller
+//! with the command's output and the machine's open ports. Only the controller gives up.
 //!
-//! The harness builds the command line with `Probe::wrap`, and the new process enters at `main`. Messages are lines of
-//! JSON on stdin and stdout, as in Maelstrom. `unfiltered()` returns the raw stdout and stderr; the latter is the
-//! node's log. `code` turns an exit status into a shell's exit code, and `PROVISIONING_FAILED` is the exit code 125.
+//! The controller builds the command line with `Probe::wrap`, and the new process enters at `main`. Messages are lines
+//! of JSON on stdin and stdout, as in Maelstrom. stderr goes to the node's log.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -41,7 +40,7 @@ pub(crate) const RETRIES: u32 = 3;
 /// The pause between two checks without an interval.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The time after which a check that still runs is reported, and at which an extra, early check may run.
-const PREVIEW: Duration = Duration::from_secs(3);
+const EARLY_REPORT: Duration = Duration::from_secs(3);
 /// How much of the end of a check's output is kept, in bytes.
 const OUTPUT_MAX: u64 = 4_096;
 /// The most open ports that a message lists.
@@ -122,7 +121,7 @@ pub(crate) fn main(mut words: impl Iterator<Item = String>) {
     let command = Vec::from_iter(words);
     let ended = match probe {
         Probe::Once(timeout_us) => once(&command, Duration::from_micros(timeout_us)),
-        Probe::Repeated { timing, shown } => stand_in(&command, &timing, &shown).map(|()| 0),
+        Probe::Repeated { timing, shown } => act_as_adapter(&command, &timing, &shown).map(|()| 0),
     };
 
     let exit_code = ended.unwrap_or_else(|error| {
@@ -145,7 +144,7 @@ fn once(command: &[String], timeout: Duration) -> io::Result<u8> {
 }
 
 /// Acts as the node's adapter: reads `init`, answers it once the check succeeds, and idles until stdin closes.
-fn stand_in(command: &[String], timing: &Timing, shown: &str) -> io::Result<()> {
+fn act_as_adapter(command: &[String], timing: &Timing, shown: &str) -> io::Result<()> {
     io::stdin().read_line(&mut String::new())?;
     wait_until_ready(command, timing, shown)?;
     send(&json!({ "type": "init_ok", "in_reply_to": 1 }))?;
@@ -159,8 +158,8 @@ fn wait_until_ready(command: &[String], timing: &Timing, shown: &str) -> io::Res
     // If the first check is far off, run an extra one, so that the user learns early of a command that fails. A success
     // does not count yet: it may be that of a server which only initialises the data.
     let first_pause = timing.pause(Duration::ZERO).unwrap_or_default();
-    if first_pause > 5 * PREVIEW {
-        sleep(PREVIEW);
+    if first_pause > 5 * EARLY_REPORT {
+        sleep(EARLY_REPORT);
         if let Some(failure) = check(command, timing.timeout, shown)? {
             report(NOT_READY, shown, &failure.how)?;
         }
@@ -177,14 +176,14 @@ fn wait_until_ready(command: &[String], timing: &Timing, shown: &str) -> io::Res
 
         let is_unhealthy = match timing.retries {
             Some(0) => is_broken && failures >= RETRIES,
-            retries => retries.is_some_and(|most| failures >= most),
+            retries => retries.is_some_and(|max| failures >= max),
         };
         report(if is_unhealthy { UNHEALTHY } else { NOT_READY }, shown, &how)?;
         sleep(timing.pause(begun.elapsed()).unwrap_or(PAUSE));
     }
 }
 
-/// Sends the harness a message of this type about the command.
+/// Sends the controller a message of this type about the command.
 fn report(kind: &str, shown: &str, how: &str) -> io::Result<()> {
     send(&json!({ "type": kind, "text": format!("`{shown}` {how}; {}", open_ports()) }))
 }
@@ -197,10 +196,10 @@ fn check(command: &[String], timeout_us: Option<u64>, shown: &str) -> io::Result
     let mut child = shell.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
 
     let timeout = timeout_us.map_or(Duration::MAX, Duration::from_micros);
-    let mut status = wait(&mut child, timeout.min(PREVIEW))?;
-    if status.is_none() && timeout > PREVIEW {
+    let mut status = wait(&mut child, timeout.min(EARLY_REPORT))?;
+    if status.is_none() && timeout > EARLY_REPORT {
         report(NOT_READY, shown, "is still running")?;
-        status = wait(&mut child, timeout - PREVIEW)?;
+        status = wait(&mut child, timeout - EARLY_REPORT)?;
     }
     if status.is_none() {
         killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL)?;
@@ -249,7 +248,7 @@ fn log_output(mut output: File) -> io::Result<String> {
     Ok(lines[lines.len().saturating_sub(2)..].join(" "))
 }
 
-/// Writes a message to the harness, which is the client `c0`, on stdout.
+/// Writes a message to the controller, which is the client `c0`, on stdout.
 fn send(body: &Value) -> io::Result<()> {
     let mut out = unfiltered().0;
     out.write_all(&line(&json!({ "dest": "c0", "body": body }))).and_then(|()| out.flush())

@@ -8,14 +8,14 @@ use nix::errno::Errno;
 
 use crate::host::containment::{remedy, restriction};
 
-/// No rights help against this.
-const LISTENER: &str = "a parent process already has a seccomp listener, and Linux allows only one. WSL 2 installs \
-    one with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
+/// The refusal if another seccomp listener exists. No permission can fix that.
+const LISTENER_TAKEN: &str = "a parent process already has a seccomp listener, and Linux allows only one. WSL 2 \
+    installs one with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
 
-/// Nor against this.
-const MISSING: &str = "does not exist on this host; create it, even if empty";
+/// The end of the refusal if a mount point is missing. No permission can fix that either.
+const MISSING_PATH: &str = "does not exist on this host; create it, even if empty";
 
-/// A sentence for the user.
+/// Why machines don't work on this host, as a sentence for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal(String);
 
@@ -34,7 +34,9 @@ impl Refusal {
     /// A failure to give a machine its own version of a file or directory.
     pub(super) fn of_mount(path: &Path, error: io::Error) -> Self {
         match error.kind() == io::ErrorKind::NotFound && !path.exists() {
-            true => Self(format!("nodes can't have their own machines here, because {} {MISSING}", path.display())),
+            true => {
+                Self(format!("nodes can't have their own machines here, because {} {MISSING_PATH}", path.display()))
+            }
             false => Self::of(&format!("mount {}", path.display()), error),
         }
     }
@@ -42,16 +44,16 @@ impl Refusal {
     /// A failure to intercept the system calls of a machine.
     pub(super) fn of_interception(error: io::Error) -> Self {
         let is_taken = error.raw_os_error() == Some(Errno::EBUSY as i32);
-        if is_taken { Self(LISTENER.to_owned()) } else { Self::of("intercept system calls", error) }
+        if is_taken { Self(LISTENER_TAKEN.to_owned()) } else { Self::of("intercept system calls", error) }
     }
 
     /// The error of a machine that failed to set up.
-    pub fn from_output(said: &str) -> Self {
-        let said = said.trim();
-        Self(said.strip_prefix("error: ").unwrap_or(said).to_owned())
+    pub fn from_output(output: &str) -> Self {
+        let output = output.trim();
+        Self(output.strip_prefix("error: ").unwrap_or(output).to_owned())
     }
 
-    /// The same, with its likely cause and the command that helps, if they are known.
+    /// Adds the likely cause and the command that helps, if they are known.
     #[must_use]
     pub fn remedied(self) -> Self {
         match self.remedy() {
@@ -65,10 +67,10 @@ impl Refusal {
         remedy().filter(|_| self.is_about_permissions())
     }
 
-    /// A refusal from a machine's process arrives as text, and may be wrapped.
+    /// Whether more permissions could help. A refusal from a machine's process arrives as text, and may be wrapped.
     fn is_about_permissions(&self) -> bool {
         let text = Vec::from_iter(self.0.split_whitespace()).join(" ");
-        !text.contains("already has a seccomp listener") && !text.contains(MISSING)
+        !text.contains("already has a seccomp listener") && !text.contains(MISSING_PATH)
     }
 
     /// The sentence, with what a container has taken away.

@@ -1,7 +1,8 @@
 //! Lets the command of `[replicas]` stay resident, which saves the start of an interpreter in each round.
 //!
-//! The command may leave a process behind that listens on the abstract socket named in [`VARIABLE`]. That process answers each
-//! connection with the copy and a NUL byte. Without such an answer the command runs as usual, and so reports its own error.
+//! The command may leave a process behind that listens on the abstract socket named in [`VARIABLE`]. That process
+//! answers each connection with the copy and a NUL byte. Without that answer the command runs as usual, and so reports
+//! its own error.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};

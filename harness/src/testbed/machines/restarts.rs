@@ -1,6 +1,7 @@
 //! Restart policies: which exits of a daemon its machine survives, and when that daemon starts again.
 //!
-//! The delays are those of Docker's restart manager: 100 ms, doubled after each exit, until a life has lasted 10 s.
+//! The delays are those of Docker's restart manager: 100 ms, doubled after each exit, until the daemon has run for 10
+//! s.
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
@@ -18,7 +19,7 @@ use crate::host::containment::status_text;
 /// The variable of a daemon with its policy, as JSON.
 pub(crate) const RESTART_VARIABLE: &str = "TEMBLOR_RESTART";
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-const STABLE: Duration = Duration::from_secs(10);
+const STABLE_UPTIME: Duration = Duration::from_secs(10);
 /// Longer delays would only use up the time to settle.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 /// Limited attempts have to last as long as they do in Docker.
@@ -31,7 +32,7 @@ pub(crate) struct RestartPolicy {
     pub codes: Vec<(u8, u8)>,
     /// A fixed delay, in us.
     pub delay_us: Option<u64>,
-    /// The most restarts in one life of the machine.
+    /// The most restarts in one incarnation of the machine.
     pub attempts: Option<u32>,
     /// The names of the signals of crashes that it covers too.
     pub signals: Vec<String>,
@@ -40,11 +41,11 @@ pub(crate) struct RestartPolicy {
 /// The daemons of a machine that have exited under their policies.
 pub(super) struct Restarts<'a> {
     booted: Instant,
-    daemons: BTreeMap<&'a str, Record>,
+    daemons: BTreeMap<&'a str, History>,
     pending: Vec<Pending<'a>>,
 }
 
-struct Record {
+struct History {
     started: Instant,
     count: u32,
     delay: Duration,
@@ -52,10 +53,10 @@ struct Record {
 
 struct Pending<'a> {
     program: &'a Program,
-    /// The process group of its last life. A member may still hold its port.
+    /// The process group of the daemon's last run. A member may still hold its port.
     group: Pid,
     due: Instant,
-    /// Whether the harness has read the log of that life.
+    /// Whether the controller has read the log of that run.
     is_released: bool,
 }
 
@@ -73,38 +74,44 @@ impl<'a> Restarts<'a> {
         Self { booted: Instant::now(), daemons: BTreeMap::new(), pending: Vec::new() }
     }
 
-    /// Takes the exit of a daemon. If its policy covers that, kills what it has left behind, and returns `true`.
+    /// Handles the exit of a daemon. If its policy covers that, kills what it has left behind, and returns `true`.
     pub fn schedule(&mut self, program: &'a Program, pid: Pid, status: ExitStatus) -> bool {
         let policy = program.environment.get(RESTART_VARIABLE).and_then(|json| serde_json::from_str(json).ok());
         let policy: RestartPolicy = policy.unwrap_or_default();
-        let first = Record { started: self.booted, count: 0, delay: Duration::ZERO };
-        let record = self.daemons.entry(&program.name).or_insert(first);
-        if !policy.covers(status) || policy.attempts.is_some_and(|most| record.count >= most) {
+        let first = History { started: self.booted, count: 0, delay: Duration::ZERO };
+        let history = self.daemons.entry(&program.name).or_insert(first);
+        if !policy.covers(status) || policy.attempts.is_some_and(|max| history.count >= max) {
             return false;
         }
-        let most = if policy.attempts.is_some() { DELAY_MAX_OF_ATTEMPTS } else { DELAY_MAX };
-        record.delay = match policy.delay_us {
+        let max = if policy.attempts.is_some() { DELAY_MAX_OF_ATTEMPTS } else { DELAY_MAX };
+        history.delay = match policy.delay_us {
             Some(delay_us) => Duration::from_micros(delay_us),
-            None if record.started.elapsed() >= STABLE => FIRST_DELAY,
-            None => (2 * record.delay).clamp(FIRST_DELAY, most),
+            None if history.started.elapsed() >= STABLE_UPTIME => FIRST_DELAY,
+            None => (2 * history.delay).clamp(FIRST_DELAY, max),
         };
-        (record.count, record.started) = (record.count + 1, Instant::now() + record.delay);
+        history.count += 1;
+        history.started = Instant::now() + history.delay;
         // Most daemons leave nothing.
         let _ = killpg(pid, Signal::SIGKILL);
-        self.pending.push(Pending { program, group: pid, due: record.started, is_released: false });
+        self.pending.push(Pending { program, group: pid, due: history.started, is_released: false });
         true
     }
 
     /// Lets a daemon start once its delay is over.
     pub fn release(&mut self, name: &str) {
-        self.pending.iter_mut().filter(|of| of.program.name == name).for_each(|of| of.is_released = true);
+        self.pending
+            .iter_mut()
+            .filter(|pending| pending.program.name == name)
+            .for_each(|pending| pending.is_released = true);
     }
 
     /// Takes out the daemons that have to start now.
     pub fn due(&mut self) -> Vec<&'a Program> {
-        let is_clear = |of: &Pending| killpg(of.group, None).is_err() || of.due.elapsed() > DELAY_MAX;
-        let due = self.pending.extract_if(.., |of| of.is_released && of.due <= Instant::now() && is_clear(of));
-        due.map(|of| of.program).collect()
+        let is_clear = |pending: &Pending| killpg(pending.group, None).is_err() || pending.due.elapsed() > DELAY_MAX;
+        let due = self
+            .pending
+            .extract_if(.., |pending| pending.is_released && pending.due <= Instant::now() && is_clear(pending));
+        due.map(|pending| pending.program).collect()
     }
 
     pub fn is_waiting(&self) -> bool {

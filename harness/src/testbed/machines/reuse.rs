@@ -1,6 +1,7 @@
-//! A machine that starts its adapter again and again, each time on a new mount. That is much cheaper than a new machine.
+//! A machine that starts its adapter again and again, each time on a new mount. That is much cheaper than a new
+//! machine.
 //!
-//! An adapter may offer to be a *fork server*: it stops before it opens its store, and forks at each SIGUSR1.
+//! An adapter may offer to be a fork server, as in AFL: it stops before it opens its store, and forks at each SIGUSR1.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -25,14 +26,14 @@ use super::supervisor::{unblocked, watch_children};
 use crate::host::containment::{ANY, Wait, reap};
 use crate::testbed::disk::mount::mount_and_send;
 
-/// The variable that makes a machine such a one, and the one that invites an adapter to fork.
+/// The variable that makes a machine reusable, and the one that invites an adapter to fork.
 pub(crate) const REUSE_VARIABLE: &str = "TEMBLOR_REUSE";
 const FORK_VARIABLE: &str = "TEMBLOR_FORK";
 /// The folders that a new machine would have to itself.
 const TEMPORARY: [&str; 3] = ["/tmp", "/dev/shm", "/run"];
-const LOOK: Duration = Duration::from_micros(400);
+const POLL_INTERVAL: Duration = Duration::from_micros(400);
 
-/// The request for the next life.
+/// The request for the next incarnation.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct NextLife {
     pub boot_id: String,
@@ -48,9 +49,12 @@ pub(super) fn is_wanted() -> bool {
 pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()> {
     assert_eq!(getpid().as_raw(), 1, "it kills all processes that it can see");
     let socket = std::env::var(DISK_VARIABLE).unwrap_or_default().parse().map_err(io::Error::other)?;
-    let (data, furniture, children) =
-        (seen_inside(&machine_spec.logs, &machine_spec.data), temporary_files(), watch_children()?);
-    let (mut requests, mut adapter) = (BufReader::new(File::from(channel.input)), None);
+    let data = seen_inside(&machine_spec.logs, &machine_spec.data);
+    let initial_files = temporary_files();
+    let children = watch_children()?;
+    let mut requests = BufReader::new(File::from(channel.input));
+    let mut adapter = None;
+
     loop {
         while children.read_signal()?.is_some() {}
         if std::iter::from_fn(|| reap(ANY, Wait::Poll)).any(|(pid, _)| Some(pid) == adapter) {
@@ -61,25 +65,29 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
         if poll(&mut polled, PollTimeout::NONE).is_err() || polled[0].any() != Some(true) {
             continue;
         }
+
         let mut line = String::new();
         if requests.read_line(&mut line)? == 0 {
             return Ok(());
         }
         let NextLife { boot_id, fork_server } = serde_json::from_str(&line)?;
         let fork_server = fork_server.map(Pid::from_raw);
+
         if adapter.is_some() {
-            end_all_but(fork_server);
+            kill_all_except(fork_server);
             umount2(&data, MntFlags::MNT_DETACH)?;
-            for path in temporary_files().difference(&furniture) {
+            for path in temporary_files().difference(&initial_files) {
                 fs::remove_file(path).or_else(|_| fs::remove_dir_all(path))?;
             }
         }
+
         fs::write(BOOT_ID, boot_id + "\n")?;
         mount_and_send(&data, socket, MsFlags::empty())?;
         if let Some(pid) = fork_server {
             kill(pid, Signal::SIGUSR1)?;
             continue;
         }
+
         let mut command = command(&machine_spec.adapter);
         // Without a /proc of its own, the machine could not find the forks.
         command.envs((adapter.is_none() && !parents().is_empty()).then_some((FORK_VARIABLE, "1")));
@@ -87,8 +95,8 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
     }
 }
 
-/// Kills all processes except this one and its ancestors, and waits for their end.
-fn end_all_but(spared: Option<Pid>) {
+/// Kills all processes except `spared` and its ancestors, and waits for their end.
+fn kill_all_except(spared: Option<Pid>) {
     if spared.is_none() {
         send([&ANY], Signal::SIGKILL);
         while reap(ANY, Wait::Block).is_some() {}
@@ -102,7 +110,7 @@ fn end_all_but(spared: Option<Pid>) {
             return;
         }
         send(others, Signal::SIGKILL);
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

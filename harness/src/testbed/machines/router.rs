@@ -17,7 +17,7 @@ use super::tap::Tap;
 use crate::host::clock::RunClock;
 
 /// The most consecutive frames from one machine, so that others don't wait.
-const ROUND: usize = 64;
+const BATCH_MAX: usize = 64;
 
 /// The router's thread. It ends when this is dropped.
 pub struct Router {
@@ -26,35 +26,36 @@ pub struct Router {
 }
 
 struct Shared {
-    board: Mutex<Switch>,
+    switch: Mutex<Switch>,
     /// Wakes the thread after a change.
     notifier: EventFd,
-    is_over: AtomicBool,
+    is_stopped: AtomicBool,
     clock: RunClock,
 }
 
 impl Router {
-    /// Starts it.
-    pub fn start(board: Switch, clock: RunClock) -> io::Result<Self> {
+    /// Starts the router's thread.
+    pub fn start(switch: Switch, clock: RunClock) -> io::Result<Self> {
         let notifier = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let shared = Arc::new(Shared { board: Mutex::new(board), notifier, is_over: AtomicBool::new(false), clock });
-        let its = Arc::clone(&shared);
-        let thread = Builder::new().name("router".to_owned()).spawn(move || route(&its))?;
+        let shared =
+            Arc::new(Shared { switch: Mutex::new(switch), notifier, is_stopped: AtomicBool::new(false), clock });
+        let thread_shared = Arc::clone(&shared);
+        let thread = Builder::new().name("router".to_owned()).spawn(move || route(&thread_shared))?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
     /// Reads or changes the switch, and wakes the thread.
     pub fn with<T>(&self, f: impl FnOnce(&mut Switch) -> T) -> T {
         let value = f(&mut self.shared.lock());
-        self.shared.ring();
+        self.shared.wake();
         value
     }
 }
 
 impl Drop for Router {
     fn drop(&mut self) {
-        self.shared.is_over.store(true, Ordering::Relaxed);
-        self.shared.ring();
+        self.shared.is_stopped.store(true, Ordering::Relaxed);
+        self.shared.wake();
         if let Some(Err(panic)) = self.thread.take().map(JoinHandle::join)
             && !std::thread::panicking()
         {
@@ -65,10 +66,10 @@ impl Drop for Router {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Switch> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+        self.switch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ring(&self) {
+    fn wake(&self) {
         // This only fails after 2^64 calls, and then the thread wakes anyway.
         let _ = self.notifier.write(1);
     }
@@ -77,26 +78,26 @@ impl Shared {
 /// The main function of the thread.
 fn route(shared: &Shared) {
     let mut buffer = vec![0; FRAME_MAX];
-    while !shared.is_over.load(Ordering::Relaxed) {
+    while !shared.is_stopped.load(Ordering::Relaxed) {
         let (taps, next_ns) = {
-            let mut board = shared.lock();
-            let next_ns = board.release();
-            (board.taps(), next_ns)
+            let mut switch = shared.lock();
+            let next_ns = switch.release();
+            (switch.taps(), next_ns)
         };
         let wait = next_ns.map(|next_ns| Duration::from_nanos(next_ns.saturating_sub(shared.clock.now_ns())));
         for (machine, tap) in ready(shared, &taps, wait) {
-            let mut board = shared.lock();
+            let mut switch = shared.lock();
             // It may have been disconnected in the meantime; then its packets are lost.
-            let rounds = if board.has_plugged(machine, tap) { ROUND } else { 0 };
-            for _ in 0..rounds {
+            let batch = if switch.has_plugged(machine, tap) { BATCH_MAX } else { 0 };
+            for _ in 0..batch {
                 let Some(length) = tap.read(&mut buffer) else { break };
-                board.carry(machine, &buffer[..length]);
+                switch.carry(machine, &buffer[..length]);
             }
         }
     }
 }
 
-/// Waits until a machine sends a packet, the notifier rings, or the time is up. Returns these machines.
+/// Waits until a machine sends a packet, the notifier fires, or the time is up. Returns these machines.
 fn ready<'t>(shared: &Shared, taps: &'t [(usize, Arc<Tap>)], wait: Option<Duration>) -> Vec<(usize, &'t Arc<Tap>)> {
     let notifier = [shared.notifier.as_fd()].into_iter();
     let all = notifier.chain(taps.iter().map(|(_, tap)| tap.as_fd()));
@@ -106,6 +107,6 @@ fn ready<'t>(shared: &Shared, taps: &'t [(usize, Arc<Tap>)], wait: Option<Durati
     if polled[0].any() == Some(true) {
         let _ = shared.notifier.read();
     }
-    let rung = polled[1..].iter().zip(taps).filter(|(polled, _)| polled.any() == Some(true));
-    rung.map(|(_, (machine, tap))| (*machine, tap)).collect()
+    let readable = polled[1..].iter().zip(taps).filter(|(polled, _)| polled.any() == Some(true));
+    readable.map(|(_, (machine, tap))| (*machine, tap)).collect()
 }

@@ -1,4 +1,4 @@
-//! Gives a *machine* (the namespaces of one node) its own `/run`, so that nodes' pid files and sockets don't collide.
+//! Gives a machine its own `/run`, so that nodes' pid files and sockets don't collide.
 //!
 //! The new `/run` has the host's folders and links, because packages expect theirs. Of the host's files it has only
 //! those that the machine needs, such as a script that one of its commands names.
@@ -27,10 +27,10 @@ pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
 
     // Look at the host's files first. Once they are covered, only open descriptors can reach them.
     let entries = skeleton(&run, DEPTH);
-    let mut shown = Vec::new();
+    let mut opened = Vec::new();
     for path in visible(machine_spec, &run) {
         if let Ok(file) = File::options().read(true).custom_flags(O_PATH).open(&path) {
-            shown.push((file, path));
+            opened.push((file, path));
         }
     }
 
@@ -41,7 +41,7 @@ pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
             None => fs::create_dir(path)?,
         }
     }
-    for (file, path) in shown {
+    for (file, path) in opened {
         fs::create_dir_all(path.parent().expect("it lies below /run"))?;
         bind_again(&path, &file)?;
     }
@@ -55,19 +55,19 @@ pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
 
 /// The folders below this one, parents first, and the links with their targets.
 fn skeleton(folder: &Path, depth: usize) -> Vec<(PathBuf, Option<PathBuf>)> {
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            found.push((path.clone(), None));
+            entries.push((path.clone(), None));
             if depth > 1 {
-                found.extend(skeleton(&path, depth - 1));
+                entries.extend(skeleton(&path, depth - 1));
             }
         } else if let Ok(target) = fs::read_link(&path) {
-            found.push((path, Some(target)));
+            entries.push((path, Some(target)));
         }
     }
-    found
+    entries
 }
 
 /// What the machine needs of the host's `/run`. No path lies below another.

@@ -24,7 +24,7 @@ pub(crate) enum SocketState {
 }
 
 impl OpenSocket {
-    /// Whether it looks like the port of a server.
+    /// Whether this socket looks like the port of a server.
     pub fn serves(&self) -> bool {
         match self.state {
             SocketState::Listening => true,

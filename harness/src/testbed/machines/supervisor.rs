@@ -1,4 +1,4 @@
-//! The loop of a machine's first process: it reaps the programs that end, and serves the control channel.
+//! The loop of a machine's supervisor: it reaps the programs that end, and serves the control channel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -21,14 +21,14 @@ use super::daemons::{Daemons, parents, send};
 use super::init::start;
 use super::machine_spec::{MachineSpec, Program};
 use super::restarts::Restarts;
-use crate::host::containment::{ANY, ProcEntry, Standstill, Wait, reap, status_text};
+use crate::host::containment::{ANY, ProcEntry, StoppedProcesses, Wait, reap, status_text};
 
 /// How long daemons may take to end after SIGTERM.
-const GRACE: Duration = Duration::from_secs(10);
-/// The same for an adapter, which may ignore the request.
-const ADAPTER_GRACE: Duration = Duration::from_secs(3);
-/// How often the rest of them is looked for meanwhile, in ms.
-const LOOK_MS: u8 = 10;
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// How long an adapter may take to end after SIGTERM, which it may ignore.
+const ADAPTER_GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// How often the supervisor polls while something is pending, in ms.
+const POLL_MS: u8 = 10;
 
 /// A running machine.
 pub(super) struct Supervisor<'a> {
@@ -38,12 +38,12 @@ pub(super) struct Supervisor<'a> {
     restarts: Restarts<'a>,
     actions: Vec<Action>,
     shutdown: Option<Shutdown>,
-    /// The ends of the control channel, while the harness has the others.
+    /// The ends of the control channel, while the controller has the others.
     channel: Option<(File, File)>,
     unread: Vec<u8>,
 }
 
-/// The time after SIGTERM.
+/// The progress of a graceful shutdown, from its SIGTERM on.
 struct Shutdown {
     /// The fault, until it has its response.
     fault: Option<u32>,
@@ -52,7 +52,7 @@ struct Shutdown {
     /// The names of the daemons' processes at its beginning.
     names: BTreeMap<Pid, String>,
     /// Whether the daemons' own processes have ended, and those that they left behind got SIGTERM.
-    has_orphaned: bool,
+    has_signalled_orphans: bool,
     /// Whether the adapter is still closing its store.
     awaits_adapter: bool,
 }
@@ -80,12 +80,12 @@ impl<'a> Supervisor<'a> {
 
     /// Runs until a program ends the machine. Returns its status, and the program unless it is the adapter.
     pub fn run(mut self) -> io::Result<(ExitStatus, Option<&'a Program>)> {
-        let ends = watch_children()?;
+        let child_exits = watch_children()?;
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 let daemon = self.daemons.ended(pid, status);
                 if let Some(daemon) =
-                    daemon.filter(|of| self.shutdown.is_none() && self.restarts.schedule(of, pid, status))
+                    daemon.filter(|daemon| self.shutdown.is_none() && self.restarts.schedule(daemon, pid, status))
                 {
                     self.respond(&Response::Exited { daemon: daemon.name.clone(), status: status_text(status) });
                     continue;
@@ -102,24 +102,27 @@ impl<'a> Supervisor<'a> {
                 self.shutdown.iter_mut().for_each(|shutdown| shutdown.awaits_adapter &= pid != self.adapter);
                 self.ended(pid, status);
             }
+
             // The signal of a child that ends during a start is lost.
             if self.restart_daemons()? {
                 continue;
             }
-            self.look_at_shutdown();
+            self.advance_shutdown();
             self.daemons.confirmed().iter().for_each(|response| self.respond(response));
             self.actions.iter_mut().for_each(Action::limit_output);
+
             let is_waiting = !self.actions.is_empty()
                 || self.daemons.is_waiting()
                 || self.restarts.is_waiting()
                 || self.shutdown.as_ref().is_some_and(|shutdown| shutdown.fault.is_some());
-            let inputs = [Some(ends.as_fd()), self.channel.as_ref().map(|(requests, _)| requests.as_fd())];
+            let inputs = [Some(child_exits.as_fd()), self.channel.as_ref().map(|(requests, _)| requests.as_fd())];
             let mut polled: Vec<PollFd<'_>> =
                 inputs.into_iter().flatten().map(|input| PollFd::new(input, PollFlags::POLLIN)).collect();
             // A pause of the machine interrupts the call, which does no harm.
-            let _ = poll(&mut polled, if is_waiting { LOOK_MS.into() } else { PollTimeout::NONE });
+            let _ = poll(&mut polled, if is_waiting { POLL_MS.into() } else { PollTimeout::NONE });
+
             let has_request = polled.get(1).and_then(PollFd::any) == Some(true);
-            while ends.read_signal()?.is_some() {}
+            while child_exits.read_signal()?.is_some() {}
             if has_request {
                 self.serve()?;
             }
@@ -130,7 +133,7 @@ impl<'a> Supervisor<'a> {
     fn restart_daemons(&mut self) -> io::Result<bool> {
         let due = self.restarts.due();
         for program in &due {
-            // The harness reads logs all the time, so the new life is announced before it can write.
+            // The controller reads logs all the time, so the restart is announced before the daemon can write.
             self.respond(&Response::Restarted { daemon: program.name.clone() });
             let pid = unblocked(|| start(self.machine_spec, program))?.map_err(io::Error::other)?;
             self.daemons.running.push((pid, program));
@@ -154,11 +157,12 @@ impl<'a> Supervisor<'a> {
     }
 
     fn serve(&mut self) -> io::Result<()> {
-        let mut piece = [0; 4096];
-        match self.channel.as_mut().map_or(Ok(0), |(requests, _)| requests.read(&mut piece))? {
+        let mut chunk = [0; 4096];
+        match self.channel.as_mut().map_or(Ok(0), |(requests, _)| requests.read(&mut chunk))? {
             0 => self.channel = None,
-            count => self.unread.extend(&piece[..count]),
+            count => self.unread.extend(&chunk[..count]),
         }
+
         while let Some(end) = memchr::memchr(b'\n', &self.unread) {
             let request: Vec<u8> = self.unread.drain(..=end).collect();
             match serde_json::from_slice(&request)? {
@@ -168,7 +172,7 @@ impl<'a> Supervisor<'a> {
                     self.actions.iter().filter(|action| action.job == job).for_each(Action::kill);
                 }
                 Request::Order { fault, daemon, order } => {
-                    if let Some(effect) = self.carry_out(fault, &daemon, order)? {
+                    if let Some(effect) = self.execute_order(fault, &daemon, order)? {
                         self.respond(&Response::Done { fault, effect });
                     }
                 }
@@ -190,14 +194,14 @@ impl<'a> Supervisor<'a> {
     fn terminate(&mut self, fault: u32, awaits_adapter: bool) {
         self.restarts.cancel();
         let name = |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
-        let names = self.of_daemons().into_iter().filter_map(name).collect();
+        let names = self.daemon_processes().into_iter().filter_map(name).collect();
         self.send_sigterm(fault, &Vec::from_iter(self.daemons.running.iter().map(|(pid, _)| *pid)));
         self.shutdown = Some(Shutdown {
             fault: Some(fault),
             begun: Instant::now(),
             statuses: BTreeMap::new(),
             names,
-            has_orphaned: false,
+            has_signalled_orphans: false,
             awaits_adapter,
         });
         if awaits_adapter {
@@ -205,19 +209,25 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Sends SIGTERM. If it is for a fault, and daemons log their events, first sees what it interrupts.
+    /// Sends SIGTERM. If it is for a fault, and daemons log their events, first counts the busy threads that it
+    /// interrupts.
     fn send_sigterm(&mut self, fault: u32, processes: &[Pid]) {
         if fault == END_OF_RUN || !self.machine_spec.daemons.iter().any(logs_events) {
             return send(processes, Signal::SIGTERM);
         }
-        let standstill = Standstill::of(&entries(self.of_daemons()));
+        let stopped = StoppedProcesses::of(&entries(self.daemon_processes()));
         send(processes, Signal::SIGTERM);
-        self.respond(&Response::Interrupted { busy_threads: standstill.busy_threads });
-        standstill.end();
+        self.respond(&Response::Interrupted { busy_threads: stopped.busy_threads });
+        stopped.end();
     }
 
-    /// Returns the effect of an order, unless that has to be awaited.
-    fn carry_out(&mut self, fault: u32, name: &str, order: DaemonOrder) -> io::Result<Option<Result<String, String>>> {
+    /// Executes an order for one daemon. Returns its effect, unless that has to be awaited.
+    fn execute_order(
+        &mut self,
+        fault: u32,
+        name: &str,
+        order: DaemonOrder,
+    ) -> io::Result<Option<Result<String, String>>> {
         let program = self.machine_spec.daemons.iter().find(|daemon| daemon.name == name);
         Ok(match (order, program) {
             (DaemonOrder::Continue, _) => Some(self.daemons.resume(fault)),
@@ -225,7 +235,7 @@ impl<'a> Supervisor<'a> {
             (_, None) => Some(Err("its node has no such daemon".to_owned())),
             (DaemonOrder::Kill, Some(program)) => {
                 if logs_events(program) {
-                    let busy_threads = Standstill::of(&entries(self.daemons.family_of(name))).busy_threads;
+                    let busy_threads = StoppedProcesses::of(&entries(self.daemons.family_of(name))).busy_threads;
                     self.respond(&Response::Interrupted { busy_threads });
                 }
                 self.daemons.signal(fault, name, Signal::SIGKILL).err().map(Err)
@@ -255,47 +265,50 @@ impl<'a> Supervisor<'a> {
         self.respond(&response);
     }
 
-    fn look_at_shutdown(&mut self) {
+    fn advance_shutdown(&mut self) {
         let Some(mut shutdown) = self.shutdown.take_if(|shutdown| shutdown.fault.is_some()) else { return };
-        if shutdown.awaits_adapter && shutdown.begun.elapsed() < ADAPTER_GRACE {
-            return self.shutdown = Some(shutdown);
+        if shutdown.awaits_adapter && shutdown.begun.elapsed() < ADAPTER_GRACE_PERIOD {
+            self.shutdown = Some(shutdown);
+            return;
         }
-        let left = self.of_daemons();
+
+        let remaining = self.daemon_processes();
         // A wrapper script may end without passing the signal on.
-        if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_orphaned, true) {
-            self.send_sigterm(shutdown.fault.unwrap_or_default(), &Vec::from_iter(left.iter().copied()));
+        if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_signalled_orphans, true) {
+            self.send_sigterm(shutdown.fault.unwrap_or_default(), &Vec::from_iter(remaining.iter().copied()));
         }
+
         // The status of a process that has just ended has to come first.
         let has_zombie = waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
             .is_ok_and(|status| status != WaitStatus::StillAlive);
         if let Some(fault) =
-            shutdown.fault.take_if(|_| left.is_empty() && !has_zombie || shutdown.begun.elapsed() > GRACE)
+            shutdown.fault.take_if(|_| remaining.is_empty() && !has_zombie || shutdown.begun.elapsed() > GRACE_PERIOD)
         {
             self.respond(&Response::Terminated {
                 fault,
                 statuses: shutdown.statuses.clone(),
-                is_complete: left.is_empty() && !shutdown.awaits_adapter,
+                is_complete: remaining.is_empty() && !shutdown.awaits_adapter,
             });
         }
         self.shutdown = Some(shutdown);
     }
 
     /// The processes of the daemons, as an init system sees them: all that don't descend from the adapter.
-    fn of_daemons(&self) -> BTreeSet<Pid> {
+    fn daemon_processes(&self) -> BTreeSet<Pid> {
         let parents = parents();
-        let is_of_adapter = |pid: Pid| {
+        let descends_from_adapter = |pid: Pid| {
             let ancestors = std::iter::successors(Some(pid), |pid| parents.get(pid).copied());
             ancestors.take(parents.len() + 1).any(|pid| pid == self.adapter)
         };
         // This process and those that carry out `sync` have their parent outside.
         let inside = parents.iter().filter(|(_, parent)| parent.as_raw() != 0).map(|(pid, _)| *pid);
-        let others = inside.filter(|pid| !is_of_adapter(*pid));
+        let others = inside.filter(|pid| !descends_from_adapter(*pid));
         others.chain(self.daemons.running.iter().map(|(pid, _)| *pid)).collect()
     }
 
     fn respond(&mut self, response: &Response) {
         if let Some((_, responses)) = &mut self.channel {
-            // Without the harness, the machine is about to end.
+            // Without the controller, the machine is about to end.
             let _ = responses.write_all(&line(response));
         }
     }

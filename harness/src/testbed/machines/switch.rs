@@ -1,19 +1,14 @@
-//! The switch: applies network faults to every packet between *machines*, the nodes' network namespaces.
+//! The switch: applies network faults to every packet between machines.
 //!
-//! The router thread reads *frames* (raw packets) from each machine's interface, its [`Tap`], and hands them to the
-//! switch. The harness begins and ends faults, under the same lock. Each *link* (ordered pair of machines) has a
-//! `policy` with its faults and their effects. A *cut* is a fault that drops, holds or resets everything.
+//! The router thread reads raw Ethernet frames from each machine's [`Tap`], and hands them to the switch. The
+//! controller begins and heals faults, under the same lock. Each link has a `policy` with its faults and their effects.
 //!
-//! For faults of single remote calls, the [`Diversion`] sends some TCP connections through a proxy. That uses *twins*:
-//! second namespaces with the machines' addresses. The right-hand leg is *behind the proxy*:
-//!
-//! ```text
-//! caller ── link ──▶ twin of the server ═ proxy ═ twin of the caller ──▶ server
-//! ```
+//! For faults of single remote calls, the [`Diversion`] sends some TCP connections through a proxy, by way of mirrors
+//! of the machines (see [`super::calls`]). The leg between the proxy and the server is behind the proxy: only cuts
+//! apply there.
 //!
 //! The router loops over `release` (frames that are due) and `carry` (a new frame). A fault begins with `apply` and
-//! ends with `lift`. A packet's `segment` is its TCP header, if any: `opens` is a SYN, `resets` an RST, and `expects`
-//! the acknowledged number.
+//! ends with `heal_fault`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -23,11 +18,12 @@ use temblor_workloads::faults::{Effect, View};
 use temblor_workloads::link::{ActiveFault, FaultEffect, Frame};
 use temblor_workloads::plan::{Kind, PartitionMode};
 
+use super::bypass;
 use super::calls::Diversion;
 use super::connections::{Connections, ResetTarget, RouterFrame};
-use super::journal::{PacketJournal, PacketOutcome};
 use super::link::{Forwarding, MachineLink};
 use super::packet::{EVERYONE, Endpoint, HEADERS, PacketHeaders, reset};
+use super::packet_trace::{PacketOutcome, PacketTrace};
 use super::sniffer::Sniffer;
 use super::tap::Tap;
 use super::traffic::{ConnectionReport, Traffic};
@@ -44,7 +40,7 @@ pub struct SwitchSettings {
     pub seed: u64,
     /// The run's clock.
     pub clock: RunClock,
-    /// The file for the journal, empty and open for writing.
+    /// The file for the trace, empty and open for writing.
     pub trace: File,
 }
 
@@ -54,10 +50,10 @@ pub struct Switch {
     seed: u64,
     clock: RunClock,
     /// The interface of each machine, while it is connected.
-    pub(super) taps: Vec<Option<Arc<Tap>>>,
+    taps: Vec<Option<Arc<Tap>>>,
     /// The interface of a launcher's machine.
     pub(super) launcher: Option<Arc<Tap>>,
-    /// All links, by sender and then by receiver; see [`Self::place`].
+    /// All links, by sender and then by receiver; see [`Self::link_index`].
     links: Vec<MachineLink>,
     /// The links with waiting frames.
     waiting: BTreeSet<usize>,
@@ -65,10 +61,10 @@ pub struct Switch {
     connections: Connections,
     /// The ports of the faults that are limited to some, by their ids.
     ports: BTreeMap<u32, Vec<u16>>,
-    /// The ids of the faults that have met data in flight since the last report.
+    /// The ids of the faults that have hit data in flight since the last report.
     met_data: BTreeSet<u32>,
     /// The log of what happened to packets.
-    journal: PacketJournal,
+    packet_trace: PacketTrace,
     /// A record of the machines' traffic, once somebody asks for it.
     pub(super) traffic: Option<Traffic>,
     /// Absent until a run needs the proxy for calls.
@@ -108,30 +104,30 @@ impl Switch {
             sniffer: Sniffer::default(),
             traffic: None,
             diversion: None,
-            journal: PacketJournal::new(Trace::new(trace), &names),
+            packet_trace: PacketTrace::new(Trace::new(trace), &names),
             losses: Losses::default(),
             names,
         }
     }
 
-    /// The taps of the connected machines, with their positions. With n machines, the twin of machine i has n + i,
+    /// The taps of the connected machines, with their positions. With n machines, the mirror of machine i has n + i,
     /// and a launcher has 2n.
     pub fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
-        let twins =
-            (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.twins.iter().cloned()));
+        let mirrors =
+            (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.mirrors.iter().cloned()));
         self.taps
             .iter()
             .enumerate()
             .filter_map(|(at, tap)| Some((at, Arc::clone(tap.as_ref()?))))
-            .chain(twins)
+            .chain(mirrors)
             .chain(self.launcher.iter().map(|tap| (2 * self.taps.len(), Arc::clone(tap))))
             .collect()
     }
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
-        // A disconnected machine has lost its power: it can't resend lost FINs and resets (`forget_ends`), and its twin
-        // won't close its connections either.
+        // A disconnected machine has lost its power: it can't resend lost FINs and resets (`forget_ends`), and its
+        // mirror won't close its connections either.
         if tap.is_none() {
             self.connections.forget_ends(machine);
         }
@@ -152,7 +148,7 @@ impl Switch {
         }
     }
 
-    /// Puts resets on their links as if the machines had sent them, so that they meet the same faults.
+    /// Puts resets on their links as if the machines had sent them, so that the same faults apply to them.
     fn forward_resets(&mut self, resets: Vec<Vec<u8>>) {
         for frame in resets {
             let packet = PacketHeaders::read(&frame).expect("the router can read its own resets");
@@ -160,25 +156,29 @@ impl Switch {
         }
     }
 
-    /// Whether this is still the tap at this position. A twin's tap always is.
+    /// Whether this is still the tap at this position. A mirror's tap always is.
     pub fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
         machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
 
-    /// Handles a frame from the machine or twin at this position.
+    /// Handles a frame from the machine or mirror at this position.
     pub fn carry(&mut self, machine: usize, frame: &[u8]) {
-        if self.bypass(frame) {
+        if let Some(launcher) = &self.launcher
+            && bypass::deliver(frame, launcher, &self.taps)
+        {
             return;
         }
         let in_ns = self.clock.now_ns();
-        let is_twin = machine >= self.taps.len();
+        let is_mirror = machine >= self.taps.len();
         let machine = machine % self.taps.len();
 
         match PacketHeaders::read(frame).filter(|packet| packet.from.machine == machine) {
-            Some(packet) if self.is_behind_proxy(&packet, is_twin) => self.carry_behind_proxy(&packet, is_twin, frame),
-            // Apart from that, a twin may only answer the callers of proxied connections.
-            Some(packet) if is_twin && !self.is_proxied(packet.to, packet.from, &packet) => {}
-            None if is_twin => {}
+            Some(packet) if self.is_behind_proxy(&packet, is_mirror) => {
+                self.carry_behind_proxy(&packet, is_mirror, frame)
+            }
+            // Apart from that, a mirror may only answer the callers of proxied connections.
+            Some(packet) if is_mirror && !self.is_proxied(packet.to, packet.from, &packet) => {}
+            None if is_mirror => {}
             Some(packet) if self.escapes_proxy(&packet) => self.refuse(&packet),
             // A multicast goes to all others. Each kernel drops what is not for its groups, and the sender's makes its
             // own copy.
@@ -201,32 +201,32 @@ impl Switch {
     /// Whether a server accepts a caller directly. If it refuses the proxy, it gets the caller's SYN to refuse too, but
     /// it may have begun to listen in between.
     fn escapes_proxy(&self, packet: &PacketHeaders) -> bool {
-        packet.segment.is_some_and(|segment| !segment.resets && !segment.opens)
+        packet.segment.is_some_and(|segment| !segment.resets && !segment.is_initial_syn)
             && self.diversion.as_ref().is_some_and(|diversion| diversion.was_refused(packet.to, packet.from))
     }
 
     /// Resets both ends of a connection that has escaped the proxy, since none of its calls would be seen.
     fn refuse(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
-        let expects = segment.and_then(|segment| segment.expects).unwrap_or(0);
+        let acknowledgement = segment.and_then(|segment| segment.acknowledgement).unwrap_or(0);
         // The two numbers of a reset are its sequence number and the number that it acknowledges.
-        self.send(from.machine, &reset(to, from, expects, 0));
-        self.carry(from.machine, &reset(from, to, 0, expects));
+        self.send(from.machine, &reset(to, from, acknowledgement, 0));
+        self.carry(from.machine, &reset(from, to, 0, acknowledgement));
     }
 
     /// Whether a packet is between the proxy and a server.
-    fn is_behind_proxy(&self, packet: &PacketHeaders, is_twin: bool) -> bool {
-        let (caller, server) = if is_twin { (packet.from, packet.to) } else { (packet.to, packet.from) };
+    fn is_behind_proxy(&self, packet: &PacketHeaders, is_mirror: bool) -> bool {
+        let (caller, server) = if is_mirror { (packet.from, packet.to) } else { (packet.to, packet.from) };
         self.is_proxied(caller, server, packet)
     }
 
-    /// Handles a frame between the proxy and a server. Only cuts apply, since its data meets all other faults between
-    /// the caller and the proxy.
-    fn carry_behind_proxy(&mut self, packet: &PacketHeaders, is_twin: bool, frame: &[u8]) {
+    /// Handles a frame between the proxy and a server. Only cuts apply, since all other faults hit its data between the
+    /// caller and the proxy.
+    fn carry_behind_proxy(&mut self, packet: &PacketHeaders, is_mirror: bool, frame: &[u8]) {
         let &PacketHeaders { from, to, segment, .. } = packet;
-        let at = self.place(from.machine, to.machine);
+        let at = self.link_index(from.machine, to.machine);
 
         // The proxy's resets always pass: it only relays one that has reached it, such as that of a fault.
-        if is_twin && segment.is_some_and(|segment| segment.resets) {
+        if is_mirror && segment.is_some_and(|segment| segment.resets) {
             return self.pass_behind_proxy(from, to, frame);
         }
         let cut = self.links[at].policy.cut_between([from.port, to.port]);
@@ -249,15 +249,15 @@ impl Switch {
         let bytes = (frame.len() - HEADERS) as u64;
         self.links[at].policy.count_hits(id, 1);
         if let Some(traffic) = &mut self.traffic {
-            traffic.note(packet, in_ns);
+            traffic.record(packet, in_ns);
         }
-        self.journal.add(packet, in_ns, bytes, PacketOutcome { what, fault: Some(id), out_ns: None });
+        self.packet_trace.add(packet, in_ns, bytes, PacketOutcome { what, fault: Some(id), out_ns: None });
     }
 
-    /// Delivers a server's frame to the caller's twin, or that twin's frame to the server.
+    /// Delivers a server's frame to the caller's mirror, or that mirror's frame to the server.
     fn pass_behind_proxy(&self, from: Endpoint, to: Endpoint, frame: &[u8]) {
         let tap = match &self.diversion {
-            Some(diversion) if diversion.has(to, from) => Some(&diversion.twins[to.machine]),
+            Some(diversion) if diversion.has(to, from) => Some(&diversion.mirrors[to.machine]),
             Some(diversion) if diversion.has(from, to) => self.taps[to.machine].as_ref(),
             _ => None,
         };
@@ -266,20 +266,19 @@ impl Switch {
         }
     }
 
-    /// Puts a frame on the link to one receiver, where it meets the faults, and logs the outcome.
+    /// Puts a frame on the link to one receiver, where the faults apply, and logs the outcome.
     fn forward(&mut self, packet: PacketHeaders, in_ns: u64, frame: &[u8]) {
         let from = packet.from.machine;
         let to = packet.to.machine;
-        let at = self.place(from, to);
+        let at = self.link_index(from, to);
         let bytes = (frame.len() - HEADERS) as u64;
 
         // Observers see every packet that is sent, even if it is then lost.
-        self.sniffer.look(at, frame);
+        self.sniffer.scan(at, frame);
         if let Some(traffic) = &mut self.traffic {
-            traffic.note(&packet, in_ns);
+            traffic.record(&packet, in_ns);
         }
-        // `note` tracks the packet's connection, and returns false if that has been reset.
-        let is_open = self.connections.note(&packet, in_ns);
+        let is_open = self.connections.record_sent(&packet, in_ns);
 
         // Unlike messages, packets have no keys (names), so random decisions depend on how many came before.
         let on_link = Frame { from, to, key: b"", bytes, at_ns: in_ns };
@@ -290,13 +289,13 @@ impl Switch {
                     self.met_data.insert(id);
                 }
                 // Keep the frame for `wake_connections` to deliver when the fault `id` ends.
-                self.connections.lost(&packet, frame);
+                self.connections.record_lost(&packet, frame);
                 (FrameOutcome::Dropped, Some(id), None)
             }
             Forwarding::Reset(id) => {
                 if packet.segment.is_some_and(|segment| segment.resets) {
                     // Nothing answers a reset, so it is simply lost.
-                    self.connections.lost(&packet, frame);
+                    self.connections.record_lost(&packet, frame);
                 }
                 self.reset(&packet, Some((id, at)));
                 (FrameOutcome::Reset, Some(id), None)
@@ -307,7 +306,7 @@ impl Switch {
                 (FrameOutcome::Reset, None, None)
             }
             Forwarding::Waits(fault, until_ns) => {
-                self.connections.passed(&packet);
+                self.connections.record_passed(&packet);
                 self.waiting.insert(at);
                 (if until_ns.is_some() { FrameOutcome::Delayed } else { FrameOutcome::Held }, fault, until_ns)
             }
@@ -315,19 +314,19 @@ impl Switch {
                 (FrameOutcome::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies)))
             }
         };
-        self.journal.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
+        self.packet_trace.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
     }
 
     /// Forwards a frame immediately. Returns when it left, in ns.
     fn pass(&mut self, packet: &PacketHeaders, at: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
-        self.connections.passed(packet);
+        self.connections.record_passed(packet);
         for _ in 0..copies {
             self.send(packet.to.machine, frame);
         }
 
         let out_ns = self.clock.now_ns();
         for _ in 0..copies {
-            self.links[at].passed(frame.len(), out_ns - in_ns);
+            self.links[at].record_passed(frame.len(), out_ns - in_ns);
         }
         out_ns
     }
@@ -346,7 +345,7 @@ impl Switch {
             let due_ns = links[*at].release(now_ns, |frame| write(&taps[at % count], frame, diversion, losses));
             for frame in links[*at].dropped.drain(..) {
                 if let Some(packet) = PacketHeaders::read(&frame) {
-                    connections.lost(&packet, &frame);
+                    connections.record_lost(&packet, &frame);
                 }
             }
             next_ns = next_ns.into_iter().chain(due_ns).min();
@@ -363,12 +362,12 @@ impl Switch {
     /// Begins a fault on these links.
     pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
         // A silent drop is like half-open, but the opener is reset only when it next sends. Only `view` identifies it.
-        let is_silent = matches!(kind.view(), View::Added { effect: Effect::SilentDrop(_), .. });
+        let is_silently_dropped = matches!(kind.view(), View::Added { effect: Effect::SilentDrop(_), .. });
         for (from, to) in links {
             let fault = ActiveFault::on_link(id, kind, (&self.names[*from], &self.names[*to]));
             let fault = fault.expect("a fault of processes is none of the network's");
             let effect = fault.effect;
-            let at = self.place(*from, *to);
+            let at = self.link_index(*from, *to);
             self.links[at].apply(fault);
             if let Some(ports) = self.ports.get(&id) {
                 self.links[at].policy.limit(id, ports);
@@ -376,27 +375,27 @@ impl Switch {
 
             // Some faults also reset the open connections: at both ends, or unknown to the end that opened them.
             let target = match effect {
-                _ if is_silent => ResetTarget::AccepterSilently,
+                _ if is_silently_dropped => ResetTarget::AccepterSilently,
                 FaultEffect::Cut(PartitionMode::Reset) => ResetTarget::Both,
                 FaultEffect::HalfOpen => ResetTarget::Accepter,
                 _ => continue,
             };
             let closed = self.break_connections(Some(id), (*from, *to), target);
-            // `close` only counts the connections as effects of the fault.
+            // Count the closed connections among the fault's effects.
             self.links[at].policy.close(id, closed);
         }
     }
 
-    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns the list of
-    /// its effects on each link (`Bites`).
-    pub fn lift(&mut self, id: u32) -> Bites {
+    /// Ends a fault. Its delayed frames continue, and connections that have lost frames wake up. Returns its effects on
+    /// each link.
+    pub fn heal_fault(&mut self, id: u32) -> Bites {
         let count = self.taps.len();
         let mut impacts = Bites::new();
         for at in 0..self.links.len() {
             let was_half_open = self.links[at].policy.half_open() == Some(id);
-            let Some(marks) = self.links[at].lift(id) else { continue };
+            let Some(effects) = self.links[at].heal_fault(id) else { continue };
             let link = (at / count, at % count);
-            impacts.push(FaultImpact::new(link, &marks));
+            impacts.push(FaultImpact::new(link, &effects));
             // The ends that were left half open now learn that their connections are gone.
             if was_half_open {
                 self.break_connections(Some(id), link, ResetTarget::Opener);
@@ -414,12 +413,12 @@ impl Switch {
     /// Spares the connections on a link their retransmission timeouts, unless it is still cut: delivers their last lost
     /// frames, and resets those that retransmit after a silent drop.
     fn wake_connections(&mut self, from: usize, to: usize) {
-        if self.links[self.place(from, to)].policy.cuts_any_port() {
+        if self.links[self.link_index(from, to)].policy.cuts_any_port() {
             return;
         }
-        let late = self.connections.late(from, to);
-        self.send_all(late);
-        self.forward_resets(self.connections.resets_after_silence((from, to)));
+        let frames = self.connections.resend_lost(from, to);
+        self.send_all(frames);
+        self.forward_resets(self.connections.resets_after_silent_drop((from, to)));
     }
 
     /// Delivers the frames between the proxy and servers that no cut blocks any more.
@@ -469,14 +468,14 @@ impl Switch {
         self.losses
     }
 
-    /// Writes the rest of the journal. Returns why that failed, if it did.
-    pub fn finish_journal(&mut self) -> Option<String> {
-        self.journal.finish();
-        self.journal.failure()
+    /// Writes the rest of the trace. Returns why that failed, if it did.
+    pub fn finish_trace(&mut self) -> Option<String> {
+        self.packet_trace.finish();
+        self.packet_trace.failure()
     }
 
     /// The index of a link in `links`.
-    pub fn place(&self, from: usize, to: usize) -> usize {
+    pub fn link_index(&self, from: usize, to: usize) -> usize {
         from * self.taps.len() + to
     }
 

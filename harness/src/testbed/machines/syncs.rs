@@ -1,4 +1,5 @@
-//! Carries out `sync` and `syncfs` for a machine with a served disk, because the kernel passes neither on to a FUSE server.
+//! Carries out `sync` and `syncfs` for a machine with a served disk, because the kernel passes neither on to a FUSE
+//! server.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,10 +13,10 @@ use crate::host::containment::fork;
 use crate::testbed::disk::mount::sync_all;
 use crate::testbed::seccomp::{Abi, Call, Listener, Rule};
 
-/// `syncfs`.
+/// The numbers of `syncfs`, for programs of 64 and of 32 bits.
 const SYNCFS: [(Abi, i64); 2] =
     [(Abi::Native, libc::SYS_syncfs), (Abi::Compat, if cfg!(target_arch = "x86_64") { 344 } else { 373 })];
-/// That and `sync`.
+/// The numbers of `sync` and `syncfs`.
 const CALLS: [(Abi, i64); 4] = [(Abi::Native, libc::SYS_sync), SYNCFS[0], (Abi::Compat, 36), SYNCFS[1]];
 
 /// The syncs that are under way.
@@ -26,7 +27,7 @@ pub(super) struct Syncs<'a> {
 }
 
 impl<'a> Syncs<'a> {
-    /// For the disk at this data directory.
+    /// Handles the syncs of the disk at this data directory.
     pub fn new(data: &'a Path) -> Self {
         Self { data, running: BTreeMap::new() }
     }
@@ -36,7 +37,7 @@ impl<'a> Syncs<'a> {
         CALLS.map(|(abi, number)| Rule::hold(abi, number)).into()
     }
 
-    /// Whether this is one of them.
+    /// Whether a call is `sync` or `syncfs`.
     pub fn takes(call: &Call) -> bool {
         CALLS.iter().any(|(abi, number)| call.is(*abi, *number))
     }

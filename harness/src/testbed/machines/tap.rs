@@ -10,7 +10,7 @@ use super::localhost::{Localhost, PublishedPort, SharedLocalhost};
 use super::packet_socket::PacketSocket;
 use super::veth::{Namespace, address};
 
-/// What the machines of a network find there, beside each other.
+/// The services of a network: host names, published ports, or a shared localhost.
 #[derive(Debug, Default)]
 pub(crate) struct NetworkServices {
     pub zone: Arc<Zone>,
@@ -30,14 +30,14 @@ pub struct Tap {
 }
 
 impl NetworkServices {
-    /// Only the names of these machines.
+    /// Services that only resolve the names of these machines.
     pub(super) fn of(names: &[String]) -> Self {
         Self { zone: Arc::new(Zone::new(names.iter().zip((0..).map(address)), &[].into())), ..Self::default() }
     }
 }
 
 impl Tap {
-    /// That of the machine with this position and this namespace.
+    /// The tap of the machine with this position and this namespace.
     pub(super) fn new(
         veth: PacketSocket,
         machine: usize,

@@ -1,4 +1,5 @@
-//! When machines have used each other. A knock at a port where nothing ever listened is no use of a server.
+//! Records when machines have used each other. A connection attempt to a port where nothing ever listened does not
+//! count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use nix::libc::{IPPROTO_TCP, IPPROTO_UDP};
 
 use super::packet::{Endpoint, PacketHeaders};
 
-/// The packets on one link since the last time: when the first and the last one came.
+/// The packets on one link since the last report: when the first and the last one came.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Exchange {
     pub from: usize,
@@ -41,12 +42,14 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub fn note(&mut self, packet: &PacketHeaders, now_ns: u64) {
+    pub fn record(&mut self, packet: &PacketHeaders, now_ns: u64) {
         let is_use = match packet.segment {
-            Some(segment) if segment.opens => self.served.contains(&packet.to),
+            Some(segment) if segment.is_initial_syn => self.served.contains(&packet.to),
             Some(segment) => {
                 // The answer to an opening packet uses one sequence number.
-                self.served.extend((segment.length == 1 && !segment.finishes).then_some(packet.from));
+                if segment.length == 1 && !segment.is_fin {
+                    self.served.insert(packet.from);
+                }
                 // A client that hangs still sends keepalives.
                 !segment.resets && segment.length > 0
             }

@@ -34,7 +34,7 @@ pub fn address(position: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, high, low)
 }
 
-/// Its address in IPv6: fd77::1, fd77::2, ...
+/// The IPv6 address of the machine at this position: fd77::1, fd77::2, ...
 pub fn address6(position: usize) -> Ipv6Addr {
     let number = u16::try_from(position + 1).expect("there are at most 1000 nodes");
     Ipv6Addr::new(0xFD77, 0, 0, 0, 0, 0, 0, number)
@@ -66,29 +66,29 @@ pub struct Veth {
 }
 
 impl Namespace {
-    /// A new, empty one.
+    /// Creates an empty namespace.
     pub fn create() -> io::Result<Self> {
-        aside(Self::enter_new)
+        on_new_thread(Self::enter_new)
     }
 
-    /// Another handle for it.
+    /// Duplicates this handle of the namespace.
     pub fn another(&self) -> io::Result<Self> {
         Ok(Self(self.0.try_clone()?))
     }
 
-    /// Starts a new process in it.
+    /// Makes the process of `command` start in this namespace.
     pub fn enclose(self, command: &mut Command) {
         begin_in_network(command, self.0);
     }
 
-    /// Moves this thread into a new one.
+    /// Moves this thread into a new namespace.
     fn enter_new() -> io::Result<Self> {
         unshare(CloneFlags::CLONE_NEWNET)?;
-        Self::take_over()
+        Self::set_up_current()
     }
 
-    /// Sets up the empty one in which this thread is.
-    fn take_over() -> io::Result<Self> {
+    /// Sets up the empty namespace that this thread is in.
+    fn set_up_current() -> io::Result<Self> {
         // No addresses but those that are given, and no questions for routers. Where the kernel has no IPv6 this fails.
         for (setting, value) in [("addr_gen_mode", "1"), ("router_solicitations", "0"), ("accept_ra", "0")] {
             let _ = fs::write(format!("/proc/sys/net/ipv6/conf/default/{setting}"), value);
@@ -98,9 +98,9 @@ impl Namespace {
         Ok(Self(File::open("/proc/thread-self/ns/net")?.into()))
     }
 
-    /// Calls `f` in it, on a separate thread, because an ordinary user can't move a thread back.
+    /// Calls `f` in this namespace, on a separate thread, because an ordinary user can't move a thread back.
     pub fn within<T: Send>(&self, f: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
-        aside(|| {
+        on_new_thread(|| {
             setns(&self.0, CloneFlags::CLONE_NEWNET)?;
             f()
         })
@@ -108,14 +108,14 @@ impl Namespace {
 }
 
 impl Veth {
-    /// Creates the network for the machine at this position, with a veth pair to the router's namespace. This takes some
-    /// milliseconds.
-    pub(super) fn lay(position: usize, router: &Namespace, services: &NetworkServices) -> io::Result<Self> {
-        Self::lay_in(None, position, router, services)
+    /// Creates the network for the machine at this position, with a veth pair to the router's namespace. This takes
+    /// some milliseconds.
+    pub(super) fn create(position: usize, router: &Namespace, services: &NetworkServices) -> io::Result<Self> {
+        Self::create_in(None, position, router, services)
     }
 
-    /// The same in an empty namespace that some process has created, if there is one.
-    pub(super) fn lay_in(
+    /// Like [`Self::create`], but in the `given` empty namespace, if there is one.
+    pub(super) fn create_in(
         given: Option<&OwnedFd>,
         position: usize,
         router: &Namespace,
@@ -123,17 +123,20 @@ impl Veth {
     ) -> io::Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(ROUTER_ENDS);
         let index = COUNT.fetch_add(1, Ordering::Relaxed);
-        let namespace = aside(|| {
+
+        let namespace = on_new_thread(|| {
             let namespace = match given {
-                Some(given) => setns(given, CloneFlags::CLONE_NEWNET).map(|()| Namespace::take_over())??,
+                Some(given) => setns(given, CloneFlags::CLONE_NEWNET).map(|()| Namespace::set_up_current())??,
                 None => Namespace::enter_new()?,
             };
             // Allows ports below 1024 for an ordinary user.
             let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
+
             let netlink = Netlink::open()?;
             netlink.switch_on(LOOPBACK)?;
-            let there = VethEnd { name: &format!("m{index}"), index };
-            netlink.connect(VethEnd { name: "eth0", index: ETH0 }, there, router.0.as_fd())?;
+            let router_end = VethEnd { name: &format!("m{index}"), index };
+            netlink.connect(VethEnd { name: "eth0", index: ETH0 }, router_end, router.0.as_fd())?;
+
             netlink.switch_on(ETH0)?;
             netlink.give_address(ETH0, address(position).into(), PREFIXES.0)?;
             GROUP_ROUTES.into_iter().try_for_each(|(network, prefix)| netlink.add_route(ETH0, network, prefix))?;
@@ -144,6 +147,7 @@ impl Veth {
             let _ = netlink.give_address(ETH0, address6(position).into(), PREFIXES.1);
             Ok(namespace)
         })?;
+
         let socket = router.within(|| {
             Netlink::open()?.switch_on(index)?;
             PacketSocket::open(index)
@@ -154,7 +158,7 @@ impl Veth {
 }
 
 /// Calls `f` on a separate thread, because a thread is in only one network namespace at a time.
-fn aside<T: Send>(f: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+fn on_new_thread<T: Send>(f: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     thread::scope(|scope| scope.spawn(f).join().expect("it does not panic"))
 }
 

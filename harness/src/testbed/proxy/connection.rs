@@ -1,8 +1,8 @@
-//! Accepts the proxy's connections, and runs the task that moves each one's *frames* (whole messages).
+//! Accepts the proxy's connections, and runs the task that moves each one's frames.
 //!
-//! A *link* is one ordered pair of nodes, with its faults and counters. For each connection that the sender opens on
-//! it, the proxy dials the receiver. The [`Inlet`] is the sender's socket. The [`Outlet`] is the receiver's, with a
-//! queue of waiting frames. The [`Notifier`] wakes the task when the link's faults change.
+//! For each connection that the sender opens on a link, the proxy dials the receiver. The [`Inlet`] is the sender's
+//! socket. The [`Outlet`] is the receiver's, with a queue of waiting frames. The [`Notifier`] wakes the task when the
+//! link's faults change.
 //!
 //! The task is a single hand-written future. Whenever it wakes, it writes the frames that are due, reads new ones, and
 //! sleeps again. So a frame needs no task, channel or system call of its own.
@@ -24,11 +24,12 @@ use tokio::time::{Instant, Sleep};
 use super::half_open::discard_until_break;
 use super::inlet::Inlet;
 use super::link::ProxyLink;
-use super::notifier::{BreakCause, Notifier};
+use super::notifier::BreakCause;
 use super::outlet::Outlet;
+use super::registration::Registration;
 
 /// The number of reads before other connections get their turn.
-const TURN_READS: usize = 16;
+const READS_PER_POLL: usize = 16;
 /// The pause after a failed accept, which is usually due to a lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
@@ -38,12 +39,12 @@ pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
     loop {
         let network = &link.network;
         // A link that has used up its share of file descriptors leaves new connections in the listener's backlog.
-        let has_room = network.room.has_more(connections.len());
+        let has_room = network.connection_limit.allows_another(connections.len());
 
         tokio::select! {
             accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, _)) => {
-                    network.room.take();
+                    network.connection_limit.acquire();
                     // That task limits its own turns; tokio's limit would look like a receiver that does not read.
                     connections.spawn_local(tokio::task::unconstrained(carry(Rc::clone(&link), stream)));
                 }
@@ -55,7 +56,7 @@ pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
             // Look again soon, since connections on other links may have ended.
             () = tokio::time::sleep(ACCEPT_PAUSE), if !has_room => {}
             Some(ended) = connections.join_next() => {
-                network.room.give_back();
+                network.connection_limit.release();
                 if ended.is_err_and(|error: JoinError| error.is_panic()) {
                     network.panicked.set(true);
                 }
@@ -78,8 +79,8 @@ async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
     };
 
     let framing = registration.link.network.framing;
-    // `back`, the opposite link, is set only for HTTP.
-    let reverse_link = registration.link.back.get().and_then(Weak::upgrade);
+    // The reverse link is set only for HTTP.
+    let reverse_link = registration.link.reverse.get().and_then(Weak::upgrade);
     match (dialled, reverse_link) {
         (Err(cause), _) => close_sender(registration, Inlet::new(stream, framing), cause).await,
         (Ok(dialled), None) => {
@@ -120,24 +121,6 @@ async fn close_sender(registration: Registration, mut inlet: Inlet, cause: Break
     registration.link.call_watchers();
 }
 
-/// A connection's entry in its link's list, through which faults reach it. Dropping this removes the entry.
-pub(super) struct Registration {
-    pub link: Rc<ProxyLink>,
-    pub notifier: Rc<Notifier>,
-}
-
-impl Registration {
-    fn new(link: Rc<ProxyLink>) -> Self {
-        Self { notifier: link.register(), link }
-    }
-}
-
-impl Drop for Registration {
-    fn drop(&mut self) {
-        self.link.unregister(&self.notifier);
-    }
-}
-
 /// One direction of an established connection.
 struct Connection {
     registration: Registration,
@@ -156,7 +139,7 @@ impl Connection {
     /// Moves frames until both sides have closed, or the connection breaks.
     async fn run(mut self) {
         let ended = poll_fn(|cx| {
-            let polled = self.turn(cx);
+            let polled = self.poll_once(cx);
             // Callbacks that waited for a frame may begin a fault, so they run here, where nothing is borrowed.
             self.registration.link.call_watchers();
             polled
@@ -171,7 +154,7 @@ impl Connection {
     }
 
     /// Does all the work that is possible without blocking. Ready once the connection has closed or must break.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
+    fn poll_once(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
         self.registration.notifier.listen(cx);
         self.apply_fault_changes()?;
         self.outlet.flush(cx, &self.registration.link)?;
@@ -180,7 +163,7 @@ impl Connection {
         while self.may_read() && self.read(cx)?.is_ready() {
             self.outlet.flush(cx, &self.registration.link)?;
             reads += 1;
-            if reads == TURN_READS {
+            if reads == READS_PER_POLL {
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -188,7 +171,7 @@ impl Connection {
 
         self.poll_ends(cx)?;
         self.timer.set(cx, &self.registration.link, self.outlet.next_due_ns());
-        if self.outlet.is_over() { Poll::Ready(Ok(())) } else { Poll::Pending }
+        if self.outlet.is_closed() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// If the link's faults have changed, releases the frames of those that ended. Fails if the connection must break.

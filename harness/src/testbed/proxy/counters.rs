@@ -1,20 +1,20 @@
-//! Counts what the proxy did with the *frames* (whole messages) on each *link* (ordered pair of nodes).
+//! Counts what the proxy did with the frames on each link.
 //!
 //! The sum over all links goes into `run.json`. Every frame is accounted for:
 //! `frames_in + doubled = frames_out + dropped + down + reset + waiting`, where `waiting` frames are still queued.
 
 use serde::Serialize;
 
-use super::residence::{Residence, ResidenceSummary};
+use super::queueing_delay::{Residence, ResidenceSummary};
 
 /// The counters of one link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkCounters {
     /// The counts of connections, frames and bytes.
     pub tally: LinkTotals,
-    /// A histogram of the delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
+    /// The queueing delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
     pub own: Residence,
-    /// The delay of frames that a fault delayed, and of those behind them.
+    /// The queueing delay of frames that a fault delayed, and of those behind them.
     pub kept: Residence,
 }
 
@@ -41,7 +41,7 @@ pub struct LinkTotals {
     pub delayed: u64,
     /// Second copies of frames, made by a fault.
     pub doubled: u64,
-    /// Frames that a fault set aside and a later frame overtook.
+    /// Frames that a reordering fault delayed and a later frame overtook.
     pub overtaken: u64,
     /// Frames lost because the receiver was down or had closed the connection.
     pub down: u64,
@@ -68,9 +68,9 @@ pub struct NetworkTotals {
     pub links: usize,
     /// The sum of all links' counts.
     pub totals: LinkTotals,
-    /// The delay of frames that neither a fault nor a receiver delayed.
+    /// The queueing delay of frames that neither a fault nor a receiver delayed.
     pub residence: ResidenceSummary,
-    /// The delay of frames that a fault delayed.
+    /// The queueing delay of frames that a fault delayed.
     pub residence_kept: ResidenceSummary,
 }
 

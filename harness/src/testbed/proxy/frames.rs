@@ -1,23 +1,21 @@
-//! Splits a TCP stream into *frames*, the whole messages on which the proxy's faults act, and finds their keys.
+//! Splits a TCP stream into frames, and finds their keys.
 //!
-//! A frame is a line or an HTTP message, and a *batch* is a slice of consecutive whole frames. However TCP cuts the
-//! stream, the batches add up to the stream up to the end of its last frame; the rest waits.
+//! A frame is a line or an HTTP message. The splitter emits batches: slices of consecutive whole frames. However TCP
+//! cuts the stream, the batches add up to the stream up to the end of its last frame; the rest waits.
 //!
-//! A frame usually holds a JSON *envelope* that ends like `"key":"relay/17","body":{...}}`. The *key* names a step of
-//! the nodes' protocol, so that plans and traces can refer to it. Nothing here parses JSON: in a JSON string, a
-//! newline is `\n` and a quote is `\"`, so simple byte searches are reliable.
+//! A frame usually holds a JSON envelope that ends like `"key":"relay/17","body":{...}}`. Its *key* names a step of the
+//! nodes' protocol, so that plans and traces can refer to it. Nothing here parses JSON: in a JSON string, a newline is
+//! `\n` and a quote is `\"`, so simple byte searches are reliable.
 
 use std::sync::LazyLock;
 
 use memchr::{memchr, memchr_iter, memmem, memrchr};
 use temblor_workloads::chance::of_bytes;
 
-use super::framing::{FrameFormat, Malformed, http_message};
+use super::framing::{FrameFormat, LINE_MAX, Malformed, http_message};
 
-/// The longest frame, in bytes including the LF; a longer one is a node's mistake.
-pub const LINE_MAX: usize = 16 << 20;
 /// The memory that a splitter keeps between frames, in bytes.
-const PARTIAL_KEPT: usize = 64 << 10;
+const PARTIAL_CAPACITY_MAX: usize = 64 << 10;
 
 /// Finds an envelope's body. Created once, because creating it takes longer than a search.
 static BODY: LazyLock<memmem::Finder<'static>> = LazyLock::new(|| memmem::Finder::new(b"\"body\":"));
@@ -58,11 +56,11 @@ impl Splitter {
         }
 
         // Whole lines are passed on without a copy.
-        let whole = memrchr(b'\n', bytes).map_or(0, |end| end + 1);
-        if whole > 0 {
-            each(&bytes[..whole]);
+        let complete_length = memrchr(b'\n', bytes).map_or(0, |end| end + 1);
+        if complete_length > 0 {
+            each(&bytes[..complete_length]);
         }
-        self.extend_partial(&bytes[whole..])
+        self.extend_partial(&bytes[complete_length..])
     }
 
     /// Whether the stream is in the middle of a frame.
@@ -73,19 +71,19 @@ impl Splitter {
     /// Implements [`Self::feed`] for HTTP. The messages before a malformed one are still passed on.
     fn feed_http(&mut self, bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
         self.partial.extend_from_slice(bytes);
-        let mut whole = 0;
+        let mut complete_length = 0;
         let checked = loop {
-            match http_message(&self.partial[whole..]) {
-                Ok(Some(length)) => whole += length,
+            match http_message(&self.partial[complete_length..]) {
+                Ok(Some(length)) => complete_length += length,
                 Ok(None) => break Ok(()),
                 Err(Malformed) => break Err(Oversized),
             }
         };
 
-        if whole > 0 {
-            each(&self.partial[..whole]);
-            self.partial.drain(..whole);
-            self.partial.shrink_to(PARTIAL_KEPT);
+        if complete_length > 0 {
+            each(&self.partial[..complete_length]);
+            self.partial.drain(..complete_length);
+            self.partial.shrink_to(PARTIAL_CAPACITY_MAX);
         }
         checked
     }
@@ -100,7 +98,7 @@ impl Splitter {
 
     fn clear_partial(&mut self) {
         self.partial.clear();
-        self.partial.shrink_to(PARTIAL_KEPT);
+        self.partial.shrink_to(PARTIAL_CAPACITY_MAX);
     }
 }
 
@@ -137,8 +135,8 @@ pub fn count(framing: FrameFormat, batch: &[u8]) -> u64 {
 /// body, which is written into `hex`. In an HTTP message, the envelope is the HTTP body.
 pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
     let body = BODY.find(frame);
-    if let Some(own) = body.and_then(|at| explicit_key(&frame[..at])) {
-        return own;
+    if let Some(explicit) = body.and_then(|at| explicit_key(&frame[..at])) {
+        return explicit;
     }
     write_hex(of_bytes(body_of(frame, body)), hex);
     hex
@@ -217,9 +215,9 @@ mod tests {
                 rest = behind;
             }
             let lines: Vec<Vec<u8>> = stream.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
-            let whole = lines.iter().take_while(|line| line.ends_with(b"\n")).count();
-            prop_assert_eq!(&frames[..], &lines[..whole]);
-            prop_assert_eq!(splitter.is_inside_a_frame(), whole < lines.len());
+            let complete_length = lines.iter().take_while(|line| line.ends_with(b"\n")).count();
+            prop_assert_eq!(&frames[..], &lines[..complete_length]);
+            prop_assert_eq!(splitter.is_inside_a_frame(), complete_length < lines.len());
         }
 
         #[test]

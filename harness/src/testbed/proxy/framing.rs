@@ -1,10 +1,10 @@
-//! Defines a *frame*, the unit that the proxy forwards, drops or delays, and finds where an HTTP frame ends.
+//! The formats of frames, which the proxy forwards, drops or delays as units. Also finds where an HTTP frame ends.
 //!
 //! Normally a frame is a line. With HTTP, it is one whole request or response (RFC 9112), so a fault never separates
 //! a head from its body, and a client gets nothing of a lost response.
 
-use super::frames::LINE_MAX;
-
+/// The longest frame, in bytes including the LF; a longer one is a node's mistake.
+pub const LINE_MAX: usize = 16 << 20;
 /// The most header fields of a message.
 const FIELDS_MAX: usize = 64;
 

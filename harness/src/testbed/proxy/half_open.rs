@@ -1,25 +1,23 @@
 //! Runs a connection of the proxy that a fault has left half open.
 //!
-//! The proxy has closed the receiver's socket. The sender's socket, the [`Inlet`], stays open, but every *frame* (whole
-//! message) from it is lost. When the fault ends, the sender sees a reset, as from a host that has forgotten the
-//! connection. The [`Registration`] has the *link* (pair of nodes) that counts the losses, and the notifier that
-//! reports the end of the fault.
+//! The proxy has closed the receiver's socket. The sender's socket, the [`Inlet`], stays open, but every frame from it
+//! is lost. When the fault ends, the sender sees a reset, as from a host that has forgotten the connection.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::connection::Registration;
 use super::inlet::Inlet;
 use super::notifier::BreakCause;
+use super::registration::Registration;
 
 /// The number of reads before other tasks get their turn.
-const TURN_READS: usize = 16;
+const READS_PER_POLL: usize = 16;
 
 /// Discards what the sender writes. Returns why the caller must reset the connection; `None` if the sender closed it.
 pub async fn discard_until_break(registration: &Registration, inlet: &mut Inlet) -> Option<BreakCause> {
     poll_fn(|cx| {
         registration.notifier.listen(cx);
-        let polled = turn(registration, inlet, cx);
+        let polled = poll_discard(registration, inlet, cx);
         // A plan may wait for a certain frame to be sent, even if that frame is lost.
         registration.link.call_watchers();
         polled
@@ -27,10 +25,10 @@ pub async fn discard_until_break(registration: &Registration, inlet: &mut Inlet)
     .await
 }
 
-/// Reads and discards the available frames, with at most [`TURN_READS`] reads.
-fn turn(registration: &Registration, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
+/// Reads and discards the available frames, with at most [`READS_PER_POLL`] reads.
+fn poll_discard(registration: &Registration, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
     let link = &*registration.link;
-    for _ in 0..TURN_READS {
+    for _ in 0..READS_PER_POLL {
         if let Some(cause) = registration.notifier.break_cause() {
             return Poll::Ready(Some(cause));
         }

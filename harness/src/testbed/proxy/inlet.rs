@@ -1,8 +1,7 @@
 //! The inlet: the socket from which the proxy reads what a node sends on one connection.
 //!
-//! The inlet splits the bytes into *frames* (whole messages), and reports them to the *link*, which keeps the faults
-//! and counters of this sender and receiver. A frame that the end of the connection cuts short is counted as *torn*,
-//! and is never forwarded.
+//! The inlet splits the bytes into frames, and reports them to the link. A frame that the end of the connection cuts
+//! short is counted as `torn`, and is never forwarded.
 
 use std::os::fd::AsRawFd as _;
 use std::pin::Pin;

@@ -1,12 +1,12 @@
-//! A *link* of the proxy: one ordered pair of nodes. It applies faults to *frames* (whole messages) and counts them.
+//! A link of the proxy, which applies faults to frames and counts them.
 //!
-//! The executor begins and ends faults, which are identified by `u32` ids. Each such call changes the link's state in
-//! one step, and wakes the link's connections through their [`Notifier`]s. A connection asks the link about each frame
-//! that it reads. Neither side waits for the other, so a heal can't hang because of a paused receiver, and the state
-//! is never borrowed across an `await`.
+//! The executor begins and ends faults. Each such call changes the link's state in one step, and wakes the link's
+//! connections through their [`Notifier`]s. A connection asks the link about each frame that it reads. Neither side
+//! waits for the other, so a heal can't hang because of a paused receiver, and the state is never borrowed across an
+//! `await`.
 //!
-//! A frame's outcome is recorded in three places: the link's counters, the *trace* (a log with a line for each frame),
-//! and the *hits* of the responsible fault, which show that the fault had an effect.
+//! A frame's outcome is recorded in three places: the link's counters, the trace, and the hits of the responsible
+//! fault.
 //!
 //! A connection calls `register` once. For each read it calls `arrived`, then `admit` (unless there are no faults and
 //! no waiting frames), and later `record_written` or `lose`. After a notification it calls `reconsider`.
@@ -17,14 +17,14 @@ use std::rc::{Rc, Weak};
 use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame};
 use temblor_workloads::plan::PartitionMode;
 
-use super::buffer::{Buffer, Release};
+use super::buffer::{Buffer, Reordering};
+use super::connection_limit::ConnectionLimit;
 use super::counters::{LinkCounters, LinkTotals};
 use super::frames;
 use super::framing::FrameFormat;
 use super::notifier::{BreakCause, Notifier};
 use super::policy::{FaultEffects, Policy};
-use super::queue::{After, Gate, Label};
-use super::room::Room;
+use super::queue::{After, FrameMetadata, Gate};
 use super::target::Target;
 use super::trace::{FrameOutcome, Trace, TraceEntry, ends};
 use crate::host::clock::RunClock;
@@ -47,7 +47,7 @@ pub struct SharedState {
     /// The format of a frame.
     pub framing: FrameFormat,
     /// The number of connections on all links, and its limit.
-    pub room: Room,
+    pub connection_limit: ConnectionLimit,
 }
 
 impl SharedState {
@@ -67,7 +67,7 @@ pub struct FrameBatch<'r> {
 
 /// When and how frames were written to the receiver.
 #[derive(Clone, Copy, Debug)]
-pub struct Departure {
+pub struct WriteInfo {
     /// When they were written, in ns.
     pub out_ns: u64,
     /// Whether they had waited for the receiver.
@@ -94,7 +94,7 @@ pub struct ProxyLink {
     /// What all links share.
     pub network: Rc<SharedState>,
     /// The opposite link, if a connection carries frames in both directions.
-    pub back: OnceCell<Weak<ProxyLink>>,
+    pub reverse: OnceCell<Weak<ProxyLink>>,
     /// The two nodes' names, formatted for a line of the trace.
     ends: Box<[u8]>,
     state: RefCell<State>,
@@ -115,11 +115,11 @@ struct State {
     counters: LinkCounters,
 }
 
-/// A callback that waits for a frame with a certain *key*, the name of a protocol step such as `relay/17`.
+/// A callback that waits for a frame with a certain key, such as `relay/17`.
 struct Watch {
     key: Box<[u8]>,
     /// The number of frames with this key that must still arrive.
-    missing: u64,
+    remaining: u64,
     call: FrameCallback,
 }
 
@@ -131,7 +131,7 @@ impl ProxyLink {
             to: to.at,
             target,
             network,
-            back: OnceCell::new(),
+            reverse: OnceCell::new(),
             ends: ends(from.name, to.name),
             state: RefCell::default(),
             notifiers: RefCell::default(),
@@ -168,8 +168,8 @@ impl ProxyLink {
 
     /// Ends a fault: connections release the frames that it delayed, and those that it left half open are reset.
     /// Returns what the fault did to frames and connections, or `None` if it was not in force on this link.
-    pub fn lift(&self, id: u32) -> Option<FaultEffects> {
-        let marks = self.state.borrow_mut().policy.remove(id)?;
+    pub fn heal_fault(&self, id: u32) -> Option<FaultEffects> {
+        let effects = self.state.borrow_mut().policy.remove(id)?;
         for notifier in &*self.notifiers.borrow() {
             if notifier.half_open() == Some(id) {
                 notifier.request_break(BreakCause::Fault(id))
@@ -177,7 +177,7 @@ impl ProxyLink {
                 notifier.notify()
             }
         }
-        Some(marks)
+        Some(effects)
     }
 
     /// The faults in force.
@@ -188,7 +188,7 @@ impl ProxyLink {
     /// Calls `call` when the `nth` frame with this key from now on has been read, counted from 1.
     pub fn watch(&self, key: &str, nth: u64, call: FrameCallback) {
         assert!(nth > 0, "occurrences are counted from 1");
-        self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), missing: nth, call });
+        self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), remaining: nth, call });
     }
 
     /// Breaks every open connection. Returns their number.
@@ -257,7 +257,7 @@ impl ProxyLink {
     }
 
     /// Applies the faults to new frames, and puts those that are not lost into the connection's buffer. Fails if a
-    /// frame meets a partition that resets connections.
+    /// partition that resets connections hits a frame.
     pub fn admit(&self, batch: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
         let mut outcome = Ok(());
         self.decide(batch, |frame, decision| {
@@ -288,11 +288,11 @@ impl ProxyLink {
         }
     }
 
-    /// Records frames that were written, after a queue or immediately. Their `label` says when they were read, and
-    /// which outcome and fault the trace shows.
-    pub fn record_written(&self, label: &Label, batch: &[u8], Departure { out_ns, stalled }: Departure) {
+    /// Records frames that were written, after a queue or immediately. Their `metadata` records when they were read,
+    /// and which outcome and fault the trace shows.
+    pub fn record_written(&self, metadata: &FrameMetadata, batch: &[u8], WriteInfo { out_ns, stalled }: WriteInfo) {
         let frames = self.network.count_frames(batch);
-        let stay_ns = out_ns.saturating_sub(label.in_ns);
+        let queueing_delay_ns = out_ns.saturating_sub(metadata.in_ns);
 
         let State { policy, counters, .. } = &mut *self.state.borrow_mut();
         counters.tally.frames_out += frames;
@@ -300,19 +300,18 @@ impl ProxyLink {
 
         // Attribute the time in the proxy to a fault, to a slow receiver, or else to the proxy itself. `kept` sums up
         // the waits that faults caused: for the link in `counters`, and for each fault in `policy`.
-        let waited_for_fault = label.kept;
-        if waited_for_fault {
-            counters.kept.add(stay_ns, frames);
-            if let Some(id) = label.fault {
-                policy.kept(id, stay_ns, frames);
+        if metadata.waited_for_fault {
+            counters.kept.add(queueing_delay_ns, frames);
+            if let Some(id) = metadata.fault {
+                policy.kept(id, queueing_delay_ns, frames);
             }
         } else if stalled {
             counters.tally.stalled += frames;
         } else {
-            counters.own.add(stay_ns, frames);
+            counters.own.add(queueing_delay_ns, frames);
         }
 
-        self.trace(label, Some(out_ns), batch);
+        self.trace(metadata, Some(out_ns), batch);
     }
 
     /// Records that later frames have overtaken some that a reordering fault delayed. `faults` has an id for each one.
@@ -347,22 +346,20 @@ impl ProxyLink {
             policy.count_hits(id, frames);
         }
 
-        self.trace(&Label { in_ns, gate: Gate::Open, what, fault, kept: false }, None, batch);
+        self.trace(&FrameMetadata { in_ns, gate: Gate::Open, what, fault, waited_for_fault: false }, None, batch);
     }
 
     /// Releases the frames of faults that have ended. If a partition held them and another one is still in force, that
     /// one holds or drops them, which counts among its hits.
     pub fn reconsider(&self, buffer: &mut Buffer) {
-        buffer.reconsider(|label, batch| {
-            // The gate is what the frames wait for. `after` tells the buffer whether they stay, go on, are held by
-            // another fault, or are lost.
-            let after = self.state.borrow().policy.after(label.gate);
+        buffer.reconsider(|metadata, batch| {
+            let after = self.state.borrow().policy.after(metadata.gate);
             let partition = self.state.borrow().policy.cut();
             match (after, partition) {
                 (After::Held(id), _) => self.count_hits(id, batch),
                 (After::Lost, Some((id, mode))) => {
                     self.count_hits(id, batch);
-                    self.record_dropped(FrameBatch { frames: batch, in_ns: label.in_ns }, id, mode);
+                    self.record_dropped(FrameBatch { frames: batch, in_ns: metadata.in_ns }, id, mode);
                 }
                 _ => {}
             }
@@ -373,26 +370,31 @@ impl ProxyLink {
     /// Drops one frame or puts it into the buffer, as the faults have decided.
     fn apply_decision(&self, decision: Decision, frame: FrameBatch<'_>, buffer: &mut Buffer) {
         let in_ns = frame.in_ns;
-        // The label's gate is what the frame waits for: the end of a fault (`Lift`), or a time (`Until`).
-        let label = match (decision.blocked, decision.delayed_by) {
+        let metadata = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
                 self.count(|tally| tally.held += 1);
-                Label { in_ns, gate: Gate::Lift(id), what: FrameOutcome::Held, fault: Some(id), kept: true }
+                FrameMetadata {
+                    in_ns,
+                    gate: Gate::Lift(id),
+                    what: FrameOutcome::Held,
+                    fault: Some(id),
+                    waited_for_fault: true,
+                }
             }
             (Some((id, mode)), _) => return self.record_dropped(frame, id, mode),
             (None, Some(id)) => {
                 self.count(|tally| tally.delayed += 1);
                 let gate = Gate::Until(id, in_ns.saturating_add(decision.delay_ns));
-                Label { in_ns, gate, what: FrameOutcome::Delayed, fault: Some(id), kept: true }
+                FrameMetadata { in_ns, gate, what: FrameOutcome::Delayed, fault: Some(id), waited_for_fault: true }
             }
-            (None, None) => Label::passing(in_ns),
+            (None, None) => FrameMetadata::passing(in_ns),
         };
-        enqueue(buffer, label, frame.frames, decision.set_aside_by);
+        enqueue(buffer, metadata, frame.frames, decision.set_aside_by);
 
         // A duplicate waits as long as its original. Held frames are not duplicated.
         if let (None, Some(id)) = (decision.blocked, decision.doubled_by) {
             self.count(|tally| tally.doubled += 1);
-            let duplicate = Label { what: FrameOutcome::Doubled, fault: Some(id), ..label };
+            let duplicate = FrameMetadata { what: FrameOutcome::Doubled, fault: Some(id), ..metadata };
             enqueue(buffer, duplicate, frame.frames, decision.set_aside_by);
         }
     }
@@ -412,12 +414,16 @@ impl ProxyLink {
             self.count(|tally| tally.dropped += frames);
             FrameOutcome::Dropped
         };
-        self.trace(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, batch);
+        self.trace(
+            &FrameMetadata { in_ns, gate: Gate::Open, what, fault: Some(id), waited_for_fault: false },
+            None,
+            batch,
+        );
     }
 
     /// Adds frames to the trace. `out_ns` is when they were written, or `None` if they were lost.
-    fn trace(&self, label: &Label, out_ns: Option<u64>, batch: &[u8]) {
-        let Label { in_ns, what, fault, .. } = *label;
+    fn trace(&self, metadata: &FrameMetadata, out_ns: Option<u64>, batch: &[u8]) {
+        let FrameMetadata { in_ns, what, fault, .. } = *metadata;
         let entry = TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing };
         self.network.trace.add(&entry, batch);
     }
@@ -429,11 +435,12 @@ impl ProxyLink {
     }
 }
 
-/// Puts a frame into the buffer. If a reordering fault delays it, it waits aside, where later frames can overtake it.
-fn enqueue(buffer: &mut Buffer, label: Label, frame: &[u8], reordered_by: Option<u32>) {
-    match (label.gate, reordered_by) {
-        (Gate::Until(_, due_ns), Some(by)) => buffer.set_aside(Release { by, due_ns }, label, frame),
-        _ => buffer.push(label, frame),
+/// Puts a frame into the buffer. If a reordering fault delays it, it waits outside the queue, so that later frames can
+/// overtake it.
+fn enqueue(buffer: &mut Buffer, metadata: FrameMetadata, frame: &[u8], reordered_by: Option<u32>) {
+    match (metadata.gate, reordered_by) {
+        (Gate::Until(_, due_ns), Some(fault)) => buffer.push_reordered(Reordering { fault, due_ns }, metadata, frame),
+        _ => buffer.push(metadata, frame),
     }
 }
 
@@ -445,9 +452,9 @@ fn match_watches(watches: &mut Vec<Watch>, framing: FrameFormat, batch: &[u8]) -
         let key = frames::key(frame, &mut hex);
         let due = watches.extract_if(.., |watch| {
             if *watch.key == *key {
-                watch.missing -= 1;
+                watch.remaining -= 1;
             }
-            watch.missing == 0
+            watch.remaining == 0
         });
         calls.extend(due.map(|watch| watch.call));
     }

@@ -1,28 +1,29 @@
 //! The proxy: the network between nodes that run as processes, and the place where network faults are injected.
 //!
-//! A *link* is an ordered pair of nodes. Each link has its own listener, so a cut from a to b does not affect b to a,
-//! and a node's outgoing connections can't bypass it (etcd's proxy, with one listener per target, has that flaw).
-//! Nodes are identified by their positions in the plan.
+//! Each link has its own listener, so a cut from a to b does not affect b to a, and a node's outgoing connections can't
+//! bypass it (etcd's proxy, with one listener per target, has that flaw). Nodes are identified by their positions in
+//! the plan, and faults by `u32` ids.
 //!
-//! Faults affect whole messages, called *frames*, so a stream never loses bytes from its middle.
-//! [`temblor_workloads::link::decide`] decides what happens to each frame, here as in the simulator.
+//! Faults affect whole frames, so a stream never loses bytes from its middle. [`temblor_workloads::link::decide`]
+//! decides what happens to each frame, here as in the simulator.
 //!
 //! Beginning or ending a fault changes the state and returns; it never waits for a connection that can't write. A
 //! frame that has been forwarded is out of reach: a later fault does not affect it.
 //!
-//! | part | what it is |
+//! | module | contents |
 //! | --- | --- |
 //! | `framing`, `frames` | what a frame is; whole frames out of a stream, and their keys |
 //! | `policy` | the faults in force on a link |
 //! | `queue`, `buffer` | frames that wait, in their order and out of it |
 //! | `link` | one ordered pair: decides and counts |
 //! | `connection` | the task that moves frames, with its `inlet` and `outlet`; `half_open`: one that is half open |
-//! | `notifier` | how a change of faults reaches a connection |
-//! | `target`, `room` | where a node listens; how many connections may be open |
-//! | `trace`, `counters`, `residence` | the log of all frames, their counts, and their delays |
+//! | `registration`, `notifier` | how a change of faults reaches a connection |
+//! | `target`, `connection_limit` | where a node listens; how many connections may be open |
+//! | `trace`, `counters`, `queueing_delay` | the trace, the counts of frames, and their time in the proxy |
 
 mod buffer;
 mod connection;
+mod connection_limit;
 mod counters;
 pub(crate) mod frames;
 pub(crate) mod framing;
@@ -33,8 +34,8 @@ mod notifier;
 mod outlet;
 pub(crate) mod policy;
 pub(crate) mod queue;
-mod residence;
-mod room;
+mod queueing_delay;
+mod registration;
 mod target;
 pub(crate) mod trace;
 
@@ -52,13 +53,13 @@ use tokio::task::AbortHandle;
 
 pub use counters::{LinkCounters, LinkTotals, NetworkTotals};
 pub use framing::FrameFormat;
-pub use residence::{Residence, ResidenceSummary};
+pub use queueing_delay::{Residence, ResidenceSummary};
 
 use crate::host::clock::RunClock;
+use connection_limit::ConnectionLimit;
 use link::{LinkEnd, ProxyLink, SharedState};
 use notifier::BreakCause;
 use policy::FaultEffects;
-use room::Room;
 use target::{AddressState, Target};
 use trace::Trace;
 
@@ -77,7 +78,7 @@ pub struct ProxySettings {
     pub nodes: Vec<String>,
     /// The seed of all random decisions.
     pub seed: u64,
-    /// The file for the trace, which has a line for each frame. It must be empty and open for writing.
+    /// The file for the trace. It must be empty and open for writing.
     pub trace: File,
     /// The run's clock.
     pub clock: RunClock,
@@ -94,7 +95,7 @@ pub struct Awaited<'k> {
     pub to: usize,
     /// The frame's key, which names a step of the nodes' protocol, such as `relay/17`.
     pub key: &'k str,
-    /// The number of the frame with this key, counted from 1 from now on.
+    /// Which occurrence of the key to wait for, counted from 1 from now on.
     pub nth: u64,
 }
 
@@ -112,14 +113,14 @@ pub struct FaultImpact {
     pub frames: u64,
     /// The number of connections that the fault closed.
     pub connections: u64,
-    /// How long the fault delayed frames.
+    /// The queueing delay of the frames that the fault delayed.
     pub residence: ResidenceSummary,
 }
 
 impl FaultImpact {
     /// The effects on a link, from these counts.
-    pub(crate) fn new((from, to): (usize, usize), marks: &FaultEffects) -> Self {
-        let FaultEffects { frames, connections, residence } = marks;
+    pub(crate) fn new((from, to): (usize, usize), effects: &FaultEffects) -> Self {
+        let FaultEffects { frames, connections, residence } = effects;
         Self { from, to, frames: *frames, connections: *connections, residence: residence.summary() }
     }
 }
@@ -157,7 +158,7 @@ impl Proxy {
             queue_max: (QUEUES_MAX / pairs.max(1)).clamp(QUEUE_MIN, QUEUE_MAX),
             panicked: Cell::new(false),
             framing,
-            room: Room::new(nodes.len(), framing),
+            connection_limit: ConnectionLimit::new(nodes.len(), framing),
         });
         let targets: Vec<Rc<Target>> = nodes.iter().map(|_| Rc::default()).collect();
 
@@ -182,7 +183,7 @@ impl Proxy {
         }
 
         let flushed = Rc::clone(&network);
-        let flush = async move { flushed.trace.flush_in_time().await };
+        let flush = async move { flushed.trace.flush_periodically().await };
         tasks.push(tokio::task::spawn_local(flush).abort_handle());
 
         Ok(Self { inner: Rc::new(Inner { names: nodes, network, targets, links, addresses, tasks }) })
@@ -221,7 +222,7 @@ impl Proxy {
     pub fn lift(&self, id: u32) -> Bites {
         let mut impacts = Vec::new();
         for link in &self.inner.links {
-            if let Some(effects) = link.lift(id) {
+            if let Some(effects) = link.heal_fault(id) {
                 impacts.push(FaultImpact::new((link.from, link.to), &effects));
             }
         }
@@ -270,8 +271,8 @@ impl Proxy {
         self.inner.network.trace.failure()
     }
 
-    /// Whether a task of the proxy has panicked. That is a bug in temblor, and later events on the network say nothing
-    /// about the nodes.
+    /// Whether a task of the proxy has panicked. That is a bug in temblor, and later events on the network prove
+    /// nothing about the nodes.
     pub fn has_panicked(&self) -> bool {
         self.inner.network.panicked.get()
     }
@@ -312,9 +313,9 @@ impl Drop for Inner {
 /// Connects each link with its opposite one.
 fn pair_opposite_links(links: &[Rc<ProxyLink>]) {
     for link in links {
-        let back = links.iter().find(|other| other.from == link.to && other.to == link.from);
-        let back = Rc::downgrade(back.expect("every link has one that leads back"));
-        link.back.set(back).expect("links are paired once");
+        let reverse = links.iter().find(|other| other.from == link.to && other.to == link.from);
+        let reverse = Rc::downgrade(reverse.expect("every link has one that leads back"));
+        link.reverse.set(reverse).expect("links are paired once");
     }
 }
 

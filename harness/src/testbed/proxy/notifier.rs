@@ -2,7 +2,7 @@
 //!
 //! Whoever begins or ends a fault changes the shared state and notifies each affected connection, whose task reads the
 //! state when it next runs. By then the fault may be over, so the notifier itself remembers what must not be missed:
-//! that the connection must break, or is half open. Faults are identified by `u32` ids.
+//! that the connection must break, or is half open.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

@@ -1,8 +1,7 @@
-//! The outlet: the socket on which the proxy writes to the receiver, and the *frames* (messages) that wait for it.
+//! The outlet: the socket on which the proxy writes to the receiver, and the frames that wait for it.
 //!
-//! Frames wait in a [`Buffer`] while a fault delays them, or while the receiver does not read. The *link*, which has
-//! the faults and counters of this sender and receiver, decides what is delayed or dropped. The outlet reports each
-//! frame that it writes or loses back to the link.
+//! Frames wait in a [`Buffer`] while a fault delays them, or while the receiver does not read. The link decides what is
+//! delayed or dropped. The outlet reports each frame that it writes or loses back to the link.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,9 +10,9 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::buffer::Buffer;
-use super::link::{Departure, FrameBatch, ProxyLink};
+use super::link::{FrameBatch, ProxyLink, WriteInfo};
 use super::notifier::BreakCause;
-use super::queue::Label;
+use super::queue::FrameMetadata;
 
 /// The most bytes that may wait for a receiver that does not read. This is less than a fault may delay, because a slow
 /// receiver must slow down its sender, as without a proxy.
@@ -71,9 +70,9 @@ impl Outlet {
             }
 
             let written = write(&mut self.stream, cx, due);
-            let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
+            let write_info = WriteInfo { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
             let overtaken =
-                self.buffer.advance(written.bytes, |label, batch| link.record_written(label, batch, departure));
+                self.buffer.advance(written.bytes, |metadata, batch| link.record_written(metadata, batch, write_info));
             // A reordering fault has had an effect only once a later frame has passed the one that it delayed.
             if !overtaken.is_empty() {
                 link.overtaken(&overtaken);
@@ -92,10 +91,10 @@ impl Outlet {
         Ok(())
     }
 
-    /// Whether there is room for more frames. The buffer's `cost` is its size in bytes, metadata included.
+    /// Whether there is room for more frames.
     pub fn has_room(&self, link: &ProxyLink) -> bool {
         let max = if self.is_stalled { STALLED_MAX } else { link.network.queue_max };
-        self.buffer.cost() < max
+        self.buffer.size_bytes() < max
     }
 
     /// When to flush again even if nothing else happens, in ns: the time of the first frame.
@@ -119,9 +118,9 @@ impl Outlet {
 
     /// Waits until the receiver closes its side; discards its data.
     pub fn poll_end(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Poll<Result<(), BreakCause>> {
-        let mut thrown_away = [0; 512];
+        let mut discarded = [0; 512];
         loop {
-            let mut buffer = ReadBuf::new(&mut thrown_away);
+            let mut buffer = ReadBuf::new(&mut discarded);
             match Pin::new(&mut self.stream).poll_read(cx, &mut buffer) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Err(_)) => return Poll::Ready(Err(BreakCause::Down)),
@@ -140,20 +139,20 @@ impl Outlet {
     }
 
     /// Whether both sides are closed.
-    pub fn is_over(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.is_shut && self.has_ended
     }
 
     /// Breaks the connection, and records the waiting frames as lost. The receiver sees a reset, or a normal EOF if the
     /// connection is left half open.
     pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
-        let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
+        let write_info = WriteInfo { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
         // A batch may be partly written. The first closure gets the frames that were written whole, the second the
         // rest.
         self.buffer.abandon(
             link.network.framing,
-            |label, frames| link.record_written(label, frames, departure),
-            |label, frames| link.lose(FrameBatch { frames, in_ns: label.in_ns }, cause),
+            |metadata, frames| link.record_written(metadata, frames, write_info),
+            |metadata, frames| link.lose(FrameBatch { frames, in_ns: metadata.in_ns }, cause),
         );
 
         if !matches!(cause, BreakCause::HalfOpen(_)) {
@@ -172,16 +171,15 @@ impl Outlet {
         let FrameBatch { frames: batch, in_ns } = batch;
         let written = write(&mut self.stream, cx, batch);
         if written.bytes == batch.len() {
-            let departure = Departure { out_ns: link.network.clock.now_ns(), stalled: false };
-            // A `Label` has a batch's arrival time (`in_ns`) and what faults did to it; `passing` means untouched.
-            link.record_written(&Label::passing(in_ns), batch, departure);
+            let write_info = WriteInfo { out_ns: link.network.clock.now_ns(), stalled: false };
+            link.record_written(&FrameMetadata::passing(in_ns), batch, write_info);
             return Ok(());
         }
 
         // The write may have ended within a frame, so buffer the whole batch and mark its beginning as written.
         self.is_stalled = true;
-        self.buffer.push(Label::passing(in_ns), batch);
-        // The closure is called only for a batch (a "run" of frames) that has been written completely.
+        self.buffer.push(FrameMetadata::passing(in_ns), batch);
+        // The closure is called only for a batch that has been written completely.
         self.buffer.advance(written.bytes, |_, _| unreachable!("the run has not left as a whole"));
         match written.end {
             Poll::Ready(outcome) => outcome,

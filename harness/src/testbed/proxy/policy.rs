@@ -1,10 +1,10 @@
-//! The faults in force on one *link* (ordered pair of nodes), and the effects that each has had.
+//! The faults in force on one link, and the effects that each has had.
 //!
-//! [`temblor_workloads::link::decide`] decides what happens to a new *frame* (a message or packet). This module adds
-//! the counts that show whether a fault did anything, and decides about waiting frames once their fault has ended.
+//! [`temblor_workloads::link::decide`] decides what happens to a new frame or packet. This module adds the counts that
+//! show whether a fault did anything, and decides about waiting frames once their fault has ended.
 //!
-//! A *cut* is a fault that blocks every frame: it holds them, drops them, or resets their connection. Between
-//! machines, whose packets are routed rather than proxied, a fault can be limited to some ports.
+//! A [`FaultEffect::Cut`] blocks every frame: it holds them, drops them, or resets their connection. Between machines,
+//! whose packets are routed rather than proxied, a fault can be limited to some ports.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame, decide}
 use temblor_workloads::plan::PartitionMode;
 
 use super::queue::{After, Gate};
-use super::residence::Residence;
+use super::queueing_delay::Residence;
 
 /// The ports of a packet's sender and receiver.
 pub(crate) type Ports = [u16; 2];
-/// Stands for traffic that only meets the faults that apply to all ports.
+/// Stands for traffic to which only the faults for all ports apply.
 const NO_PORTS: Ports = [0; 2];
 
 /// The faults in force on one link, in the order in which they began.
@@ -24,7 +24,7 @@ const NO_PORTS: Ports = [0; 2];
 pub struct Policy {
     active: Vec<ActiveFault>,
     /// The effects of each of `active`.
-    marks: Vec<FaultEffects>,
+    effects: Vec<FaultEffects>,
     /// The ports of each fault that is limited to some, by the fault's id.
     ports: BTreeMap<u32, Vec<u16>>,
 }
@@ -45,7 +45,7 @@ impl Policy {
     pub fn add(&mut self, fault: ActiveFault) {
         assert!(!self.is_in_force(fault.id), "fault {} is in force already", fault.id);
         self.active.push(fault);
-        self.marks.push(FaultEffects::default());
+        self.effects.push(FaultEffects::default());
     }
 
     /// Ends a fault. Returns its effects, or `None` if it did not affect this link.
@@ -53,7 +53,7 @@ impl Policy {
         let at = self.position(id)?;
         self.active.remove(at);
         self.ports.remove(&id);
-        Some(self.marks.remove(at))
+        Some(self.effects.remove(at))
     }
 
     /// Limits a fault in force to these ports.
@@ -61,8 +61,8 @@ impl Policy {
         self.ports.insert(id, ports.to_vec());
     }
 
-    /// Replaces each port that no fault names with 0. Packets with the same result meet the same faults.
-    pub(crate) fn named(&self, ports: Ports) -> Ports {
+    /// Replaces each port that no fault names with 0. The same faults apply to all packets with the same result.
+    pub(crate) fn named_ports(&self, ports: Ports) -> Ports {
         ports.map(|port| if self.ports.values().flatten().any(|named| *named == port) { port } else { 0 })
     }
 
@@ -74,18 +74,18 @@ impl Policy {
     /// Decides about a packet like [`Policy::decide`], but only with the faults that apply to its ports.
     pub(crate) fn decide_between(&mut self, seed: u64, frame: Frame<'_>, ports: Ports) -> Decision {
         // `decide` needs a slice, so take the other faults out. Going backwards keeps their positions valid.
-        let mut aside = Vec::new();
+        let mut inapplicable = Vec::new();
         for at in (0..self.active.len()).rev() {
             if !self.applies_to(self.active[at].id, ports) {
-                aside.push((at, self.active.remove(at), self.marks.remove(at)));
+                inapplicable.push((at, self.active.remove(at), self.effects.remove(at)));
             }
         }
 
         let decision = self.decide(seed, frame);
 
-        for (at, fault, marks) in aside.into_iter().rev() {
+        for (at, fault, effects) in inapplicable.into_iter().rev() {
             self.active.insert(at, fault);
-            self.marks.insert(at, marks);
+            self.effects.insert(at, effects);
         }
         decision
     }
@@ -100,7 +100,7 @@ impl Policy {
         self.active.is_empty()
     }
 
-    /// Whether a decision depends on the frame's key, the name of its protocol step. If not, callers need not find it.
+    /// Whether a decision depends on the frame's key. If not, callers need not find it.
     pub fn needs_key(&self) -> bool {
         self.active.iter().any(ActiveFault::needs_key)
     }
@@ -113,10 +113,10 @@ impl Policy {
     /// Decides what happens to a frame, and counts a hit for each fault that affects it.
     pub fn decide(&mut self, seed: u64, frame: Frame<'_>) -> Decision {
         let decision = decide(seed, &mut self.active, frame);
-        for (fault, marks) in self.active.iter().zip(&mut self.marks) {
+        for (fault, effects) in self.active.iter().zip(&mut self.effects) {
             // `decide` has set `struck` on those faults. A reordering counts later, once the frame is overtaken.
             if fault.struck && !matches!(fault.effect, FaultEffect::Reorder(..)) {
-                marks.frames += 1;
+                effects.frames += 1;
             }
         }
         decision
@@ -125,21 +125,21 @@ impl Policy {
     /// Counts frames that a fault has hit, unless the fault has ended.
     pub fn count_hits(&mut self, id: u32, frames: u64) {
         if let Some(at) = self.position(id) {
-            self.marks[at].frames += frames;
+            self.effects[at].frames += frames;
         }
     }
 
     /// Counts connections that a fault has closed.
     pub fn close(&mut self, id: u32, connections: u64) {
         if let Some(at) = self.position(id) {
-            self.marks[at].connections += connections;
+            self.effects[at].connections += connections;
         }
     }
 
     /// Records how long a fault has delayed frames.
-    pub fn kept(&mut self, id: u32, stay_ns: u64, frames: u64) {
+    pub fn kept(&mut self, id: u32, queueing_delay_ns: u64, frames: u64) {
         if let Some(at) = self.position(id) {
-            self.marks[at].residence.add(stay_ns, frames);
+            self.effects[at].residence.add(queueing_delay_ns, frames);
         }
     }
 
@@ -149,7 +149,7 @@ impl Policy {
     }
 
     /// What becomes of waiting frames after a change of faults. When a delay (`Gate::Until`) ends, its frames continue.
-    /// When a cut that held frames (`Gate::Lift`) ends, they meet the remaining cuts.
+    /// When a cut that held frames (`Gate::Lift`) ends, the remaining cuts apply to them.
     pub fn after(&self, gate: Gate) -> After {
         self.after_between(gate, NO_PORTS)
     }
@@ -177,7 +177,7 @@ impl Policy {
         self.ports.values().flatten().chain(&[0]).any(|port| self.cut_between([*port; 2]).is_some())
     }
 
-    /// The first cut that a packet between these ports meets.
+    /// The first cut that applies to a packet between these ports.
     pub(crate) fn cut_between(&self, ports: Ports) -> Option<(u32, PartitionMode)> {
         self.active.iter().filter(|fault| self.applies_to(fault.id, ports)).find_map(|fault| match fault.effect {
             FaultEffect::Cut(mode) => Some((fault.id, mode)),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     fn frames(policy: &mut Policy, id: u32) -> Option<u64> {
-        policy.remove(id).map(|marks| marks.frames)
+        policy.remove(id).map(|effects| effects.frames)
     }
 
     #[test]

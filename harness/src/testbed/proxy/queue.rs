@@ -1,11 +1,11 @@
-//! A FIFO queue of the *frames* (whole messages) that wait on one connection of the proxy.
+//! A FIFO queue of the frames that wait on one connection of the proxy.
 //!
 //! A frame waits because a fault delays or holds it, because it is behind such a frame, or because the receiver does
 //! not read. Delays use timestamps, not a sleep between a read and a write. So they cost latency but no throughput:
-//! while one frame waits, the next ones are read. Faults are identified by `u32` ids.
+//! while one frame waits, the next ones are read.
 //!
-//! Consecutive frames with the same [`Label`] form a *chunk*. All bytes are in one buffer, so the frames that are due
-//! leave in one write, whatever the number of chunks.
+//! Consecutive frames with the same [`FrameMetadata`] form a [`Chunk`]. All bytes are in one buffer, so the frames that
+//! are due leave in one write, whatever the number of chunks.
 
 use std::collections::VecDeque;
 use std::mem::size_of;
@@ -18,7 +18,7 @@ use super::trace::FrameOutcome;
 /// The most bytes of one write.
 const WRITE_MAX: usize = 256 << 10;
 /// The memory that an empty queue keeps, in bytes.
-const IDLE_MAX: usize = 16 << 10;
+const EMPTY_CAPACITY_MAX: usize = 16 << 10;
 
 /// The reason why frames wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,23 +33,23 @@ pub enum Gate {
 
 /// The metadata of some frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Label {
+pub struct FrameMetadata {
     /// When the frames were read, in ns.
     pub in_ns: u64,
     /// What the frames wait for.
     pub gate: Gate,
-    /// The outcome that the trace, the log of all frames, will show.
+    /// The outcome that the trace will show.
     pub what: FrameOutcome,
     /// The fault that the trace will name.
     pub fault: Option<u32>,
     /// Whether a fault made the frames wait: their own, or that of earlier ones. [`Queue::push`] sets the latter.
-    pub kept: bool,
+    pub waited_for_fault: bool,
 }
 
-impl Label {
+impl FrameMetadata {
     /// The metadata of frames without delay.
     pub fn passing(in_ns: u64) -> Self {
-        Self { in_ns, gate: Gate::Open, what: FrameOutcome::Passed, fault: None, kept: false }
+        Self { in_ns, gate: Gate::Open, what: FrameOutcome::Passed, fault: None, waited_for_fault: false }
     }
 }
 
@@ -68,7 +68,7 @@ pub enum After {
 
 #[derive(Debug)]
 struct Chunk {
-    label: Label,
+    metadata: FrameMetadata,
     /// The size of the chunk's frames, in bytes.
     length: usize,
     /// The sequence number of the last batch in the chunk.
@@ -95,7 +95,7 @@ impl Queue {
     }
 
     /// The size of the queue, in bytes: frames and their metadata.
-    pub fn cost(&self) -> usize {
+    pub fn size_bytes(&self) -> usize {
         self.bytes.len() - self.begin + self.chunks.len() * size_of::<Chunk>()
     }
 
@@ -110,17 +110,17 @@ impl Queue {
     }
 
     /// Appends a batch of whole frames. The caller numbers its batches, to learn how far writing has come.
-    pub fn push(&mut self, sequence: u64, mut label: Label, batch: &[u8]) {
+    pub fn push(&mut self, sequence: u64, mut metadata: FrameMetadata, batch: &[u8]) {
         assert!(!batch.is_empty(), "only whole frames wait");
-        label.kept |= self.chunks.back().is_some_and(|last| last.label.kept);
+        metadata.waited_for_fault |= self.chunks.back().is_some_and(|last| last.metadata.waited_for_fault);
 
         self.bytes.extend_from_slice(batch);
         match self.chunks.back_mut() {
-            Some(last) if last.label == label => {
+            Some(last) if last.metadata == metadata => {
                 last.length += batch.len();
                 last.sequence = sequence;
             }
-            _ => self.chunks.push_back(Chunk { label, length: batch.len(), sequence }),
+            _ => self.chunks.push_back(Chunk { metadata, length: batch.len(), sequence }),
         }
     }
 
@@ -128,7 +128,7 @@ impl Queue {
     pub fn due(&self, now_ns: u64) -> &[u8] {
         let mut ready = 0;
         for chunk in &self.chunks {
-            if ready >= WRITE_MAX || !chunk.label.gate.is_open(now_ns) {
+            if ready >= WRITE_MAX || !chunk.metadata.gate.is_open(now_ns) {
                 break;
             }
             ready += chunk.length;
@@ -141,7 +141,7 @@ impl Queue {
 
     /// When the first frame is due, in ns; `None` if there is none or the time is unknown.
     pub fn next_due_ns(&self) -> Option<u64> {
-        match self.chunks.front()?.label.gate {
+        match self.chunks.front()?.metadata.gate {
             Gate::Open => Some(0),
             Gate::Until(_, due_ns) => Some(due_ns),
             Gate::Lift(_) => None,
@@ -149,10 +149,10 @@ impl Queue {
     }
 
     /// Records that `count` bytes of [`Queue::due`] were written, and calls `on_written` for every completed chunk.
-    pub fn advance(&mut self, count: usize, mut on_written: impl FnMut(&Label, &[u8])) {
+    pub fn advance(&mut self, count: usize, mut on_written: impl FnMut(&FrameMetadata, &[u8])) {
         self.written += count;
         while let Some(first) = self.chunks.front().filter(|first| first.length <= self.written) {
-            on_written(&first.label, &self.bytes[self.begin..self.begin + first.length]);
+            on_written(&first.metadata, &self.bytes[self.begin..self.begin + first.length]);
             self.begin += first.length;
             self.written -= first.length;
             self.last_written = self.last_written.max(first.sequence);
@@ -164,22 +164,22 @@ impl Queue {
     }
 
     /// Asks `decide` what becomes of each chunk that waits for a fault, now that a fault has begun or ended.
-    pub fn reconsider(&mut self, mut decide: impl FnMut(&Label, &[u8]) -> After) {
+    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> After) {
         let mut lost: Vec<Range<usize>> = Vec::new();
         let mut begin = self.begin;
         self.chunks.retain_mut(|chunk| {
             let range = begin..begin + chunk.length;
             begin = range.end;
-            if chunk.label.gate == Gate::Open {
+            if chunk.metadata.gate == Gate::Open {
                 return true;
             }
 
-            match decide(&chunk.label, &self.bytes[range.clone()]) {
+            match decide(&chunk.metadata, &self.bytes[range.clone()]) {
                 After::Stay => {}
-                After::Go => chunk.label.gate = Gate::Open,
+                After::Go => chunk.metadata.gate = Gate::Open,
                 After::Held(fault) => {
-                    chunk.label.gate = Gate::Lift(fault);
-                    chunk.label.fault = Some(fault);
+                    chunk.metadata.gate = Gate::Lift(fault);
+                    chunk.metadata.fault = Some(fault);
                 }
                 After::Lost => {
                     push_merged(&mut lost, range);
@@ -200,26 +200,26 @@ impl Queue {
     pub fn abandon(
         &mut self,
         framing: FrameFormat,
-        mut on_written: impl FnMut(&Label, &[u8]),
-        mut on_lost: impl FnMut(&Label, &[u8]),
+        mut on_written: impl FnMut(&FrameMetadata, &[u8]),
+        mut on_lost: impl FnMut(&FrameMetadata, &[u8]),
     ) {
         for chunk in self.chunks.drain(..) {
             // Only the first chunk can be partly written. A frame counts as sent if its last byte was written.
             let batch = &self.bytes[self.begin..self.begin + chunk.length];
-            let mut whole = 0;
+            let mut complete_length = 0;
             for frame in frames::each(framing, batch) {
-                if whole + frame.len() > self.written {
+                if complete_length + frame.len() > self.written {
                     break;
                 }
-                whole += frame.len();
+                complete_length += frame.len();
             }
 
-            let (sent, unsent) = batch.split_at(whole);
+            let (sent, unsent) = batch.split_at(complete_length);
             if !sent.is_empty() {
-                on_written(&chunk.label, sent);
+                on_written(&chunk.metadata, sent);
             }
             if !unsent.is_empty() {
-                on_lost(&chunk.label, unsent);
+                on_lost(&chunk.metadata, unsent);
             }
 
             self.begin += chunk.length;
@@ -234,7 +234,7 @@ impl Queue {
             self.begin = 0;
             self.written = 0;
             self.bytes.clear();
-            self.bytes.shrink_to(IDLE_MAX);
+            self.bytes.shrink_to(EMPTY_CAPACITY_MAX);
         } else if self.begin > self.bytes.len() / 2 {
             self.bytes.drain(..self.begin);
             self.begin = 0;
@@ -264,11 +264,11 @@ fn push_merged(ranges: &mut Vec<Range<usize>>, range: Range<usize>) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{After, FrameFormat, Gate, Label, Queue};
+    use super::{After, FrameFormat, FrameMetadata, Gate, Queue};
     use crate::testbed::proxy::trace::FrameOutcome;
 
-    fn label(in_ns: u64, gate: Gate) -> Label {
-        Label { in_ns, gate, what: FrameOutcome::Passed, fault: None, kept: gate != Gate::Open }
+    fn metadata(in_ns: u64, gate: Gate) -> FrameMetadata {
+        FrameMetadata { in_ns, gate, what: FrameOutcome::Passed, fault: None, waited_for_fault: gate != Gate::Open }
     }
 
     fn text(bytes: &[u8]) -> &str {
@@ -279,7 +279,7 @@ mod tests {
     fn delay_is_pipelined_what_came_within_one_delay_is_all_due_one_delay_later() {
         let mut queue = Queue::default();
         for n in 0..100_u64 {
-            queue.push(0, label(n, Gate::Until(1, n + 1_000)), b"frame\n");
+            queue.push(0, metadata(n, Gate::Until(1, n + 1_000)), b"frame\n");
         }
         assert_eq!(queue.due(999), b"");
         assert_eq!(queue.next_due_ns(), Some(1_000));
@@ -290,23 +290,23 @@ mod tests {
     #[test]
     fn a_link_keeps_its_order_so_a_frame_waits_for_those_in_front_of_it() {
         let mut queue = Queue::default();
-        queue.push(0, label(0, Gate::Until(1, 1_000)), b"a\n");
-        queue.push(0, label(1, Gate::Open), b"b\n");
+        queue.push(0, metadata(0, Gate::Until(1, 1_000)), b"a\n");
+        queue.push(0, metadata(1, Gate::Open), b"b\n");
         assert_eq!(queue.due(999), b"");
         assert_eq!(text(queue.due(1_000)), "a\nb\n");
-        let mut kept = Vec::new();
-        queue.advance(4, |label, _| kept.push(label.kept));
-        assert_eq!(kept, [true, true]);
-        assert_eq!((queue.is_empty(), queue.cost()), (true, 0));
+        let mut waited_for_fault = Vec::new();
+        queue.advance(4, |metadata, _| waited_for_fault.push(metadata.waited_for_fault));
+        assert_eq!(waited_for_fault, [true, true]);
+        assert_eq!((queue.is_empty(), queue.size_bytes()), (true, 0));
     }
 
     #[test]
     fn what_a_lifted_fault_held_goes_on_in_order_or_is_held_or_taken_by_another() {
         let mut queue = Queue::default();
         for (fault, frame) in [(1, b"a\n"), (2, b"b\n"), (1, b"c\n"), (3, b"d\n"), (1, b"e\n")] {
-            queue.push(0, label(0, Gate::Lift(fault)), frame);
+            queue.push(0, metadata(0, Gate::Lift(fault)), frame);
         }
-        queue.reconsider(|label, _| match label.gate {
+        queue.reconsider(|metadata, _| match metadata.gate {
             Gate::Lift(1) => After::Go,
             Gate::Lift(2) => After::Lost,
             _ => After::Stay,
@@ -314,15 +314,15 @@ mod tests {
         assert_eq!(text(queue.due(0)), "a\nc\n");
         queue.reconsider(|_, run| if run == b"d\n" { After::Held(9) } else { After::Go });
         assert_eq!(text(queue.due(u64::MAX)), "a\nc\n");
-        queue.reconsider(|label, _| if label.gate == Gate::Lift(9) { After::Go } else { After::Stay });
+        queue.reconsider(|metadata, _| if metadata.gate == Gate::Lift(9) { After::Go } else { After::Stay });
         assert_eq!(text(queue.due(0)), "a\nc\nd\ne\n");
     }
 
     #[test]
     fn when_a_connection_breaks_only_whole_written_frames_count_as_sent() {
         let (mut queue, mut sent, mut lost) = (Queue::default(), Vec::new(), Vec::new());
-        queue.push(0, label(0, Gate::Open), b"first\nsecond\nthird\n");
-        queue.push(0, label(1, Gate::Open), b"fourth\n");
+        queue.push(0, metadata(0, Gate::Open), b"first\nsecond\nthird\n");
+        queue.push(0, metadata(1, Gate::Open), b"fourth\n");
         queue.advance(9, |_, _| panic!("no chunk is whole"));
         queue.abandon(FrameFormat::Lines, |_, run| sent.extend_from_slice(run), |_, run| lost.extend_from_slice(run));
         assert_eq!((text(&sent), text(&lost)), ("first\n", "second\nthird\nfourth\n"));
@@ -333,7 +333,7 @@ mod tests {
     fn a_partly_written_http_message_is_lost_as_a_whole() {
         let message = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
         let mut queue = Queue::default();
-        queue.push(0, label(0, Gate::Open), message.repeat(2).as_bytes());
+        queue.push(0, metadata(0, Gate::Open), message.repeat(2).as_bytes());
         queue.advance(2 * message.len() - 1, |_, _| panic!("no chunk is whole"));
 
         let mut sent = Vec::new();
@@ -352,7 +352,7 @@ mod tests {
             let mut writes = writes.iter().cycle();
             for (length, in_ns) in frames {
                 let frame = [vec![b'a' + (length % 26) as u8; length], vec![b'\n']].concat();
-                queue.push(0, label(in_ns, Gate::Open), &frame);
+                queue.push(0, metadata(in_ns, Gate::Open), &frame);
                 expected.extend_from_slice(&frame);
                 let due = queue.due(0);
                 let count = due.len().min(*writes.next().unwrap());

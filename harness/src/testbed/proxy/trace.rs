@@ -1,4 +1,4 @@
-//! Writes the *trace*, `messages.jsonl`: a line for each *frame* (message between nodes), as it leaves or is lost.
+//! Writes the trace, `messages.jsonl`: a line for each frame, as it leaves or is lost.
 //!
 //! ```json
 //! {"format":1,"f":"messages"}
@@ -11,7 +11,7 @@
 //! proxy.
 //!
 //! `key` is the sender's name for a step of its protocol. If it gave none, `key` is a hash, and `body` has the
-//! beginning of the frame's body as a string. A *batch* is a slice of consecutive whole frames.
+//! beginning of the frame's body as a string.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -71,7 +71,7 @@ pub struct TraceEntry<'a> {
 #[derive(Debug)]
 pub struct Trace {
     state: RefCell<State>,
-    /// Wakes [`Self::flush_in_time`] when an empty buffer gets its first line.
+    /// Wakes [`Self::flush_periodically`] when an empty buffer gets its first line.
     first_line: Notify,
 }
 
@@ -146,7 +146,7 @@ impl Trace {
     }
 
     /// Writes lines once they are 5 ms old, forever.
-    pub async fn flush_in_time(&self) {
+    pub async fn flush_periodically(&self) {
         loop {
             self.first_line.notified().await;
             tokio::time::sleep(FLUSH_AGE).await;
@@ -171,7 +171,7 @@ impl State {
 
 impl FrameOutcome {
     /// The value of `what` in a line.
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             FrameOutcome::Passed => "passed",
             FrameOutcome::Dropped => "dropped",
@@ -228,7 +228,7 @@ fn write_head(head: &mut Vec<u8>, entry: &TraceEntry<'_>) {
 /// Appends the end of a line: the outcome and the fault.
 fn write_tail(tail: &mut Vec<u8>, entry: &TraceEntry<'_>) {
     tail.extend_from_slice(b",\"what\":\"");
-    tail.extend_from_slice(entry.what.word().as_bytes());
+    tail.extend_from_slice(entry.what.as_str().as_bytes());
     tail.push(b'"');
     if let Some(fault) = entry.fault {
         tail.extend_from_slice(b",\"fault\":");
@@ -284,7 +284,7 @@ mod tests {
         };
 
         tokio::select! {
-            () = trace.flush_in_time() => unreachable!("it runs forever"),
+            () = trace.flush_periodically() => unreachable!("it runs forever"),
             result = tokio::time::timeout(std::time::Duration::from_secs(30), written) => result.unwrap(),
         }
     }

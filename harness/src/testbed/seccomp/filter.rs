@@ -1,4 +1,4 @@
-//! Rules that choose system calls, and their translation to classic BPF. See seccomp(2).
+//! Rules that select system calls, and their translation to classic BPF. See seccomp(2).
 
 use std::io;
 use std::mem::offset_of;
@@ -33,25 +33,26 @@ impl Abi {
     }
 }
 
-/// Chooses calls. The first rule that matches decides, and a call without one goes to the kernel.
+/// Selects system calls, and gives them an action. The first rule that matches decides, and a call without one goes to
+/// the kernel.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     abi: Abi,
-    /// The first one is for the call's number.
-    tests: Vec<Test>,
+    /// The rule matches if all of these hold. The first compares the call's number.
+    comparisons: Vec<Comparison>,
     action: u32,
 }
 
 /// Compares some bits of a word of `seccomp_data`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Test {
+struct Comparison {
     offset: usize,
     mask: u32,
     value: u32,
     is_equal: bool,
 }
 
-impl Test {
+impl Comparison {
     fn equal(offset: usize, value: u32) -> Self {
         Self { offset, mask: u32::MAX, value, is_equal: true }
     }
@@ -60,8 +61,8 @@ impl Test {
 impl Rule {
     /// Sends the call with this number to the listener.
     pub fn hold(abi: Abi, number: i64) -> Self {
-        let tests = vec![Test::equal(offset_of!(seccomp_data, nr), number as u32)];
-        Self { abi, tests, action: libc::SECCOMP_RET_USER_NOTIF }
+        let comparisons = vec![Comparison::equal(offset_of!(seccomp_data, nr), number as u32)];
+        Self { abi, comparisons, action: libc::SECCOMP_RET_USER_NOTIF }
     }
 
     /// Lets the call with this number succeed without any effect.
@@ -74,30 +75,32 @@ impl Rule {
         Self { action: libc::SECCOMP_RET_TRACE, ..Self::hold(abi, number) }
     }
 
-    /// Only if the bits of this mask have this value in the lower half of an argument.
+    /// Restricts the rule to calls in which the bits of this mask have this value in the lower half of an argument.
     pub fn with_argument(self, position: usize, mask: u32, value: u32) -> Self {
-        self.with(Test { mask, ..Test::equal(argument(position), value) })
+        self.with(Comparison { mask, ..Comparison::equal(argument(position), value) })
     }
 
-    /// Only if an argument is not null: one rule for each of its halves.
+    /// Restricts the rule to calls in which an argument is not null. That takes one rule for each half of the argument.
     pub fn with_pointer(self, position: usize) -> [Self; 2] {
-        [0, 4].map(|half| self.clone().with(Test { is_equal: false, ..Test::equal(argument(position) + half, 0) }))
+        [0, 4].map(|half| {
+            self.clone().with(Comparison { is_equal: false, ..Comparison::equal(argument(position) + half, 0) })
+        })
     }
 
-    /// These rules, but not for the calls that the code in one page of 4 KiB makes.
+    /// Exempts from `rules` the calls that the code in one page of 4 KiB makes.
     pub fn except_from_page(rules: Vec<Self>, page: u64) -> Vec<Self> {
         let address = offset_of!(seccomp_data, instruction_pointer);
-        let lower = Test { mask: !0xfff, ..Test::equal(address, page as u32) };
-        let upper = Test::equal(address + 4, (page >> 32) as u32);
-        let mut calls: Vec<(Abi, Test)> = rules.iter().map(|rule| (rule.abi, rule.tests[0])).collect();
+        let lower = Comparison { mask: !0xfff, ..Comparison::equal(address, page as u32) };
+        let upper = Comparison::equal(address + 4, (page >> 32) as u32);
+        let mut calls: Vec<(Abi, Comparison)> = rules.iter().map(|rule| (rule.abi, rule.comparisons[0])).collect();
         calls.dedup();
         let exception =
-            |(abi, number)| Self { abi, tests: vec![number, lower, upper], action: libc::SECCOMP_RET_ALLOW };
+            |(abi, number)| Self { abi, comparisons: vec![number, lower, upper], action: libc::SECCOMP_RET_ALLOW };
         calls.into_iter().map(exception).chain(rules).collect()
     }
 
-    fn with(mut self, test: Test) -> Self {
-        self.tests.push(test);
+    fn with(mut self, comparison: Comparison) -> Self {
+        self.comparisons.push(comparison);
         self
     }
 }
@@ -107,26 +110,27 @@ fn argument(position: usize) -> usize {
     offset_of!(seccomp_data, args) + 8 * position
 }
 
-/// The filter. It looks at arguments only after the number has matched, so the kernel can skip it for all other calls.
+/// Compiles rules to a filter. It looks at arguments only after the number has matched, so the kernel can skip it for
+/// all other calls.
 pub(super) fn compile(rules: &[Rule]) -> io::Result<Vec<sock_filter>> {
-    let step = |code: u32, k: u32| sock_filter { code: code as u16, jt: 0, jf: 0, k };
+    let instruction = |code: u32, k: u32| sock_filter { code: code as u16, jt: 0, jf: 0, k };
     let mut code = Vec::new();
     for rule in rules {
         let architecture = rule.abi.architecture().ok_or_else(|| io::Error::other("it needs x86-64 or arm64"))?;
-        let first = Test::equal(offset_of!(seccomp_data, arch), architecture);
-        let tests: Vec<Test> = [first].into_iter().chain(rule.tests.iter().copied()).collect();
-        for (at, test) in tests.iter().enumerate() {
-            // Three steps for each later test, and one for the action.
-            let to_next_rule = (3 * (tests.len() - at - 1) + 1) as u8;
-            let (jt, jf) = if test.is_equal { (0, to_next_rule) } else { (to_next_rule, 0) };
+        let first = Comparison::equal(offset_of!(seccomp_data, arch), architecture);
+        let comparisons: Vec<Comparison> = [first].into_iter().chain(rule.comparisons.iter().copied()).collect();
+        for (at, comparison) in comparisons.iter().enumerate() {
+            // Three instructions for each later comparison, and one for the action.
+            let to_next_rule = (3 * (comparisons.len() - at - 1) + 1) as u8;
+            let (jt, jf) = if comparison.is_equal { (0, to_next_rule) } else { (to_next_rule, 0) };
             code.extend([
-                step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, test.offset as u32),
-                step(libc::BPF_ALU | libc::BPF_AND | libc::BPF_K, test.mask),
-                sock_filter { jt, jf, ..step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, test.value) },
+                instruction(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, comparison.offset as u32),
+                instruction(libc::BPF_ALU | libc::BPF_AND | libc::BPF_K, comparison.mask),
+                sock_filter { jt, jf, ..instruction(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, comparison.value) },
             ]);
         }
-        code.push(step(libc::BPF_RET | libc::BPF_K, rule.action));
+        code.push(instruction(libc::BPF_RET | libc::BPF_K, rule.action));
     }
-    code.push(step(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ALLOW));
+    code.push(instruction(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ALLOW));
     Ok(code)
 }

@@ -1,4 +1,4 @@
-//! Holds chosen system calls of a process tree until a listener answers them. See seccomp_unotify(2).
+//! Suspends selected system calls of a process tree until a listener answers them. See seccomp_unotify(2).
 //!
 //! This is no sandbox: a program that wants to get around it can.
 
@@ -23,13 +23,14 @@ const KCMP_FILE: libc::c_int = 0;
 /// What a signal does to a call that the listener has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signals {
-    /// It interrupts the call.
+    /// The signal interrupts the call.
     Interrupt,
-    /// It waits for the answer, unless it is fatal. Before Linux 5.19 it interrupts the call all the same.
+    /// The signal waits until the call is answered, unless it is fatal. Before Linux 5.19 it interrupts the call all
+    /// the same.
     Wait,
 }
 
-/// Receives the calls. A process tree can have only one.
+/// Receives the intercepted calls. A process tree can have only one listener.
 #[derive(Debug)]
 pub(crate) struct Listener(OwnedFd);
 
@@ -38,9 +39,8 @@ pub(crate) struct Listener(OwnedFd);
 pub(crate) struct Call {
     id: u64,
     abi: Option<Abi>,
-    /// Its number.
+    /// The number of the system call.
     pub number: i64,
-    /// Its arguments.
     pub arguments: [u64; 6],
     /// The caller.
     pub thread: Pid,
@@ -56,14 +56,16 @@ impl Call {
 
     /// Whether the caller is known to have no descriptor with this number.
     pub fn lacks_descriptor(&self, number: u64) -> bool {
-        let (thread, number) = (self.thread.as_raw(), libc::c_ulong::from(number as u32));
+        let thread = self.thread.as_raw();
+        let number = libc::c_ulong::from(number as u32);
         // SAFETY: this type of comparison takes numbers only.
         Errno::result(unsafe { libc::syscall(libc::SYS_kcmp, thread, thread, KCMP_FILE, number, number) })
             == Err(Errno::EBADF)
     }
 }
 
-/// Lets the calls that change an owner or an identity succeed and do nothing, in this process and its future descendants.
+/// Lets the calls that change an owner or an identity succeed and do nothing, in this process and its future
+/// descendants.
 pub(crate) fn ignore_changes_of_identity() -> io::Result<()> {
     use libc::{SYS_fchown, SYS_fchownat, SYS_setgid, SYS_setgroups, SYS_setregid, SYS_setresgid};
     let mut calls = vec![SYS_fchown, SYS_fchownat, SYS_setgid, SYS_setgroups, SYS_setregid, SYS_setresgid];
@@ -78,7 +80,8 @@ pub(crate) fn trace(rules: &[Rule]) -> io::Result<()> {
     apply(rules, 0).map(drop)
 }
 
-/// Adds a filter to this process. Returns what the kernel does.
+/// Adds a filter to this process. Returns the result of seccomp(2), which is the listener's descriptor if `flags` ask
+/// for one.
 fn apply(rules: &[Rule], flags: libc::c_ulong) -> io::Result<libc::c_long> {
     let mut code = filter::compile(rules)?;
     let program = libc::sock_fprog { len: code.len().try_into().map_err(io::Error::other)?, filter: code.as_mut_ptr() };
@@ -90,8 +93,8 @@ fn apply(rules: &[Rule], flags: libc::c_ulong) -> io::Result<libc::c_long> {
 }
 
 impl Listener {
-    /// Applies the rules to this process and its future descendants. It must never make such a call itself, because nobody
-    /// would answer. This needs `CAP_SYS_ADMIN` in its user namespace.
+    /// Applies the rules to this process and its future descendants. It must never make such a call itself, because
+    /// nobody would answer. This needs `CAP_SYS_ADMIN` in its user namespace.
     pub fn install(rules: &[Rule], signals: Signals) -> io::Result<Self> {
         let install = |flags: libc::c_ulong| apply(rules, flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER);
         let fd = match signals {
@@ -128,7 +131,8 @@ impl Listener {
 
     /// Ends a call with a new descriptor for this file as its result. This needs Linux 5.14.
     pub fn answer_with_file(&self, call: &Call, file: BorrowedFd<'_>) {
-        let (flags, srcfd) = (libc::SECCOMP_ADDFD_FLAG_SEND as u32, file.as_raw_fd().cast_unsigned());
+        let flags = libc::SECCOMP_ADDFD_FLAG_SEND as u32;
+        let srcfd = file.as_raw_fd().cast_unsigned();
         let request =
             libc::seccomp_notif_addfd { id: call.id, flags, srcfd, newfd: 0, newfd_flags: libc::O_CLOEXEC as u32 };
         // SAFETY: the request reads `request`, which has its type.

@@ -10,37 +10,37 @@ const EXECS: [(Abi, i64); 4] =
     [(Abi::Native, libc::SYS_execve), (Abi::Native, libc::SYS_execveat), (Abi::Compat, 11), (Abi::Compat, 358)];
 /// The bits of a futex operation that say what it does, and by which clock.
 const OPERATION: u32 = !libc::FUTEX_PRIVATE_FLAG as u32;
-const ALL: u32 = u32::MAX;
+const ALL_BITS: u32 = u32::MAX;
 const REALTIME: u32 = libc::CLOCK_REALTIME as u32;
 const ABSOLUTE: u32 = libc::TIMER_ABSTIME as u32;
 /// `futex_wait` of Linux 6.7.
 const SYS_FUTEX_WAIT: i64 = 455;
 
 /// A call that takes an absolute wall time.
-struct Timed {
+struct TimedCall {
     number: i64,
     /// The position of the argument that points to it.
     deadline: usize,
-    /// Only if these arguments, under these masks, have these values.
+    /// The time is absolute wall time only if these arguments, under these masks, have these values.
     only_if: &'static [(usize, u32, u32)],
     routine: u64,
 }
 
-const fn wait(number: i64, deadline: usize, only_if: &'static [(usize, u32, u32)]) -> Timed {
-    Timed { number, deadline, only_if, routine: raw::WAIT }
+const fn wait(number: i64, deadline: usize, only_if: &'static [(usize, u32, u32)]) -> TimedCall {
+    TimedCall { number, deadline, only_if, routine: raw::WAIT }
 }
 
-const fn timer(number: i64) -> Timed {
-    Timed { number, deadline: 2, only_if: &[(1, ABSOLUTE, ABSOLUTE)], routine: raw::SET_TIMER }
+const fn timer(number: i64) -> TimedCall {
+    TimedCall { number, deadline: 2, only_if: &[(1, ABSOLUTE, ABSOLUTE)], routine: raw::SET_TIMER }
 }
 
-const TIMED: [Timed; 10] = [
+const TIMED_CALLS: [TimedCall; 10] = [
     wait(libc::SYS_futex, 3, &[(1, OPERATION, (libc::FUTEX_WAIT_BITSET | libc::FUTEX_CLOCK_REALTIME) as u32)]),
     wait(libc::SYS_futex, 3, &[(1, OPERATION, (libc::FUTEX_LOCK_PI2 | libc::FUTEX_CLOCK_REALTIME) as u32)]),
     wait(libc::SYS_futex, 3, &[(1, OPERATION, libc::FUTEX_LOCK_PI as u32)]),
-    wait(libc::SYS_futex_waitv, 3, &[(4, ALL, REALTIME)]),
-    wait(SYS_FUTEX_WAIT, 4, &[(5, ALL, REALTIME)]),
-    wait(libc::SYS_clock_nanosleep, 2, &[(0, ALL, REALTIME), (1, ABSOLUTE, ABSOLUTE)]),
+    wait(libc::SYS_futex_waitv, 3, &[(4, ALL_BITS, REALTIME)]),
+    wait(SYS_FUTEX_WAIT, 4, &[(5, ALL_BITS, REALTIME)]),
+    wait(libc::SYS_clock_nanosleep, 2, &[(0, ALL_BITS, REALTIME), (1, ABSOLUTE, ABSOLUTE)]),
     wait(libc::SYS_mq_timedsend, 4, &[]),
     wait(libc::SYS_mq_timedreceive, 4, &[]),
     timer(libc::SYS_timerfd_settime),
@@ -50,20 +50,20 @@ const TIMED: [Timed; 10] = [
 /// What an intercepted call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// It starts a program.
+    /// The call starts a program.
     Exec,
     /// The loader asks for the clock's file.
     Open,
     /// The loader has ended, in a process with its vDSO at this address. It reports the result of `mmap`.
     Loaded { vdso: u64, mapped: u64 },
-    /// It uses the wall clock.
+    /// The call uses the wall clock.
     Clock(Redirection),
 }
 
 /// The code that stands in for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Redirection {
-    /// The place of its routine.
+    /// The offset of the routine in the clock's code.
     pub routine: u64,
     /// The position of the argument with a deadline, if there is one.
     pub deadline: usize,
@@ -73,19 +73,19 @@ pub struct Redirection {
 pub fn rules() -> Vec<Rule> {
     let hold = |number| Rule::hold(Abi::Native, number);
     let mut rules = Vec::new();
-    for Timed { number, deadline, only_if, .. } in TIMED {
+    for TimedCall { number, deadline, only_if, .. } in TIMED_CALLS {
         let rule = only_if.iter().fold(hold(number), |rule, (at, mask, value)| rule.with_argument(*at, *mask, *value));
         rules.extend(rule.with_pointer(deadline));
     }
     let clocks = (0..u32::BITS).filter(|clock| WALL_CLOCKS & (1 << clock) != 0).chain([OPEN, LOADED]);
-    rules.extend(clocks.map(|clock| hold(libc::SYS_clock_gettime).with_argument(0, ALL, clock)));
+    rules.extend(clocks.map(|clock| hold(libc::SYS_clock_gettime).with_argument(0, ALL_BITS, clock)));
     rules.extend([libc::SYS_gettimeofday, libc::SYS_time].map(hold));
     let mut rules = Rule::except_from_page(rules, BASE);
     rules.extend(EXECS.map(|(abi, number)| Rule::hold(abi, number)));
     rules
 }
 
-/// The purpose of an intercepted call; `None` if the kernel can have it as it is.
+/// The purpose of an intercepted call; `None` if the kernel can execute it unchanged.
 pub fn purpose(call: &Call) -> Option<Purpose> {
     if EXECS.iter().any(|(abi, number)| call.is(*abi, *number)) {
         return Some(Purpose::Exec);
@@ -101,7 +101,7 @@ pub fn purpose(call: &Call) -> Option<Purpose> {
         libc::SYS_gettimeofday => read(raw::GETTIMEOFDAY),
         libc::SYS_time => read(raw::TIME),
         number => {
-            let timed = TIMED.iter().find(|timed| timed.number == number)?;
+            let timed = TIMED_CALLS.iter().find(|timed| timed.number == number)?;
             Some(Purpose::Clock(Redirection { routine: timed.routine, deadline: timed.deadline }))
         }
     }

@@ -21,7 +21,7 @@ const ERESTARTSYS: i64 = 512;
 /// In `orig_rax`, keeps the kernel from restarting a call.
 const NO_CALL: u64 = u64::MAX;
 
-/// A thread.
+/// A thread of a traced process.
 #[derive(Clone, Copy, Debug)]
 pub struct Tracee(pub Pid);
 
@@ -47,14 +47,14 @@ impl Tracee {
         Ok(ptrace::setregs(self.0, user_regs_struct { rip, r12: registers.rip, r13: vdso, ..registers })?)
     }
 
-    /// Leads the vDSO's symbols to the code that the loader has mapped, and ends the loader's call.
+    /// Points the vDSO's symbols at the code that the loader has mapped, and ends the loader's call.
     pub fn finish_loader(self, call: &Call, vdso: u64) -> io::Result<()> {
         let Some(registers) = self.registers_in(call) else { return Ok(()) };
         ptrace::setregs(self.0, user_regs_struct { orig_rax: NO_CALL, ..registers })?;
         self.patch_for(vdso)?.symbols.into_iter().try_for_each(|(at, value)| self.write_vdso(vdso + at, value))
     }
 
-    /// Makes it run the clock's code in place of a call.
+    /// Makes the thread run the clock's code in place of a call.
     pub fn redirect(self, call: &Call, to: Redirection) {
         let Some(registers) = self.registers_in(call) else { return };
         let redirected = user_regs_struct {
@@ -69,7 +69,8 @@ impl Tracee {
         let _ = ptrace::setregs(self.0, redirected);
     }
 
-    /// Its registers, if it is at the end of this call. A signal may have taken it elsewhere before it stopped.
+    /// The thread's registers, if it is at the end of this call. A signal may have taken it elsewhere before it
+    /// stopped.
     fn registers_in(self, call: &Call) -> Option<user_regs_struct> {
         let registers = ptrace::getregs(self.0).ok()?;
         let user_regs_struct { orig_rax, rip, rax, rdi, rsi, rdx, r10, r8, r9, .. } = registers;
@@ -78,7 +79,8 @@ impl Tracee {
         (is_same && [-(PLACEHOLDER as i64), -ERESTARTSYS].contains(&rax.cast_signed())).then_some(registers)
     }
 
-    /// The stack of a new program has the count of its arguments, two lists that end with 0, and then pairs: see getauxval(3).
+    /// The stack of a new program has the count of its arguments, two lists that end with 0, and then pairs: see
+    /// getauxval(3).
     fn find_vdso(self, stack: u64) -> io::Result<u64> {
         let start = stack + 8;
         let pages = (start / PAGE..).map(|page| start.max(page * PAGE)..(page + 1) * PAGE);

@@ -3,7 +3,7 @@
 //! | the call | at the stop |
 //! | --- | --- |
 //! | starts a program | the program is made to run the loader first, which maps the clock's file |
-//! | is the loader's last | the vDSO's symbols are led to the code in that file |
+//! | is the loader's last | the vDSO's symbols are pointed at the code in that file |
 //! | uses the wall clock without the vDSO | the thread is made to run that code in place of the call |
 
 use std::collections::BTreeMap;
@@ -29,19 +29,19 @@ use crate::testbed::clock::layout::{self, ACTIVE, UNREACHED};
 use crate::testbed::seccomp::{Call, Listener, Rule};
 
 /// The longest time for which an `exec` holds up other calls.
-const EXEC_PATIENCE: Duration = Duration::from_secs(1);
+const EXEC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Gives a machine's clock to its programs.
 pub(crate) struct Tracer {
     file: File,
     /// The threads that are about to stop.
-    attached: BTreeMap<Pid, Job>,
+    attached: BTreeMap<Pid, PendingAction>,
     has_warned: bool,
 }
 
-/// The reason for attaching.
+/// What to do when an attached thread stops.
 #[derive(Clone, Copy, Debug)]
-enum Job {
+enum PendingAction {
     Exec(Instant),
     FinishLoader {
         call: Call,
@@ -51,12 +51,12 @@ enum Job {
         call: Call,
         to: Redirection,
     },
-    /// It was killed during its stop.
+    /// The thread was killed during its stop, and only has to be reaped.
     Reap,
 }
 
 impl Tracer {
-    /// For the clock with this file. It fails only on other processors.
+    /// Creates the tracer for the clock with this file. This fails only on other processors.
     pub fn new(file: File) -> io::Result<Self> {
         Ok(Self { file, attached: BTreeMap::new(), has_warned: false })
     }
@@ -66,10 +66,11 @@ impl Tracer {
         calls::rules()
     }
 
-    /// Whether it can take another call. To attach to a process waits for its `exec`, which waits until this process has reaped
-    /// the other threads that it is attached to: that would be a deadlock.
+    /// Whether the tracer can take another call. Attaching to a process waits for its `exec`, which waits until this
+    /// process has reaped the other threads that it is attached to: that would be a deadlock.
     pub fn is_ready(&self) -> bool {
-        let is_exec = |job: &Job| matches!(job, Job::Exec(begun) if begun.elapsed() < EXEC_PATIENCE);
+        let is_exec =
+            |action: &PendingAction| matches!(action, PendingAction::Exec(begun) if begun.elapsed() < EXEC_TIMEOUT);
         self.attached.len() < 2 || !self.attached.values().any(is_exec)
     }
 
@@ -77,7 +78,7 @@ impl Tracer {
     pub fn handle(&mut self, listener: &Listener, call: Call) {
         match calls::purpose(&call) {
             Some(Purpose::Exec) if soft_limit(call.thread, TRUE_CLOCK.0) != Some(TRUE_CLOCK.1) => {
-                let attached = self.attach(call.thread, Job::Exec(Instant::now()));
+                let attached = self.attach(call.thread, PendingAction::Exec(Instant::now()));
                 let was_waiting = listener.proceed(&call);
                 // If the call fails, only this stops the thread. Otherwise the thread may have another number by now.
                 let _ = ptrace::interrupt(call.thread);
@@ -87,7 +88,7 @@ impl Tracer {
             }
             Some(Purpose::Open) => listener.answer_with_file(&call, self.file.as_fd()),
             Some(Purpose::Loaded { vdso, mapped: BASE }) => {
-                let stopping = self.stop_after(listener, &call, Job::FinishLoader { call, vdso });
+                let stopping = self.stop_after(listener, &call, PendingAction::FinishLoader { call, vdso });
                 stopping.unwrap_or_else(|why| self.count_unreached(&why));
             }
             Some(Purpose::Loaded { mapped, .. }) => {
@@ -95,9 +96,9 @@ impl Tracer {
                 self.count_unreached(&io::Error::other(format!("it can't map the clock ({error})")));
                 listener.proceed(&call);
             }
-            Some(Purpose::Clock(to)) if self.matters(to) && Tracee(call.thread).has_clock() => {
+            Some(Purpose::Clock(to)) if self.needs_redirection(to) && Tracee(call.thread).has_clock() => {
                 // A debugger may have the thread. Then this one call uses the true clock.
-                let _ = self.stop_after(listener, &call, Job::Redirect { call, to });
+                let _ = self.stop_after(listener, &call, PendingAction::Redirect { call, to });
             }
             _ => _ = listener.proceed(&call),
         }
@@ -105,37 +106,37 @@ impl Tracer {
 
     /// Handles what `waitpid` reports of a thread.
     pub fn changed(&mut self, thread: Pid, status: ExitStatus) {
-        let job = self.attached.remove(&thread);
+        let action = self.attached.remove(&thread);
         let Some(signal) = status.stopped_signal() else { return };
         let event = status.into_raw() >> 16;
-        let done = match job {
+        let result = match action {
             _ if event == libc::PTRACE_EVENT_EXEC => {
                 // Whichever thread made the call now has the number of its process.
                 let former = ptrace::getevent(thread).map_or(thread, |former| Pid::from_raw(former as i32));
                 self.attached.remove(&former);
                 Tracee(thread).start_loader()
             }
-            Some(Job::FinishLoader { call, vdso }) => Tracee(thread).finish_loader(&call, vdso),
-            Some(Job::Redirect { call, to }) => {
+            Some(PendingAction::FinishLoader { call, vdso }) => Tracee(thread).finish_loader(&call, vdso),
+            Some(PendingAction::Redirect { call, to }) => {
                 Tracee(thread).redirect(&call, to);
                 Ok(())
             }
-            Some(Job::Exec(_) | Job::Reap) | None => Ok(()),
+            Some(PendingAction::Exec(_) | PendingAction::Reap) | None => Ok(()),
         };
         match raw::detach(thread, if event == 0 { signal } else { 0 }) {
-            Ok(()) => done.unwrap_or_else(|why| self.count_unreached(&why)),
-            Err(_) => _ = self.attached.insert(thread, Job::Reap),
+            Ok(()) => result.unwrap_or_else(|why| self.count_unreached(&why)),
+            Err(_) => _ = self.attached.insert(thread, PendingAction::Reap),
         }
     }
 
     /// Whether the kernel could get this call wrong. A fault may begin during a wait.
-    fn matters(&self, call: Redirection) -> bool {
+    fn needs_redirection(&self, call: Redirection) -> bool {
         call.routine == raw::WAIT || layout::read(&self.file, ACTIVE).is_ok_and(|active| active != 0)
     }
 
     /// Ends a call so that its thread stops before it runs again. If that fails, the kernel carries the call out.
-    fn stop_after(&mut self, listener: &Listener, call: &Call, job: Job) -> io::Result<()> {
-        let stopping = self.attach(call.thread, job).and_then(|()| Ok(ptrace::interrupt(call.thread)?));
+    fn stop_after(&mut self, listener: &Listener, call: &Call, action: PendingAction) -> io::Result<()> {
+        let stopping = self.attach(call.thread, action).and_then(|()| Ok(ptrace::interrupt(call.thread)?));
         match stopping {
             Ok(()) => listener.answer(call, Err(PLACEHOLDER)),
             Err(why) if listener.proceed(call) => return Err(why),
@@ -144,20 +145,20 @@ impl Tracer {
         Ok(())
     }
 
-    fn attach(&mut self, thread: Pid, job: Job) -> io::Result<()> {
+    fn attach(&mut self, thread: Pid, action: PendingAction) -> io::Result<()> {
         // After a failed `exec`, a thread may get to its next call before it stops.
         if let Err(error) = ptrace::seize(thread, Options::PTRACE_O_TRACEEXEC)
             && !self.attached.contains_key(&thread)
         {
             return Err(io::Error::other(format!("ptrace is forbidden, or a debugger is attached ({error})")));
         }
-        self.attached.insert(thread, job);
+        self.attached.insert(thread, action);
         Ok(())
     }
 
     /// Counts a program that goes on with the true clock, for the evidence.
     fn count_unreached(&mut self, why: &io::Error) {
-        // The harness has made the file, in memory and large enough.
+        // The controller has made the file, in memory and large enough.
         let _ = layout::read(&self.file, UNREACHED)
             .and_then(|count| layout::write(&self.file, UNREACHED, count.saturating_add(1)));
         if !std::mem::replace(&mut self.has_warned, true) {

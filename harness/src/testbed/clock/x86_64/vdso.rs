@@ -1,8 +1,8 @@
 //! Finds the clock's functions in the image of a vDSO, which is a small ELF library. See vdso(7) and elf(5).
 //!
 //! Programs read the time through the vDSO, without a system call. To inject clock faults, temblor copies a piece of
-//! code, the *loader*, into the vDSO's unused end, and points the symbols of these functions at it. The `NEW_*`
-//! constants are the offsets of the replacements in the loader. This file only computes that patch.
+//! code, the loader, into the vDSO's unused end, and points the symbols of these functions at it. The `NEW_*` constants
+//! are the offsets of the replacements in the loader. This file only computes that patch.
 //!
 //! The caller passes the ELF header to `size`, and then that many bytes to `patch`.
 

@@ -16,13 +16,13 @@ static ZEROS: [u8; PAGE as usize] = [0; PAGE as usize];
 
 /// Counts the pages of a disk that are in memory.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Meter(Arc<AtomicU64>);
+pub(super) struct PageCounter(Arc<AtomicU64>);
 
 #[derive(Debug)]
 struct Page {
     bytes: PageBuffer,
-    meter: Meter,
-    /// That of its bytes, once it was asked for; none for zeros.
+    page_counter: PageCounter,
+    /// The digest of the bytes, once it was needed; `None` for a page of zeros.
     digest: OnceLock<Option<Digest>>,
 }
 
@@ -30,18 +30,18 @@ struct Page {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     pub size: u64,
-    /// Copies of a disk share it until their file changes.
+    /// The written pages by number. Copies of a disk share this map until their file changes.
     pages: Arc<BTreeMap<u64, Arc<Page>>>,
 }
 
-impl Meter {
+impl PageCounter {
     pub fn pages(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
     fn page(&self, bytes: &[u8; PAGE as usize]) -> Page {
         self.0.fetch_add(1, Ordering::Relaxed);
-        Page { bytes: PageBuffer::new(bytes), meter: self.clone(), digest: OnceLock::new() }
+        Page { bytes: PageBuffer::new(bytes), page_counter: self.clone(), digest: OnceLock::new() }
     }
 }
 
@@ -53,7 +53,7 @@ impl Page {
 
 impl Drop for Page {
     fn drop(&mut self) {
-        self.meter.0.fetch_sub(1, Ordering::Relaxed);
+        self.page_counter.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -61,7 +61,7 @@ impl Contents {
     pub fn read(&self, from: u64, length: u64) -> Vec<u8> {
         let end = self.size.min(from.saturating_add(length)).max(from);
         let mut bytes = Vec::with_capacity((end - from) as usize);
-        pieces(from..end).for_each(|(number, within)| bytes.extend_from_slice(&self.page(number)[within]));
+        page_ranges(from..end).for_each(|(number, within)| bytes.extend_from_slice(&self.page(number)[within]));
         bytes
     }
 
@@ -83,10 +83,10 @@ impl Contents {
         self.pages.range(range).map(|(number, _)| *number)
     }
 
-    pub(super) fn page_mut(&mut self, number: u64, meter: &Meter) -> &mut [u8] {
-        let page = Arc::make_mut(&mut self.pages).entry(number).or_insert_with(|| Arc::new(meter.page(&ZEROS)));
+    pub(super) fn page_mut(&mut self, number: u64, page_counter: &PageCounter) -> &mut [u8] {
+        let page = Arc::make_mut(&mut self.pages).entry(number).or_insert_with(|| Arc::new(page_counter.page(&ZEROS)));
         if Arc::get_mut(page).is_none() {
-            *page = Arc::new(meter.page(&page.bytes));
+            *page = Arc::new(page_counter.page(&page.bytes));
         }
         let page = Arc::get_mut(page).expect("nobody else has it");
         page.digest.take();
@@ -98,7 +98,7 @@ impl Contents {
         self.pages.iter().filter_map(|(number, page)| Some((*number, page.digest()?)))
     }
 
-    /// The same for one page.
+    /// The digest of one page; `None` if it has only zeros.
     pub(super) fn digest(&self, number: u64) -> Option<&Digest> {
         self.pages.get(&number)?.digest()
     }
@@ -108,7 +108,7 @@ impl Contents {
         self.pages.len() as u64
     }
 
-    /// Takes a page from another version.
+    /// Shares a page of another version.
     pub(super) fn share(&mut self, number: u64, other: &Self) {
         let pages = Arc::make_mut(&mut self.pages);
         match other.pages.get(&number) {
@@ -125,20 +125,20 @@ impl Contents {
         }
         let rest = (size % PAGE) as usize;
         if let Some(page) = self.pages.get(&(size / PAGE)).filter(|page| page.bytes[rest..] != ZEROS[rest..]) {
-            self.page_mut(size / PAGE, &page.meter.clone())[rest..].fill(0);
+            self.page_mut(size / PAGE, &page.page_counter.clone())[rest..].fill(0);
         }
     }
 
-    /// The number of bytes that another version lacks or has changed. Zeros beyond its end don't count: many programs make their
-    /// files long in advance.
+    /// The number of bytes that another version lacks or has changed. Zeros beyond its end don't count: many programs
+    /// make their files long in advance.
     pub(super) fn differences(&self, other: &Self) -> u64 {
         if Arc::ptr_eq(&self.pages, &other.pages) {
             return 0;
         }
         let numbers = self.pages.keys().chain(other.pages.keys().filter(|number| !self.has(**number)));
         let pairs = numbers.map(|number| (self.page(*number), other.page(*number)));
-        let unlike = pairs.filter(|(one, other)| !std::ptr::eq(*one, *other) && one != other);
-        unlike.map(|(one, other)| one.iter().zip(other).filter(|(one, other)| one != other).count() as u64).sum()
+        let differing = pairs.filter(|(one, other)| !std::ptr::eq(*one, *other) && one != other);
+        differing.map(|(one, other)| one.iter().zip(other).filter(|(one, other)| one != other).count() as u64).sum()
     }
 
     /// The position after the last byte that is not zero.
@@ -157,7 +157,7 @@ impl Contents {
 }
 
 /// The pages of a range of bytes: each number, and the range within the page.
-pub(super) fn pieces(bytes: Range<u64>) -> impl Iterator<Item = (u64, Range<usize>)> {
+pub(super) fn page_ranges(bytes: Range<u64>) -> impl Iterator<Item = (u64, Range<usize>)> {
     let numbers = bytes.start / PAGE..if bytes.is_empty() { 0 } else { bytes.end.div_ceil(PAGE) };
     numbers.map(move |number| (number, within(number, &bytes)))
 }

@@ -1,4 +1,5 @@
-//! The digest of all that programs can see of a volume, except for times. It covers every byte, so different states never count as equal.
+//! The digest of all that programs can see of a volume, except for times. It covers every byte, so different states
+//! never count as equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +17,12 @@ impl Volume {
         self.digest_of_files(true)
     }
 
-    /// The same without the contents, but with the numbers of the inodes.
+    /// A digest of the names, sizes and modes, without the contents, but with the numbers of the inodes.
     pub fn digest_of_metadata(&self) -> Digest {
         self.digest_of_files(false)
     }
 
-    /// That of these pages alone.
+    /// A digest of the contents of these pages alone.
     pub fn digest_of_pages(&self, pages: &Footprint) -> Digest {
         let mut hash = Sha256::new();
         for (ino, number) in pages {
@@ -36,16 +37,18 @@ impl Volume {
     }
 
     fn digest_of_files(&self, has_contents: bool) -> Digest {
-        let (mut hash, mut linked) = (Sha256::new(), BTreeMap::new());
+        let mut hash = Sha256::new();
+        let mut linked = BTreeMap::new();
         for (position, (path, ino)) in self.walk().into_iter().enumerate() {
             let inode = self.get(ino).expect("it has a name");
-            let (contents, first_name) = (&inode.file.live, *linked.entry(ino).or_insert(position));
+            let contents = &inode.file.live;
+            let first_name = *linked.entry(ino).or_insert(position);
             for text in [path.as_os_str(), &inode.target] {
                 hash.update(text.len().to_le_bytes());
                 hash.update(text.as_encoded_bytes());
             }
             let identity = if has_contents { first_name as u64 } else { ino };
-            [identity, inode.mode.into(), contents.size].iter().for_each(|of| hash.update(of.to_le_bytes()));
+            [identity, inode.mode.into(), contents.size].iter().for_each(|field| hash.update(field.to_le_bytes()));
             for (number, digest) in has_contents.then(|| contents.digests()).into_iter().flatten() {
                 hash.update(number.to_le_bytes());
                 hash.update(digest);

@@ -1,11 +1,12 @@
-//! A file, twice: as programs see it, and as a power failure leaves it at the least.
+//! A file of the simulated file system, in two versions: the live one that programs see, and the durable one that any
+//! power failure leaves.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use temblor_workloads::plan::Profile;
 
-use super::contents::{Contents, Meter, PAGE, pieces, within};
+use super::contents::{Contents, PAGE, PageCounter, page_ranges, within};
 use super::ranges::Ranges;
 use crate::testbed::disk::survival::{SECTOR, Survival, appended};
 
@@ -22,37 +23,47 @@ pub(crate) struct File {
     dirty: BTreeSet<u64>,
     /// The pages of failed syncs. Linux takes them for clean, so they never get to the disk.
     dropped: BTreeSet<u64>,
-    /// Its sizes since it was last synced or cut.
+    /// The file's sizes since it was last synced or truncated.
     sizes: Vec<u64>,
-    /// What `ftruncate` and `fallocate` have changed since then: the size that they set, and the pages that they zeroed. That is
-    /// metadata, so even the sync of another range makes it durable.
+    /// What `ftruncate` and `fallocate` have changed since then: the size that they set, and the pages that they
+    /// zeroed. That is metadata, so even the sync of another range makes it durable.
     explicit_size: u64,
     zeroed: BTreeSet<u64>,
     /// The pages that `fallocate` has reserved.
     reserved: Ranges,
-    /// The room that it takes on the disk, in pages.
+    /// The space that the file takes on the disk, in pages.
     pub blocks: u64,
 }
 
 impl File {
-    /// Writes as much as fits into `room` more pages. Returns the number of bytes, and whether the file got a new size or page.
-    pub(super) fn write(&mut self, from: u64, bytes: &[u8], mut room: u64, meter: &Meter) -> (usize, bool) {
-        let (mut written, mut has_grown) = (0, false);
-        for (number, within) in pieces(from..from + bytes.len() as u64) {
+    /// Writes as much as fits into `room` more pages. Returns the number of bytes, and whether the file got a new size
+    /// or page.
+    pub(super) fn write(
+        &mut self,
+        from: u64,
+        bytes: &[u8],
+        mut room: u64,
+        page_counter: &PageCounter,
+    ) -> (usize, bool) {
+        let mut written = 0;
+        let mut has_grown = false;
+        for (number, within) in page_ranges(from..from + bytes.len() as u64) {
             let is_new = !self.live.has(number);
             if is_new && !self.reserved.contains(number) {
                 let Some(left) = room.checked_sub(1) else { break };
-                (room, self.blocks) = (left, self.blocks + 1);
+                room = left;
+                self.blocks += 1;
             }
-            let piece = &bytes[written..written + within.len()];
-            self.change(number, meter)[within].copy_from_slice(piece);
-            (written, has_grown) = (written + piece.len(), has_grown || is_new);
+            let chunk = &bytes[written..written + within.len()];
+            self.change(number, page_counter)[within].copy_from_slice(chunk);
+            written += chunk.len();
+            has_grown |= is_new;
         }
         let has_grown = written > 0 && self.extend(from + written as u64) || has_grown;
         (written, has_grown)
     }
 
-    /// Makes it at least so long. Returns whether it was shorter.
+    /// Extends the file to at least `size`. Returns whether it was shorter.
     pub(super) fn extend(&mut self, size: u64) -> bool {
         if size <= self.live.size {
             return false;
@@ -65,14 +76,14 @@ impl File {
         true
     }
 
-    /// The same without a write.
+    /// Extends the file as `ftruncate` and `fallocate` do, without a write.
     pub(super) fn extend_explicitly(&mut self, size: u64) -> bool {
         self.explicit_size = size;
         self.extend(size)
     }
 
-    /// Makes it shorter. The durable version follows with [`File::commit_cut`].
-    pub(super) fn cut(&mut self, size: u64) {
+    /// Truncates the file. The durable version follows with [`File::commit_truncation`].
+    pub(super) fn truncate(&mut self, size: u64) {
         let pages = size.div_ceil(PAGE);
         self.live.resize(size);
         self.dirty.split_off(&pages);
@@ -83,7 +94,7 @@ impl File {
         self.count_blocks();
     }
 
-    pub(super) fn commit_cut(&mut self, size: u64) {
+    pub(super) fn commit_truncation(&mut self, size: u64) {
         self.durable.resize(size.min(self.durable.size));
         if let Some((_, contents)) = &mut self.unwritten {
             contents.resize(size.min(contents.size));
@@ -101,9 +112,9 @@ impl File {
         self.unwritten = Some((entry, contents.clone()));
     }
 
-    /// Makes the data of that version durable, unless a sync or a later version has done so.
+    /// Makes the data of the version of this journal entry durable, unless a sync or a later version has done so.
     pub(super) fn commit_written(&mut self, entry: u64) {
-        if self.unwritten.as_ref().is_some_and(|(own, _)| *own == entry) {
+        if self.unwritten.as_ref().is_some_and(|(pending_entry, _)| *pending_entry == entry) {
             self.finish_writeback();
         }
     }
@@ -132,19 +143,19 @@ impl File {
     }
 
     /// Frees the whole pages within these bytes, and fills the rest with zeros.
-    pub(super) fn punch(&mut self, bytes: Range<u64>, meter: &Meter) {
+    pub(super) fn punch(&mut self, bytes: Range<u64>, page_counter: &PageCounter) {
         let pages = bytes.start.div_ceil(PAGE)..bytes.end / PAGE;
-        self.zero(bytes, meter);
+        self.zero(bytes, page_counter);
         self.blocks -= self.reserved.count(pages.clone());
         self.reserved.remove(pages);
     }
 
-    pub(super) fn zero(&mut self, bytes: Range<u64>, meter: &Meter) {
+    pub(super) fn zero(&mut self, bytes: Range<u64>, page_counter: &PageCounter) {
         let numbers: Vec<u64> = self.live.numbers(bytes.start / PAGE..bytes.end.div_ceil(PAGE)).collect();
         for number in numbers {
             let hole = within(number, &bytes);
             self.zeroed.insert(number);
-            self.change(number, meter)[hole.clone()].fill(0);
+            self.change(number, page_counter)[hole.clone()].fill(0);
             if hole.len() == PAGE as usize {
                 self.live.share(number, &Contents::default());
                 self.blocks -= u64::from(!self.reserved.contains(number));
@@ -156,7 +167,7 @@ impl File {
         !self.dirty.is_empty()
     }
 
-    /// Writes it back. Its cuts have to be committed.
+    /// Writes the file back. Its truncations must have been committed.
     pub(super) fn flush(&mut self) {
         self.finish_writeback();
         std::mem::take(&mut self.dirty).into_iter().for_each(|number| self.durable.share(number, &self.live));
@@ -165,7 +176,8 @@ impl File {
         self.zeroed.clear();
     }
 
-    /// Writes back the pages with these bytes, and the size that is needed to read them. Its cuts have to be committed.
+    /// Writes back the pages with these bytes, and the size that is needed to read them. The file's truncations must
+    /// have been committed.
     pub(super) fn flush_range(&mut self, bytes: &Range<u64>) {
         self.finish_writeback();
         let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
@@ -214,8 +226,8 @@ impl File {
         }
     }
 
-    /// What a power failure leaves of it. Without `survival` that is the durable version alone.
-    pub(super) fn survivor(&self, survival: Option<Survival>, profile: Profile, meter: &Meter) -> Self {
+    /// What a power failure leaves of the file. Without `survival` that is the durable version alone.
+    pub(super) fn survivor(&self, survival: Option<Survival>, profile: Profile, page_counter: &PageCounter) -> Self {
         let mut left = self.durable.clone();
         if let Some(survival) = survival {
             let size = self.surviving_size(survival);
@@ -226,7 +238,7 @@ impl File {
                 if is_appended && profile == Profile::Ext4 || new.len() == PAGE as usize {
                     left.share(number, &self.live);
                 } else if !new.is_empty() {
-                    left.page_mut(number, meter)[new.clone()].copy_from_slice(&self.live.page(number)[new]);
+                    left.page_mut(number, page_counter)[new.clone()].copy_from_slice(&self.live.page(number)[new]);
                 }
             }
             left.resize(size);
@@ -240,7 +252,7 @@ impl File {
 
     /// Whether a power failure can leave a part of its unsynced data.
     pub(super) fn can_tear(&self, profile: Profile) -> bool {
-        let synced = self.sizes.first().map_or(self.durable.size, |cut| self.durable.size.min(*cut));
+        let synced = self.sizes.first().map_or(self.durable.size, |first| self.durable.size.min(*first));
         let mut units = 0;
         for &number in &self.dirty {
             let is_appended = self.live.size > synced && (number + 1) * PAGE > synced;
@@ -259,8 +271,8 @@ impl File {
         false
     }
 
-    /// One of its possible survivors that has a part of a write.
-    pub(super) fn torn(&self, number: u32, profile: Profile, meter: &Meter) -> Option<Self> {
+    /// An outcome of a power failure in which only a part of a write survives. `number` seeds the search for one.
+    pub(super) fn torn(&self, number: u32, profile: Profile, page_counter: &PageCounter) -> Option<Self> {
         let is_torn = |left: &Self| {
             let left = &left.live;
             let has_some = left.size > self.durable.size || left.differences(&self.durable) > 0;
@@ -268,20 +280,20 @@ impl File {
                 self.durable.size < left.size && left.size < self.live.size && !left.size.is_multiple_of(PAGE);
             has_some && left.differences(&self.live) > 0 && !is_between_writes
         };
-        Survival::for_tear(number).map(|survival| self.survivor(Some(survival), profile, meter)).find(is_torn)
+        Survival::for_tear(number).map(|survival| self.survivor(Some(survival), profile, page_counter)).find(is_torn)
     }
 
-    /// A size that it had, or a whole number of pages.
+    /// The size after a power failure: one that the file has had, or a whole number of pages.
     fn surviving_size(&self, survival: Survival) -> u64 {
-        let most = appended(self.durable.size, self.live.size, survival.share_ppm());
-        let sizes = self.sizes.iter().copied().chain([self.durable.size, most / PAGE * PAGE]);
-        sizes.filter(|size| *size <= most).max().unwrap_or(most)
+        let max_size = appended(self.durable.size, self.live.size, survival.share_ppm());
+        let sizes = self.sizes.iter().copied().chain([self.durable.size, max_size / PAGE * PAGE]);
+        sizes.filter(|size| *size <= max_size).max().unwrap_or(max_size)
     }
 
-    fn change(&mut self, number: u64, meter: &Meter) -> &mut [u8] {
+    fn change(&mut self, number: u64, page_counter: &PageCounter) -> &mut [u8] {
         self.dropped.remove(&number);
         self.dirty.insert(number);
-        self.live.page_mut(number, meter)
+        self.live.page_mut(number, page_counter)
     }
 
     fn count_blocks(&mut self) {

@@ -1,20 +1,14 @@
 //! Decides when the changes to a simulated file system, a [`Volume`], become durable.
 //!
-//! Each file and directory has a live state, which programs see, and a durable one, which survives a power failure.
-//! Changes of names and *cuts* (truncations that shrink a file) wait in a numbered *journal* until they are
-//! *committed*. Written data waits until it is *flushed*. The volume's [`Profile`] selects the rules:
+//! Changes of names, and truncations that shrink a file, wait in a numbered journal until they are committed. Written
+//! data waits until it is flushed. The volume's [`Profile`] selects the rules:
 //!
 //! - On ext4 the journal is committed in order, and a sync commits it up to the last change of that file.
-//! - POSIX promises no order: a name is durable once its directory is synced, and a cut once its file is.
+//! - POSIX promises no order: a name is durable once its directory is synced, and a truncation once its file is.
 //!
-//! Since Linux 5.6 (`Ext4DioreadNolock`), ext4 allocates new blocks as *unwritten*: they read as zeros, and a commit
-//! does not wait for their data. Marking them as written is a change of its own, which may come only after the commit
-//! of the file's size and name.
-//!
-//! One counter, `Volume::latest`, numbers all changes. An inode remembers the number of its last change of any kind
-//! (`changed`), of its size or blocks (`grown`), and of its last pending cut or rewrite (`cut`). Its `references` count
-//! the durable names and journal entries that keep it alive. `Volume::rewritten` is the total size of the file contents
-//! in the journal.
+//! Since Linux 5.6 (`Ext4DioreadNolock`), ext4 allocates new blocks as unwritten extents: they read as zeros, and a
+//! commit does not wait for their data. Marking them as written is a change of its own, which may come only after the
+//! commit of the file's size and name.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -47,8 +41,8 @@ pub(super) struct Entry {
 pub(super) enum Change {
     /// In each directory, the name now leads to the inode, or to nothing.
     Names(Vec<(Ino, OsString, Option<Ino>)>),
-    /// A file was cut to this size.
-    Cut(Ino, u64),
+    /// A file was truncated to this size.
+    Truncate(Ino, u64),
     /// A file was written back with these contents. It has them on the disk once its new size is committed.
     Rewrite(Ino, Contents),
     /// A file was written back into unwritten blocks. The commit makes only the size durable, and adds
@@ -76,7 +70,7 @@ pub(super) struct SynchronousWrite {
 }
 
 impl Volume {
-    /// Notes that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can
+    /// Records that these bytes belong to a synchronous write. Its sync is part of the same system call, so no kill can
     /// prevent it.
     pub fn expect_sync(&mut self, ino: Ino, bytes: Range<u64>, extent: Extent) {
         self.synchronous.push(SynchronousWrite { ino, bytes, extent });
@@ -94,7 +88,7 @@ impl Volume {
         self.synchronous
             .retain(|write| write.ino != ino || write.bytes.start < bytes.start || write.bytes.end > bytes.end);
         self.commit_for_sync(ino, extent);
-        self.commit_cuts(ino);
+        self.commit_truncations(ino);
 
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
         inode.file.flush_range(bytes);
@@ -108,17 +102,18 @@ impl Volume {
         let Ok(inode) = self.get(ino) else { return };
         if self.profile.is_ext4() {
             // `fdatasync` of a file needs only the last change of its size or blocks, not a later rename, for example.
-            let last_needed = if extent == Extent::Data && !inode.is_directory() { inode.grown } else { inode.changed };
+            let last_needed =
+                if extent == Extent::Data && !inode.is_directory() { inode.last_resize } else { inode.last_change };
             self.commit_through(last_needed);
         } else if inode.is_directory() {
-            self.commit_chosen(|entry| entry.change.names().any(|(directory, _)| directory == ino));
+            self.commit_selected(|entry| entry.change.names().any(|(directory, _)| directory == ino));
         }
     }
 
     /// Whether a sync of a file would have nothing to do.
     pub fn is_synced(&self, ino: Ino) -> bool {
         let Ok(inode) = self.get(ino) else { return false };
-        let is_committed = self.journal.front().is_none_or(|oldest| oldest.number > inode.changed);
+        let is_committed = self.journal.front().is_none_or(|oldest| oldest.number > inode.last_change);
         inode.dirty_since.is_none() && is_committed
     }
 
@@ -135,7 +130,7 @@ impl Volume {
 
     /// Makes the changes after the one with this number durable, with the names that lead to them, and little else.
     pub fn sync_since(&mut self, number: u64) {
-        if self.latest == number {
+        if self.last_change == number {
             return;
         }
         let changed = Vec::from_iter(self.inodes.keys().copied().filter(|ino| self.has_changed_since(*ino, number)));
@@ -145,7 +140,7 @@ impl Volume {
                 ino = self.parent(ino);
             }
         }
-        self.commit_chosen(|entry| {
+        self.commit_selected(|entry| {
             let Change::Names(names) = &entry.change else { return entry.number > number };
             entry.number > number || names.iter().any(|(.., ino)| ino.is_some_and(|ino| needed.contains(&ino)))
         });
@@ -155,7 +150,7 @@ impl Volume {
     /// A sync that fails, as on Linux: its pages count as clean, so a later sync writes nothing.
     pub fn fail_sync(&mut self, ino: Ino) {
         self.synchronous.retain(|write| write.ino != ino);
-        self.commit_cuts(ino);
+        self.commit_truncations(ino);
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
     }
 
@@ -172,15 +167,15 @@ impl Volume {
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
         let contents = inode.file.written_back();
         inode.is_emptied = false;
-        self.rewritten += contents.size;
+        self.rewritten_bytes += contents.size;
 
         let number = self.record(match self.profile {
             Profile::Ext4DioreadNolock => Change::Unwritten(ino, contents),
             _ => Change::Rewrite(ino, contents),
         });
-        self.inodes.entry(ino).and_modify(|inode| inode.cut = number);
+        self.inodes.entry(ino).and_modify(|inode| inode.last_truncation = number);
 
-        if self.rewritten > REWRITTEN_MAX {
+        if self.rewritten_bytes > REWRITTEN_MAX {
             self.commit_through(number);
         }
     }
@@ -222,14 +217,14 @@ impl Volume {
         for ino in change.inodes() {
             self.inodes.entry(ino).and_modify(|inode| inode.references += 1);
         }
-        self.latest += 1;
-        self.journal.push_back(Entry { number: self.latest, time: self.now, change });
-        self.latest
+        self.last_change += 1;
+        self.journal.push_back(Entry { number: self.last_change, time: self.now, change });
+        self.last_change
     }
 
     /// Makes the data of a file durable.
     pub(super) fn flush(&mut self, ino: Ino) {
-        self.commit_cuts(ino);
+        self.commit_truncations(ino);
         if let Some(inode) = self.inodes.get_mut(&ino) {
             inode.file.flush();
             inode.mark_clean();
@@ -244,35 +239,35 @@ impl Volume {
         }
     }
 
-    /// Commits the chosen entries out of order, together with the earlier ones for the same names or file. A move of a
-    /// directory also commits all earlier such moves, or two directories could end up within each other.
-    pub(super) fn commit_chosen(&mut self, is_chosen: impl Fn(&Entry) -> bool) {
-        // Going from the newest entry to the oldest, collect what the entries chosen so far have touched.
+    /// Commits the selected entries out of order, together with the earlier ones for the same names or file. A move of
+    /// a directory also commits all earlier such moves, or two directories could end up within each other.
+    pub(super) fn commit_selected(&mut self, is_selected: impl Fn(&Entry) -> bool) {
+        // Going from the newest entry to the oldest, collect what the entries selected so far have touched.
         let mut names = BTreeSet::new();
         let mut files = BTreeSet::new();
         let mut has_moved = false;
-        let mut chosen = Vec::new();
+        let mut selected = Vec::new();
         for entry in std::mem::take(&mut self.journal).into_iter().rev() {
             let moves = self.moves_directory(&entry.change);
             let is_needed = match &entry.change {
-                Change::Cut(ino, _) => files.contains(ino),
+                Change::Truncate(ino, _) => files.contains(ino),
                 _ if moves && has_moved => true,
                 change => change.names().any(|(directory, name)| names.contains(&(directory, name.clone()))),
             };
-            if !is_needed && !is_chosen(&entry) {
+            if !is_needed && !is_selected(&entry) {
                 self.journal.push_front(entry);
                 continue;
             }
 
             names.extend(entry.change.names().map(|(directory, name)| (directory, name.clone())));
-            if let Change::Cut(ino, _) = entry.change {
+            if let Change::Truncate(ino, _) = entry.change {
                 files.insert(ino);
             }
             has_moved |= moves;
-            chosen.push(entry);
+            selected.push(entry);
         }
 
-        for entry in chosen.iter().rev() {
+        for entry in selected.iter().rev() {
             self.apply(entry);
         }
     }
@@ -293,14 +288,13 @@ impl Volume {
         }
     }
 
-    /// Commits a file's pending cuts and rewrites, which must be durable before any later data.
-    fn commit_cuts(&mut self, ino: Ino) {
+    /// Commits a file's pending truncations and rewrites, which must be durable before any later data.
+    fn commit_truncations(&mut self, ino: Ino) {
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
-        // `cut` is the number of the latest such entry, or 0 if there is none.
-        match std::mem::take(&mut inode.cut) {
+        match std::mem::take(&mut inode.last_truncation) {
             0 => {}
             number if self.profile.is_ext4() => self.commit_through(number),
-            number => self.commit_chosen(|entry| entry.number == number),
+            number => self.commit_selected(|entry| entry.number == number),
         }
     }
 
@@ -308,15 +302,15 @@ impl Volume {
     fn apply(&mut self, Entry { number, change, .. }: &Entry) {
         let mut released: Vec<Ino> = change.inodes().collect();
         match change {
-            Change::Cut(ino, size) => {
-                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size));
+            Change::Truncate(ino, size) => {
+                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_truncation(*size));
             }
             Change::Rewrite(ino, contents) => {
-                self.rewritten -= contents.size;
+                self.rewritten_bytes -= contents.size;
                 self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_rewrite(contents));
             }
             Change::Unwritten(ino, contents) => {
-                self.rewritten -= contents.size;
+                self.rewritten_bytes -= contents.size;
                 self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_unwritten(*number, contents));
                 self.record(Change::Written(*ino, *number));
             }
@@ -329,7 +323,6 @@ impl Volume {
                         inode.references += 1;
                     }
                     let directory = self.inodes.get_mut(directory).expect("the journal refers to it");
-                    // `bind` sets or removes the name, and returns the inode that had it.
                     released.extend(bind(&mut directory.durable_entries, name, *ino));
                 }
             }
@@ -362,9 +355,10 @@ impl Change {
     fn inodes(&self) -> impl Iterator<Item = Ino> {
         let (names, file) = match self {
             Change::Names(names) => (&names[..], None),
-            Change::Cut(ino, _) | Change::Rewrite(ino, _) | Change::Unwritten(ino, _) | Change::Written(ino, _) => {
-                (&[][..], Some(*ino))
-            }
+            Change::Truncate(ino, _)
+            | Change::Rewrite(ino, _)
+            | Change::Unwritten(ino, _)
+            | Change::Written(ino, _) => (&[][..], Some(*ino)),
         };
         names.iter().flat_map(|(directory, _, ino)| [Some(*directory), *ino]).chain([file]).flatten()
     }

@@ -1,7 +1,7 @@
 //! A file system in memory that knows what is durable. Nothing here knows FUSE or a clock.
 //!
-//! Every file and directory exists twice: as programs see it, and as a power failure leaves it at the least. Names and cuts become
-//! durable through the [`journal`], data page by page.
+//! Every file and directory has two versions: the live one that programs see, and the durable one that any power
+//! failure leaves. Names and truncations become durable through the [`journal`], and data page by page.
 
 mod contents;
 mod digest;
@@ -22,7 +22,7 @@ use nix::errno::Errno;
 use nix::libc::{S_IFDIR, S_IFMT, S_IFREG};
 use temblor_workloads::plan::Profile;
 
-use contents::Meter;
+use contents::PageCounter;
 pub(crate) use contents::{Contents, PAGE};
 pub(crate) use digest::{Digest, Footprint};
 use file::File;
@@ -40,11 +40,11 @@ pub(crate) const ROOT: Ino = 1;
 pub(crate) const CAPACITY: u64 = 1 << 26;
 /// The largest size of a file, as on ext4.
 const SIZE_MAX: u64 = 1 << 44;
-/// The memory for a page with its place in two maps, and for an inode, a name or an entry of the journal, in bytes.
+/// The memory for a page with its entries in two maps, and for an inode, a name or an entry of the journal, in bytes.
 const PAGE_COST: u64 = PAGE + 128;
 const ITEM_COST: u64 = 512;
-/// The same for a page of a copy, which has only the places.
-const PLACE_COST: u64 = 64;
+/// The memory for a page that a copy shares, which only needs the entries in the maps.
+const MAP_ENTRY_COST: u64 = 64;
 
 /// The file system of one node.
 #[derive(Clone, Debug)]
@@ -56,47 +56,51 @@ pub(crate) struct Volume {
     /// The synchronous writes whose sync has yet to come.
     synchronous: Vec<SynchronousWrite>,
     /// The number of the latest change of any kind, which also numbers new inodes.
-    latest: u64,
+    last_change: u64,
+    /// The number of live names.
     names: u64,
     /// The size of the rewritten files in the journal, in bytes.
-    rewritten: u64,
-    meter: Meter,
-    /// The time since the disk was made, and that of the next look for old data.
+    rewritten_bytes: u64,
+    page_counter: PageCounter,
+    /// The time since the disk was made, and when to next write old data back.
     now: Duration,
     write_back_at: Duration,
     /// The pages that are left while the disk is nearly full.
     pub room: Option<u64>,
-    /// The file that was last refused for lack of room.
+    /// The file that was last refused for lack of space.
     pub refused: Option<Ino>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Inode {
-    /// Its type and its permissions, which are always durable.
+    /// The type and the permissions, which are always durable.
     pub mode: u32,
     pub modified: SystemTime,
-    /// When anything of it changed last, which no program can set.
-    pub touched: SystemTime,
+    /// When the inode last changed in any way, which no program can set.
+    pub ctime: SystemTime,
     /// The target of a symbolic link.
     pub target: OsString,
     pub file: File,
     /// The names in a directory.
     pub entries: BTreeMap<OsString, Ino>,
     durable_entries: BTreeMap<OsString, Ino>,
-    /// Its latest name.
-    place: (Ino, OsString),
+    /// The directory and the name that the inode got last.
+    last_name: (Ino, OsString),
     pub links: u32,
     /// The durable names and entries of the journal that lead to it.
     references: u32,
-    /// How often the kernel has been told of it, and has not forgotten.
+    /// The kernel's references to the inode: its FUSE lookups that it has not forgotten yet.
     lookups: u64,
-    /// The number of its latest change; of the latest one of its size or pages; of its latest cut or rewrite; and of its latest write.
-    changed: u64,
-    grown: u64,
-    cut: u64,
+    /// The number of the inode's latest change of any kind. A sync on ext4 commits the journal up to there.
+    last_change: u64,
+    /// The number of the latest change of its size or of its set of pages.
+    last_resize: u64,
+    /// The number of its latest truncation or rewrite that is not committed, or 0.
+    last_truncation: u64,
+    /// The number of its latest write.
     pub written: u64,
     dirty_since: Option<Duration>,
-    /// Whether it was emptied since its last sync.
+    /// Whether the file was truncated to nothing since its last sync.
     is_emptied: bool,
 }
 
@@ -107,10 +111,10 @@ impl Volume {
             inodes: [(ROOT, Inode { links: 1, ..Inode::new(S_IFDIR | 0o755, 0) })].into(),
             journal: VecDeque::new(),
             synchronous: Vec::new(),
-            latest: ROOT,
+            last_change: ROOT,
             names: 0,
-            rewritten: 0,
-            meter: Meter::default(),
+            rewritten_bytes: 0,
+            page_counter: PageCounter::default(),
             now: Duration::ZERO,
             write_back_at: Duration::ZERO,
             room: None,
@@ -123,23 +127,24 @@ impl Volume {
         *self = Self { now: self.now, room: self.room, ..Self::new(self.profile) };
     }
 
-    /// The memory that it takes, in bytes.
+    /// The memory that the volume takes, in bytes.
     pub fn memory(&self) -> u64 {
-        self.meter.pages() * PAGE_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
+        self.page_counter.pages() * PAGE_COST
+            + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
     }
 
     /// A copy with its own count of memory, which begins without the pages that both share.
-    pub fn apart(&self) -> Self {
-        Self { meter: Meter::default(), ..self.clone() }
+    pub fn independent_copy(&self) -> Self {
+        Self { page_counter: PageCounter::default(), ..self.clone() }
     }
 
     /// The memory that a copy takes beside its pages, in bytes, if this file changes next.
     pub fn cost_of_copy(&self, ino: Option<Ino>) -> u64 {
         let pages = ino.and_then(|ino| self.get(ino).ok()).map_or(0, |inode| inode.file.live.count());
-        pages * PLACE_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
+        pages * MAP_ENTRY_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
     }
 
-    /// The time since it was made.
+    /// The time since the volume was made.
     pub fn age(&self) -> Duration {
         self.now
     }
@@ -161,38 +166,40 @@ impl Volume {
 
     /// The number of the latest change.
     pub fn latest_change(&self) -> u64 {
-        self.latest
+        self.last_change
     }
 
     pub fn has_changed_since(&self, ino: Ino, number: u64) -> bool {
-        self.get(ino).is_ok_and(|inode| inode.changed > number)
+        self.get(ino).is_ok_and(|inode| inode.last_change > number)
     }
 
-    /// An inode that is about to change.
+    /// Returns an inode for a change, and gives that change the next number.
     pub fn touch(&mut self, ino: Ino) -> Result<&mut Inode> {
-        self.latest += 1;
+        self.last_change += 1;
         let inode = self.inodes.get_mut(&ino).ok_or(Errno::ENOENT)?;
-        (inode.changed, inode.touched) = (self.latest, SystemTime::now());
+        inode.last_change = self.last_change;
+        inode.ctime = SystemTime::now();
         Ok(inode)
     }
 
-    /// Returns how many bytes it had room for.
+    /// Writes to a file. Returns how many bytes there was room for.
     pub fn write(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<usize> {
         check_size(from, bytes.len() as u64)?;
-        let (room, mut written) = (self.room.unwrap_or(u64::MAX), 0);
-        self.modify(ino, |file, meter| {
-            let (count, has_grown) = file.write(from, bytes, room, meter);
+        let room = self.room.unwrap_or(u64::MAX);
+        let mut written = 0;
+        self.modify(ino, |file, page_counter| {
+            let (count, has_grown) = file.write(from, bytes, room, page_counter);
             written = count;
             has_grown
         })?;
-        self.touch(ino)?.written = self.latest + 1;
+        self.touch(ino)?.written = self.last_change + 1;
         if written < bytes.len() {
             self.refused = Some(ino);
         }
         if written == 0 && !bytes.is_empty() { Err(Errno::ENOSPC) } else { Ok(written) }
     }
 
-    /// The same for a page of a mapped file. A real disk would have refused it much earlier, so now it has to fit.
+    /// Writes a page of a mapped file. A real disk would have refused it much earlier, so now it has to fit.
     pub fn write_mapped(&mut self, ino: Ino, from: u64, bytes: &[u8]) -> Result<usize> {
         let room = self.room.take();
         let written = self.write(ino, from, bytes);
@@ -205,11 +212,12 @@ impl Volume {
         if size >= self.get(ino)?.file.live.size {
             return self.modify(ino, |file, _| file.extend_explicitly(size));
         }
-        let number = self.record(Change::Cut(ino, size));
+        let number = self.record(Change::Truncate(ino, size));
         let inode = self.touch(ino)?;
-        (inode.cut, inode.is_emptied) = (number, inode.is_emptied || size == 0);
+        inode.last_truncation = number;
+        inode.is_emptied |= size == 0;
         self.modify(ino, |file, _| {
-            file.cut(size);
+            file.truncate(size);
             true
         })
     }
@@ -229,33 +237,34 @@ impl Volume {
     }
 
     pub fn punch(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
-        self.modify(ino, |file, meter| {
-            file.punch(bytes, meter);
+        self.modify(ino, |file, page_counter| {
+            file.punch(bytes, page_counter);
             true
         })
     }
 
     pub fn zero(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
-        self.modify(ino, |file, meter| {
-            file.zero(bytes, meter);
+        self.modify(ino, |file, page_counter| {
+            file.zero(bytes, page_counter);
             true
         })
     }
 
     /// Makes a kernel that checks the times of files drop what it has cached of them.
-    pub fn outdate_caches(&mut self) {
+    pub fn invalidate_caches(&mut self) {
         self.inodes.values_mut().for_each(|inode| inode.modified += Duration::from_nanos(1));
     }
 
     /// Changes a file. `change` returns whether its size or its set of pages has changed.
-    fn modify(&mut self, ino: Ino, change: impl FnOnce(&mut File, &Meter) -> bool) -> Result<()> {
-        let (now, meter) = (self.now, self.meter.clone());
+    fn modify(&mut self, ino: Ino, change: impl FnOnce(&mut File, &PageCounter) -> bool) -> Result<()> {
+        let now = self.now;
+        let page_counter = self.page_counter.clone();
         let inode = self.touch(ino)?;
         let before = inode.file.blocks;
-        if change(&mut inode.file, &meter) {
-            inode.grown = inode.changed;
+        if change(&mut inode.file, &page_counter) {
+            inode.last_resize = inode.last_change;
         }
-        inode.modified = inode.touched;
+        inode.modified = inode.ctime;
         inode.dirty_since.get_or_insert(now);
         let after = inode.file.blocks;
         self.room = self.room.map(|room| (room + before).saturating_sub(after));
@@ -268,18 +277,18 @@ impl Inode {
         Self {
             mode,
             modified: SystemTime::now(),
-            touched: SystemTime::now(),
+            ctime: SystemTime::now(),
             target: OsString::new(),
             file: File::default(),
             entries: BTreeMap::new(),
             durable_entries: BTreeMap::new(),
-            place: (ROOT, OsString::new()),
+            last_name: (ROOT, OsString::new()),
             links: 0,
             references: 0,
             lookups: 0,
-            changed: number,
-            grown: number,
-            cut: 0,
+            last_change: number,
+            last_resize: number,
+            last_truncation: 0,
             written: 0,
             dirty_since: None,
             is_emptied: false,

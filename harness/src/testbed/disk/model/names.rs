@@ -1,14 +1,10 @@
 //! The directory operations of a simulated file system, a [`Volume`], and the lifetime of its inodes.
 //!
 //! A directory has live `entries`, which programs see, and `durable_entries`, which survive a power failure. A change
-//! applies to the former at once, and to the latter when its entry in the *journal* is committed.
+//! applies to the former at once, and to the latter when its entry in the journal is committed.
 //!
 //! Three counts keep an inode alive: `links` (live names), `references` (durable names and journal entries) and
-//! `lookups` (held by the kernel, through FUSE). An inode's `place` is the directory and name that it got last.
-//!
-//! One counter, `Volume::latest`, numbers both changes and new inodes. `touch` returns an inode for writing, and stores
-//! the next number in its `changed`; `grown` is the number of its last change of size. A sync on ext4 commits the
-//! journal up to one of these. `Volume::names` counts the live names.
+//! `lookups` (held by the kernel, through FUSE).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -49,20 +45,20 @@ impl Volume {
     /// Creates an inode with this name. `mode` includes its type.
     pub fn create(&mut self, name: Name<'_>, mode: u32) -> Result<Ino> {
         self.check_free(name)?;
-        let ino = self.make(mode);
+        let ino = self.create_unnamed(mode);
         self.link(ino, name)?;
 
         // Creation counts as a change of size, so that on ext4 even `fdatasync` commits it.
         let inode = self.touch(ino)?;
-        inode.grown = inode.changed;
+        inode.last_resize = inode.last_change;
         Ok(ino)
     }
 
     /// Creates an inode without a name.
-    pub fn make(&mut self, mode: u32) -> Ino {
-        self.latest += 1;
-        self.inodes.insert(self.latest, Inode::new(mode, self.latest));
-        self.latest
+    pub fn create_unnamed(&mut self, mode: u32) -> Ino {
+        self.last_change += 1;
+        self.inodes.insert(self.last_change, Inode::new(mode, self.last_change));
+        self.last_change
     }
 
     pub fn link(&mut self, ino: Ino, name: Name<'_>) -> Result<()> {
@@ -106,7 +102,7 @@ impl Volume {
     }
 
     /// Counts a lookup by the kernel, which may then ask for the inode even when its names are gone.
-    pub fn remember(&mut self, ino: Ino) {
+    pub fn add_lookup(&mut self, ino: Ino) {
         self.inodes.entry(ino).and_modify(|inode| inode.lookups += 1);
     }
 
@@ -118,14 +114,14 @@ impl Volume {
 
     /// The directory of an inode's latest name.
     pub fn parent(&self, ino: Ino) -> Ino {
-        self.get(ino).map_or(ROOT, |inode| inode.place.0)
+        self.get(ino).map_or(ROOT, |inode| inode.last_name.0)
     }
 
     /// The latest path of an inode; `.` for the root.
     pub fn path(&self, ino: Ino) -> String {
         let above = std::iter::successors(Some(ino), |ino| Some(self.parent(*ino))).take_while(|ino| *ino != ROOT);
         let names: Vec<&OsString> =
-            above.take(DEPTH_MAX).flat_map(|ino| self.get(ino)).map(|inode| &inode.place.1).collect();
+            above.take(DEPTH_MAX).flat_map(|ino| self.get(ino)).map(|inode| &inode.last_name.1).collect();
         if names.is_empty() { ".".to_owned() } else { PathBuf::from_iter(names.iter().rev()).display().to_string() }
     }
 
@@ -139,15 +135,15 @@ impl Volume {
 
     /// Everything that has a name, by its path.
     pub fn walk(&self) -> BTreeMap<PathBuf, Ino> {
-        let mut found = BTreeMap::new();
+        let mut paths = BTreeMap::new();
         let mut pending = vec![(PathBuf::new(), ROOT)];
         while let Some((path, directory)) = pending.pop() {
             for (name, ino) in self.get(directory).into_iter().flat_map(|inode| &inode.entries) {
-                found.insert(path.join(name), *ino);
+                paths.insert(path.join(name), *ino);
                 pending.push((path.join(name), *ino));
             }
         }
-        found
+        paths
     }
 
     /// Replaces the live names with the durable ones after a power failure, and drops the unreachable inodes.
@@ -176,7 +172,7 @@ impl Volume {
                 }
                 inode.links += 1;
                 inode.references += 1;
-                inode.place = (directory, name.clone());
+                inode.last_name = (directory, name.clone());
                 true
             });
 
@@ -222,7 +218,7 @@ impl Volume {
         for ((directory, name), ino) in names.iter().copied() {
             if let Some(inode) = ino.and_then(|ino| self.touch(ino).ok()) {
                 inode.links += 1;
-                inode.place = (directory, name.to_owned());
+                inode.last_name = (directory, name.to_owned());
                 self.names += 1;
             }
             let directory = self.touch(directory).expect("the name was looked up in it");

@@ -1,11 +1,8 @@
 //! Applies a power failure to a simulated file system, a [`Volume`], and reports what was lost.
 //!
 //! Synced data always survives. [`Survival`] makes seeded random choices about the rest: each file's unsynced writes,
-//! and the *journal* of uncommitted name changes and *cuts* (truncations). A plan may also demand that one file is
-//! *torn*, so that only a part of its unsynced data survives. The *evidence* lists the paths that have changed.
-//!
-//! `lose_power` is the entry point. The volume's `profile` selects the rules of ext4 or of POSIX, and its `meter`
-//! accounts for memory. An inode's `written` is the sequence number of its last write.
+//! and the uncommitted entries of the journal. A plan may also demand a torn write in one file, so that only a part of
+//! its unsynced data survives. `lose_power` is the entry point, and returns the paths that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -15,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::journal::Change;
 use super::{Contents, Ino, Inode, Volume};
-use crate::testbed::disk::faults::at_most_named;
+use crate::testbed::disk::faults::truncate_evidence;
 use crate::testbed::disk::survival::Survival;
 
 /// The files and empty directories of a volume, by their paths.
@@ -53,19 +50,19 @@ impl Volume {
         // journal.
         self.commit_surviving_entries(survival.of(0));
 
-        // Two kinds of files keep none of their unsynced data: deleted ones, and those whose cut is lost. What was
-        // written after a cut lies in new blocks, which the file does not have without the cut.
+        // Two kinds of files keep none of their unsynced data: deleted ones, and those whose truncation is lost. What
+        // was written after a truncation lies in new blocks, which the file does not have without it.
         let mut only_durable = BTreeSet::new();
         for lost in std::mem::take(&mut self.journal) {
-            if let Change::Cut(ino, _) = lost.change {
+            if let Change::Truncate(ino, _) = lost.change {
                 only_durable.insert(ino);
             }
         }
         only_durable.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
 
-        // Forget the writebacks (`rewritten` counts their bytes), the synchronous writes that still awaited their sync,
-        // and the names that were not committed.
-        self.rewritten = 0;
+        // Forget the writebacks, the synchronous writes that still awaited their sync, and the names that were not
+        // committed.
+        self.rewritten_bytes = 0;
         self.synchronous.clear();
         self.restore_names();
 
@@ -74,10 +71,10 @@ impl Volume {
             let survival = if only_durable.contains(ino) { None } else { Some(survival.of(*ino)) };
             let tear = tear.filter(|tear| tear.ino == *ino && survival.is_some());
             // `torn` looks for an outcome with a partial write. If it finds none, the file is treated like the others.
-            let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.meter));
-            inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.meter));
-            // The journal is empty, so no cut is pending.
-            inode.cut = 0;
+            let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.page_counter));
+            inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.page_counter));
+            // The journal is empty, so no truncation is pending.
+            inode.last_truncation = 0;
             inode.mark_clean();
         }
 
@@ -91,7 +88,7 @@ impl Volume {
             let first_lost = self.journal.get(survival.prefix(self.journal.len()));
             self.commit_through(first_lost.map_or(u64::MAX, |entry| entry.number - 1));
         } else {
-            self.commit_chosen(|entry| survival.of(entry.number).keeps());
+            self.commit_selected(|entry| survival.of(entry.number).keeps());
         }
     }
 
@@ -122,8 +119,7 @@ fn evidence(before: &Leaves, after: &Leaves) -> Vec<Value> {
     }
 
     changes.sort_by_key(|(differ, _)| std::cmp::Reverse(*differ));
-    // Keep the first entries, and replace the others by their count.
-    at_most_named(changes.into_iter().map(|(_, shown)| shown).collect())
+    truncate_evidence(changes.into_iter().map(|(_, entry)| entry).collect())
 }
 
 fn has_leaf_below(path: &Path, leaves: &Leaves) -> bool {
@@ -151,21 +147,22 @@ fn describe_change(
     };
 
     let nothing = Contents::default();
-    let was = old.map_or(&nothing, |(_, contents)| contents);
-    let is = new.map_or(&nothing, |(_, contents)| contents);
-    let differ = was.differences(is);
-    if name.is_none() && differ == 0 && was.size == is.size {
+    let old_contents = old.map_or(&nothing, |(_, contents)| contents);
+    let new_contents = new.map_or(&nothing, |(_, contents)| contents);
+    let differ = old_contents.differences(new_contents);
+    if name.is_none() && differ == 0 && old_contents.size == new_contents.size {
         return None;
     }
 
-    let mut shown = json!({ "file": path.display().to_string(), "bytes": [was.size, is.size], "differ": differ });
+    let sizes = [old_contents.size, new_contents.size];
+    let mut entry = json!({ "file": path.display().to_string(), "bytes": sizes, "differ": differ });
     if let Some(name) = name {
-        shown["name"] = json!(name);
+        entry["name"] = json!(name);
     }
     if let (Some((inode, _)), None) = (old, new)
         && let Some(earlier) = restored.get(inode)
     {
-        shown["renamed_from"] = json!(earlier.display().to_string());
+        entry["renamed_from"] = json!(earlier.display().to_string());
     }
-    Some((differ, shown))
+    Some((differ, entry))
 }

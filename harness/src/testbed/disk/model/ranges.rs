@@ -12,9 +12,9 @@ impl Ranges {
         self.0.range(..=number).next_back().is_some_and(|(_, end)| number < *end)
     }
 
-    /// How many numbers of this range it has.
+    /// How many numbers of this range are in the set.
     pub fn count(&self, range: Range<u64>) -> u64 {
-        self.meeting(&range).map(|(start, end)| end.min(range.end) - start.max(range.start)).sum()
+        self.overlapping(&range).map(|(start, end)| end.min(range.end) - start.max(range.start)).sum()
     }
 
     pub fn insert(&mut self, range: Range<u64>) {
@@ -29,13 +29,13 @@ impl Ranges {
     }
 
     pub fn remove(&mut self, range: Range<u64>) {
-        for (start, end) in Vec::from_iter(self.meeting(&range)) {
+        for (start, end) in Vec::from_iter(self.overlapping(&range)) {
             self.0.remove(&start);
             self.0.extend([(start, range.start), (range.end, end)].into_iter().filter(|(start, end)| start < end));
         }
     }
 
-    fn meeting(&self, range: &Range<u64>) -> impl Iterator<Item = (u64, u64)> {
+    fn overlapping(&self, range: &Range<u64>) -> impl Iterator<Item = (u64, u64)> {
         let Range { start: first, end: last } = *range;
         self.0.range(..last).rev().map(|(start, end)| (*start, *end)).take_while(move |(_, end)| first < last.min(*end))
     }

@@ -252,9 +252,9 @@ fn two_directories_never_end_up_within_each_other() {
 fn a_hole_and_a_removed_file_give_their_memory_back_before_any_sync() {
     let (mut volume, ino) = with_file(Profile::Posix, &vec![1; 100 * 4096]);
     volume.zero(ino, 1..50 * 4096).unwrap();
-    assert_eq!((volume.meter.pages(), volume.get(ino).unwrap().file.blocks), (51, 51));
+    assert_eq!((volume.page_counter.pages(), volume.get(ino).unwrap().file.blocks), (51, 51));
     volume.unlink(real((ROOT, "f"))).unwrap();
-    assert_eq!(volume.meter.pages(), 0);
+    assert_eq!(volume.page_counter.pages(), 0);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The calls of a recording, and how a plan names each. It counts by the pattern of the file, since names may be random.
+//! Records the calls on a disk, and how a plan would name each. Calls are counted by the pattern of their file, since
+//! names may be random.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -12,26 +13,26 @@ use crate::host::pattern::template_of_path;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::model::{Ino, Tear, Volume};
 
-/// Beyond so many patterns for one call, names are random in a way that templates don't show.
+/// Beyond this many patterns for one call, names are random in a way that templates don't show.
 const PATTERNS_MAX: usize = 100;
 
 /// A call on a disk.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedCall {
     pub call: Call,
-    /// Its file; of a rename, the new name.
+    /// The call's file; for a rename, the new name.
     pub path: Arc<str>,
     pub old_path: Option<String>,
     pub pattern: Arc<str>,
     /// The bytes of a write or an allocation; of a truncation, the new size as their end.
     pub bytes: Range<u64>,
-    /// Whether a full disk would refuse it, and whether it could get an error at all.
+    /// Whether a full disk would refuse the call, and whether it could get an error at all.
     pub needs_room: bool,
     pub can_fail: bool,
     pub has_failed: bool,
-    /// The file that a power failure just before it could tear.
+    /// The file that a power failure just before the call could tear.
     pub tearable: Option<Ino>,
-    /// Which such call it is, from 1: on files with its pattern, and on any file.
+    /// The call's position among those of its kind, from 1: on files with its pattern, and on any file.
     nth: u32,
     pub nth_of_all: u32,
     pub progress: Progress,
@@ -52,33 +53,38 @@ struct Count {
 }
 
 impl RecordedCall {
-    /// What it has in common with similar calls: `append *.log`.
+    /// A label that similar calls share, such as `append *.log`.
     pub fn label(&self) -> String {
         let name = if self.call == Call::Write && self.needs_room { "append" } else { self.call.name() };
         format!("{name} {}", self.pattern)
     }
 
-    /// The same call in a plan.
+    /// The point that names this call in a plan.
     pub fn point(&self) -> IoPoint {
         let mut point = IoPoint::after(self.call);
-        (point.file, point.nth, point.after) = (Some(self.pattern.to_string()), self.nth, false);
+        point.file = Some(self.pattern.to_string());
+        point.nth = self.nth;
+        point.after = false;
         point
     }
 
-    /// The tear with this number just before it, if anything can be torn then.
+    /// The tear with this number just before this call, if anything can be torn then.
     pub fn tear(&self, number: u32) -> Option<Tear> {
         self.tearable.map(|ino| Tear { ino, number })
     }
 
-    /// How many of these are such a call on a file with this pattern.
+    /// How many of `calls` are of this kind, on a file with this pattern.
     pub fn count(calls: &[Self], call: Call, pattern: &str) -> u32 {
         let wildcard = Wildcard::new(pattern);
-        calls.iter().filter(|of| of.call == call && matches(&wildcard, &of.path, of.old_path.as_deref())).count() as u32
+        calls
+            .iter()
+            .filter(|other| other.call == call && matches(&wildcard, &other.path, other.old_path.as_deref()))
+            .count() as u32
     }
 }
 
 impl Counter {
-    /// The record of a call that follows these, and is about to have its effect on this volume.
+    /// Counts a call that follows the `earlier` ones and is about to have its effect on `volume`. Returns its record.
     pub fn next(
         &mut self,
         earlier: &[RecordedCall],
@@ -92,6 +98,7 @@ impl Counter {
             .templates
             .entry(Arc::clone(&path))
             .or_insert_with(|| pattern_of(&path, self.counts.values().flatten()));
+
         let new = |pattern: &str| Count {
             pattern: pattern.into(),
             wildcard: Wildcard::new(pattern),
@@ -104,18 +111,19 @@ impl Counter {
         counts
             .iter_mut()
             .for_each(|count| count.calls += u32::from(matches(&count.wildcard, &path, old_path.as_deref())));
-        let own = counts.iter().find(|count| count.pattern == *pattern).unwrap_or(&counts[0]);
+
+        let counter = counts.iter().find(|count| count.pattern == *pattern).unwrap_or(&counts[0]);
         RecordedCall {
             call,
             path,
             old_path,
-            pattern: Arc::clone(&own.pattern),
+            pattern: Arc::clone(&counter.pattern),
             bytes: io.bytes.clone(),
             needs_room: io.needs_room(volume),
             can_fail: io.can_fail(volume),
             has_failed: false,
             tearable: io.tearable(volume),
-            nth: own.calls,
+            nth: counter.calls,
             nth_of_all: counts[0].calls,
             progress,
         }
@@ -130,16 +138,19 @@ pub(crate) fn pattern_of_file(path: &str) -> String {
     pattern_of(path, std::iter::empty()).to_string()
 }
 
-/// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its siblings.
+/// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its
+/// siblings.
 fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
     let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());
     let parts = path.split('/').map(|part| if is_hash(part) { "0" } else { part });
-    let own = template_of_path(&Vec::from_iter(parts).join("/"));
-    match known.find(|of| of.pattern.contains("tmp_") && of.pattern.ends_with("_*") && of.wildcard.matches(path)) {
+    let template = template_of_path(&Vec::from_iter(parts).join("/"));
+    match known
+        .find(|count| count.pattern.contains("tmp_") && count.pattern.ends_with("_*") && count.wildcard.matches(path))
+    {
         Some(sibling) => Arc::clone(&sibling.pattern),
         None => {
-            if Wildcard::new(&own).matches_file(path) {
-                own.into()
+            if Wildcard::new(&template).matches_file(path) {
+                template.into()
             } else {
                 "*".into()
             }

@@ -1,7 +1,8 @@
-//! The files of a served disk that a fault damages.
+//! Chooses the file of a served disk that a fault damages.
 //!
-//! A real system has many files. Damage to all of them would always hit one that it checks first, so a fault takes just one: mostly
-//! one that was written lately or, for a flipped bit, a large one. Many are longer than their data, and damage to the zeros at their end would go unnoticed.
+//! A real system has many files. Damage to all of them would always hit one that it checks first, so a fault takes just
+//! one: mostly one that was written lately or, for a flipped bit, a large one. Many files are longer than their data,
+//! and damage to the zeros at their end would go unnoticed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,22 +20,22 @@ const RECENT: usize = 4;
 
 /// Damages a file that fits the pattern, and returns the evidence.
 pub(super) fn apply(fault: (&Kind, Option<&str>), volume: &mut Volume, protected: &Protected, seed: u64) -> Vec<Value> {
-    // One fault at a time: it takes nothing but what it damages.
+    // Sync first, so that the fault loses nothing but what it damages.
     volume.sync_all();
-    let mut exposed = Exposed::to(fault, volume, protected, seed);
-    let evidence = inflict(fault.0, &mut exposed, Syncs { durable: &mut [].into(), is_reported: &|_| false });
+    let mut targets = TargetFiles::choose(fault, volume, protected, seed);
+    let evidence = inflict(fault.0, &mut targets, Syncs { durable: &mut [].into(), is_reported: &|_| false });
     volume.sync_all();
     evidence
 }
 
-struct Exposed<'a> {
+struct TargetFiles<'a> {
     volume: &'a mut Volume,
     files: BTreeMap<String, Ino>,
 }
 
-impl<'a> Exposed<'a> {
-    /// The files for this fault.
-    pub fn to(
+impl<'a> TargetFiles<'a> {
+    /// Chooses the files that this fault damages.
+    pub fn choose(
         (kind, pattern): (&Kind, Option<&str>),
         volume: &'a mut Volume,
         protected: &Protected,
@@ -42,23 +43,27 @@ impl<'a> Exposed<'a> {
     ) -> Self {
         let is_wipe = matches!(kind, Kind::Wipe { .. });
         let all = volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
-        let is_exposed = |(path, ino): &(String, Ino)| {
+        let is_eligible = |(path, ino): &(String, Ino)| {
             let has_data =
                 volume.get(*ino).is_ok_and(|inode| inode.is_file() && (is_wipe || inode.file.live.end_of_data() > 0));
             has_data
                 && !protected.covers(volume, path, *ino)
                 && pattern.is_none_or(|pattern| super::is_meant(pattern, path))
         };
-        let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
+        let mut files: Vec<(String, Ino)> = all.filter(is_eligible).collect();
+
         // `./*.log` also fits `audit.log`, but a search means the numbered ones.
-        let is_of_kind = |path: &str| {
-            pattern.and_then(|it| it.strip_prefix("./")).is_some_and(|kind| super::pattern_of_file(path) == kind)
+        let has_exact_pattern = |path: &str| {
+            pattern
+                .and_then(|pattern| pattern.strip_prefix("./"))
+                .is_some_and(|kind| super::pattern_of_file(path) == kind)
         };
-        if files.iter().any(|(path, _)| is_of_kind(path)) {
-            files.retain(|(path, _)| is_of_kind(path));
+        if files.iter().any(|(path, _)| has_exact_pattern(path)) {
+            files.retain(|(path, _)| has_exact_pattern(path));
         }
+
         if !is_wipe && !files.is_empty() {
-            files = vec![files.swap_remove(victim(kind, volume, &files, seed))];
+            files = vec![files.swap_remove(choose_file(kind, volume, &files, seed))];
         }
         Self { volume, files: files.into_iter().collect() }
     }
@@ -73,7 +78,7 @@ impl<'a> Exposed<'a> {
 }
 
 /// The position of the file to damage. Each one has a chance, since small files often matter most.
-fn victim(kind: &Kind, volume: &Volume, files: &[(String, Ino)], seed: u64) -> usize {
+fn choose_file(kind: &Kind, volume: &Volume, files: &[(String, Ino)], seed: u64) -> usize {
     let inodes: Vec<_> = files.iter().flat_map(|(_, ino)| volume.get(*ino)).collect();
     let mut written: Vec<u64> = inodes.iter().map(|inode| inode.written).collect();
     written.sort_unstable();
@@ -84,11 +89,11 @@ fn victim(kind: &Kind, volume: &Volume, files: &[(String, Ino)], seed: u64) -> u
         _ => u64::from(inode.written >= recent) * u64::from(inode.file.live.end_of_data().ilog2() + 1),
     });
     let sums: Vec<u64> = weights.scan(0, |sum, weight| Some(std::mem::replace(sum, *sum + weight) + weight)).collect();
-    let chosen = mix(seed, &[1]) % sums[sums.len() - 1];
-    sums.partition_point(|sum| *sum <= chosen)
+    let draw = mix(seed, &[1]) % sums[sums.len() - 1];
+    sums.partition_point(|sum| *sum <= draw)
 }
 
-impl Disk for Exposed<'_> {
+impl Disk for TargetFiles<'_> {
     fn lengths(&self) -> io::Result<BTreeMap<String, u64>> {
         self.files.keys().map(|file| Ok((file.clone(), self.contents(file)?.size))).collect()
     }
@@ -113,7 +118,7 @@ impl Disk for Exposed<'_> {
         Ok(self.volume.truncate(self.ino(file)?, length)?)
     }
 
-    /// Its name goes with all others.
+    /// Only empties the file. `clear` then removes all names at once.
     fn remove(&mut self, file: &str) -> io::Result<()> {
         self.cut(file, 0)
     }

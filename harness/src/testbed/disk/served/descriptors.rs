@@ -1,7 +1,8 @@
 //! What Linux keeps for each open file description, and FUSE leaves to the server.
 //!
-//! A failed writeback is reported once to each description that was open on the file. A synchronous write makes only its own bytes
-//! durable, but reaches the server as writes and then a sync without a range. The thread that makes both links them.
+//! A failed writeback is reported once to each description that was open on the file. A synchronous write makes only
+//! its own bytes durable, but reaches the server as writes and then a sync without a range. The thread that makes both
+//! links them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,8 +37,8 @@ impl Descriptors {
     pub fn wrote_synchronously(&mut self, handle: u64, thread: u32, bytes: Range<u64>) {
         // All threads outside the machine have the id 0, so their syncs can't be paired, and cover the whole file.
         let Some(descriptor) = self.open.get_mut(&handle).filter(|_| thread != 0) else { return };
-        let whole = descriptor.unsynced.entry(thread).or_insert(bytes.clone());
-        *whole = whole.start.min(bytes.start)..whole.end.max(bytes.end);
+        let range = descriptor.unsynced.entry(thread).or_insert(bytes.clone());
+        *range = range.start.min(bytes.start)..range.end.max(bytes.end);
     }
 
     /// The bytes that a sync of this thread covers; `None` for the whole file.

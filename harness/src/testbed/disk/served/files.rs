@@ -19,24 +19,27 @@ pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<Ino>>
 
 /// Copies these entries of a folder to a volume. Returns the files.
 pub(super) fn copy_in(folder: &Path, entries: &[(PathBuf, Metadata)], volume: &mut Volume) -> io::Result<Vec<Ino>> {
-    let (mut directories, mut files) = (BTreeMap::from([(folder.to_owned(), ROOT)]), Vec::new());
-    for (path, facts) in entries {
+    let mut directories = BTreeMap::from([(folder.to_owned(), ROOT)]);
+    let mut files = Vec::new();
+    for (path, metadata) in entries {
         let Some((directory, name)) = path.parent().and_then(|parent| directories.get(parent)).zip(path.file_name())
         else {
             continue;
         };
+
         let ino = match volume.find((*directory, name)) {
-            Ok(ino) if facts.is_dir() => ino,
+            Ok(ino) if metadata.is_dir() => ino,
             Ok(_) => {
-                volume.unlink((*directory, name)).and_then(|()| volume.create((*directory, name), facts.mode()))?
+                volume.unlink((*directory, name)).and_then(|()| volume.create((*directory, name), metadata.mode()))?
             }
-            Err(_) => volume.create((*directory, name), facts.mode())?,
+            Err(_) => volume.create((*directory, name), metadata.mode())?,
         };
-        if facts.is_dir() {
+
+        if metadata.is_dir() {
             directories.insert(path.clone(), ino);
-        } else if facts.is_symlink() {
+        } else if metadata.is_symlink() {
             volume.touch(ino)?.target = fs::read_link(path)?.into_os_string();
-        } else if facts.is_file() {
+        } else if metadata.is_file() {
             volume.write_mapped(ino, 0, &fs::read(path)?)?;
             files.push(ino);
         }
@@ -48,7 +51,8 @@ pub(super) fn copy_in(folder: &Path, entries: &[(PathBuf, Metadata)], volume: &m
 pub(super) fn export(volume: &Volume, folder: &Path) -> io::Result<()> {
     let mut copied: BTreeMap<Ino, PathBuf> = BTreeMap::new();
     for (path, ino) in volume.walk() {
-        let (path, inode) = (folder.join(path), volume.get(ino)?);
+        let path = folder.join(path);
+        let inode = volume.get(ino)?;
         if inode.is_directory() {
             DirBuilder::new().mode(inode.mode & 0o777 | 0o700).create(path)?;
         } else if !inode.target.is_empty() {

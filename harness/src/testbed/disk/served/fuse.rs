@@ -1,16 +1,14 @@
-//! The FUSE file system through which a node uses a simulated disk, so that temblor can inject disk faults.
+//! The FUSE file system of a served disk.
 //!
-//! Each request of the kernel becomes a *call* with three parts: an [`Io`] that describes it to the faults (`None` if
-//! no fault applies), an *effect* on the [`Volume`], which has the files in memory, and a reply. The disk's server may
-//! delay the call or fail it, so effects are closures that own their arguments.
+//! Each request of the kernel becomes a call with three parts: an [`Io`] that describes it to the faults (`None` if no
+//! fault applies), a closure with its effect on the [`Volume`], and a reply. The disk's server may delay the call or
+//! fail it, so the closures own their arguments.
 //!
 //! The kernel's write-back cache stays off, so the disk sees each write when it happens. The kernel turns `O_SYNC`,
 //! `O_DSYNC` and `msync` into syncs, and keeps locks by itself. Extended attributes are not supported.
 //!
-//! `serve!(mount, request, io, reply, effect, answer)` submits a call. It passes the effect's result to `answer`, or replies
-//! with the error. The `submit_*` methods do the same with a fixed answer. In `Io::on(call, inode, bytes)`, a `call` of
-//! `None` means a read, and `0..0` means that the call has no range. An `Origin` says whether the program made the
-//! call, or the kernel did, for its cache or for a mapped file.
+//! `serve!(mount, request, io, reply, effect, answer)` submits a call. It passes the effect's result to `answer`, or
+//! replies with the error. The `submit_*` methods do the same with a fixed answer.
 
 mod metadata;
 mod submit;
@@ -34,8 +32,8 @@ use temblor_workloads::plan::Call;
 
 use super::descriptors::Descriptors;
 use super::injection::{Io, Origin, Subject};
-use super::loan::Callers;
-use super::server::{Answer, Server};
+use super::server::{SendReply, Server};
+use super::suite_folder::Callers;
 use crate::testbed::disk::model::{CAPACITY, Extent, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
 pub(super) use metadata::{Listing, attributes, listing};
@@ -44,15 +42,15 @@ use submit::serve;
 
 /// The handle of a directory that temblor opened with the flags [`WHOLE_DISK`], to carry out a node's `sync(2)`. An
 /// `fsync` of it syncs the whole disk.
-const WHOLE: FileHandle = FileHandle(0);
+const WHOLE_DISK_HANDLE: FileHandle = FileHandle(0);
 const SECTOR: u64 = 512;
 const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 
-/// One mount of a simulated disk.
+/// One mount of a served disk.
 pub(super) struct Mount {
     server: Arc<Server>,
     /// The number of this mount. Once the node has restarted, the server rejects calls with an older number.
-    life: u64,
+    incarnation: u64,
     /// How long the kernel may cache attributes. Zero if reads may fail, so that it asks before each cached read.
     attribute_ttl: Duration,
     /// What each open directory had when it was first read, so that changes don't make a reader skip names.
@@ -61,7 +59,7 @@ pub(super) struct Mount {
     descriptors: Arc<Mutex<Descriptors>>,
     /// The next unused file handle.
     handles: AtomicU64,
-    /// Only the data folder of a suite's server has other callers than its node.
+    /// Distinguishes a suite's calls from its server's; `None` unless this is the data folder of a suite's server.
     callers: Option<Callers>,
 }
 
@@ -86,7 +84,7 @@ impl Filesystem for Mount {
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
         let mut state = self.server.lock();
-        if state.life == self.life {
+        if state.incarnation == self.incarnation {
             state.volume.forget(ino.0, lookups);
         }
     }
@@ -278,7 +276,7 @@ impl Filesystem for Mount {
         reply: ReplyCreate,
     ) {
         self.submit_created(request, None, reply, move |volume| {
-            let ino = volume.make(libc::S_IFREG | permissions(mode));
+            let ino = volume.create_unnamed(libc::S_IFREG | permissions(mode));
             // Report one link although the file has no name, because the kernel subtracts one for `O_TMPFILE`.
             count_lookup(volume, ino).map(|attributes| FileAttr { nlink: 1, ..attributes })
         });
@@ -380,21 +378,21 @@ impl Filesystem for Mount {
 
     fn fsync(&self, request: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
         // `sync(2)` only empties the kernel's cache, and reports no error to the program.
-        let origin = if handle == WHOLE { Origin::Cache } else { Origin::Program };
+        let origin = if handle == WHOLE_DISK_HANDLE { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(Some(Call::Sync), ino.0, 0..0) });
         let extent = if is_data_only { Extent::Data } else { Extent::All };
         let thread = request.pid();
         let descriptors = Arc::clone(&self.descriptors);
 
-        // This bypasses `serve!`, since a failed sync has to update the descriptors too. The server gives the job the
-        // volume or a fault's error, and the job returns the closure that replies.
-        let job = move |volume: Result<&mut Volume>| {
+        // This bypasses `serve!`, since a failed sync has to update the descriptors too. The server gives the operation
+        // the volume or a fault's error, and the operation returns the closure that replies.
+        let operation = move |volume: Result<&mut Volume>| {
             let mut descriptors = locked(&descriptors);
             // If this sync ends a synchronous write, it covers only the range of that write.
             let range = descriptors.take_range(handle.0, thread);
             let result = volume.inspect_err(|_| descriptors.sync_failed(handle.0, ino.0)).and_then(|volume| {
                 match range {
-                    _ if handle == WHOLE => volume.sync_all(),
+                    _ if handle == WHOLE_DISK_HANDLE => volume.sync_all(),
                     Some(bytes) => volume.sync_range(ino.0, &bytes, extent),
                     None => volume.sync(ino.0, extent),
                 }
@@ -404,14 +402,14 @@ impl Filesystem for Mount {
             Box::new(move || match result {
                 Ok(()) => reply.ok(),
                 Err(error) => reply.error(fuser::Errno::from_i32(error as i32)),
-            }) as Answer
+            }) as SendReply
         };
-        self.call(request, io, Box::new(job));
+        self.call(request, io, Box::new(operation));
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        let is_whole = flags.0 & WHOLE_DISK == WHOLE_DISK;
-        let handle = if is_whole { WHOLE } else { self.new_handle() };
+        let is_whole_disk = flags.0 & WHOLE_DISK == WHOLE_DISK;
+        let handle = if is_whole_disk { WHOLE_DISK_HANDLE } else { self.new_handle() };
         reply.opened(handle, FopenFlags::empty());
     }
 

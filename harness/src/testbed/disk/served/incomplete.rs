@@ -1,7 +1,7 @@
-//! The files that failed calls have left incomplete. A program may stumble over one long after the error.
+//! Tracks the files that failed calls have left incomplete. A program may fail on one long after the error.
 //!
-//! A file is complete again once the program has deleted it, truncated it to where the failed write began, or written there again.
-//! To append is not enough if the file may end in half a record.
+//! A file is complete again once the program has deleted it, truncated it to where the failed write began, or written
+//! there again. To append is not enough if the file may end in half a record.
 
 use std::collections::{BTreeMap, BTreeSet};
 

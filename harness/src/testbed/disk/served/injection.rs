@@ -1,13 +1,12 @@
-//! One fault in force on a simulated disk: decides which file system calls it hits, and reports what it did.
+//! One fault in force on a served disk: decides which file system calls it hits, and reports what it did.
 //!
-//! The disk's server shows each call, an [`Io`], to each fault, an [`Injection`]. A fault may delay the call, make it
-//! fail, or *catch* it: hold it for a while, and perhaps crash the node right there. A plan names a single call with an
-//! [`IoPoint`], such as "before the third sync of `wal*`". The files themselves are in the [`Volume`]. A fault's
-//! *evidence* is the JSON that the history gets when the fault ends.
+//! The disk's server shows each call, an [`Io`], to each fault, an [`Injection`]. A fault may delay the call or make it
+//! fail. A [`Trap`] holds one call for a while, and perhaps crashes the node right there. A plan names that call with
+//! an [`IoPoint`], such as "before the third sync of `wal*`".
 //!
-//! For each call, the server asks `catches`, then `delays`, then `fails`. A caught call is held between `hold` and
-//! `stop_holding`. `evidence` ends the fault. `Effect::Full` is not enforced here: the volume refuses what does not
-//! fit, and the server reports that through `count`.
+//! For each call, the server asks `traps`, then `delays`, then `fails`. A trapped call is held between `hold` and
+//! `stop_holding`. `evidence` ends the fault, and returns the JSON for the history. `Effect::Full` is not enforced
+//! here: the volume refuses what does not fit, and the server reports that through `count`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,9 +24,9 @@ use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::faults::NAMED_MAX;
 use crate::testbed::disk::model::{Ino, PAGE, ROOT, Tear, Volume};
 
-/// A call that a fault can meet.
+/// A file system call, as the faults see it.
 pub(super) struct Io {
-    /// `None` for a read.
+    /// The kind of call; `None` for a read.
     pub call: Option<Call>,
     pub subject: Subject,
     pub origin: Origin,
@@ -61,7 +60,7 @@ pub(super) struct Injection {
     pub calls: u64,
     /// The number of hits for each of the first [`NAMED_MAX`] files.
     files: BTreeMap<String, u64>,
-    /// The file that the fault's power failure has to leave partly written, once the fault has caught its call.
+    /// The file that the fault's power failure has to leave partly written, once the fault has trapped its call.
     pub tear: Option<Tear>,
 }
 
@@ -73,24 +72,24 @@ pub(super) enum Effect {
     Slow { delay: Duration, writes: bool },
     /// The next `left` calls of this kind fail: syncs, or reads for `None`.
     Error { call: Option<Call>, left: u64 },
-    /// One call is caught.
+    /// One call is held, and perhaps the node crashes there.
     Trap(Trap),
     /// One call gets this error. `trap` only finds that call, and `is_over` is set once it has failed.
-    Refusal { trap: Trap, error: Errno, is_over: bool },
+    SingleError { trap: Trap, error: Errno, is_over: bool },
 }
 
 /// What an error does to a call.
 pub(super) enum Failure {
     /// The call fails with this error, and has no effect.
-    Whole(Errno),
+    Error(Errno),
     /// The call runs as on a full disk, so a write may be short.
     NoRoom,
     /// The kernel was reading ahead. It will ask again if the program needs the data.
-    Unseen,
+    ReadAhead,
 }
 
-/// When a fault catches a call.
-pub(super) enum Catch {
+/// When a trap holds its call.
+pub(super) enum TrapTiming {
     BeforeEffect,
     AfterEffect,
 }
@@ -110,8 +109,8 @@ pub(super) struct Trap {
     /// Whether the node crashes after that.
     crashes: bool,
     /// Whether a sync does not count if it has nothing to do.
-    skips_idle: bool,
-    /// The families of files that have got such a call, in order; see [`Self::is_awaited_file`].
+    skips_empty_syncs: bool,
+    /// The paths without numbers that have got a call of this kind, in order; see [`Self::is_awaited_file`].
     seen: Vec<String>,
     /// The number of matching calls so far.
     counted: u32,
@@ -124,7 +123,7 @@ pub(super) struct Trap {
 }
 
 impl Io {
-    /// A call on an inode.
+    /// A call on an inode. `call` is `None` for a read, and `bytes` is `0..0` if the call has no range.
     pub fn on(call: Option<Call>, ino: Ino, bytes: Range<u64>) -> Self {
         Self { call, subject: Subject::Inode(ino), origin: Origin::Program, bytes }
     }
@@ -139,11 +138,11 @@ impl Io {
 
     /// Whether the program could see an error of the disk at this call. A sync with nothing to do can't fail.
     pub fn can_fail(&self, volume: &Volume) -> bool {
-        self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.is_idle(volume))
+        self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.has_nothing_to_sync(volume))
     }
 
-    /// Whether a sync would have nothing to do. A sync of the root directory is idle only if all files are synced.
-    pub fn is_idle(&self, volume: &Volume) -> bool {
+    /// Whether a sync would have nothing to do. For the root directory, all files have to be synced.
+    pub fn has_nothing_to_sync(&self, volume: &Volume) -> bool {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
 
@@ -188,7 +187,7 @@ impl Injection {
     pub fn once(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         // This trap neither stalls nor crashes.
-        let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
+        let effect = Effect::SingleError { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
         Self::new(effect, at.file.as_deref())
     }
 
@@ -201,14 +200,14 @@ impl Injection {
             point.call = Call::Sync;
             point.after = false;
         }
-        let effect = Effect::Trap(Trap { skips_idle: write == Write::Any, ..Trap::new(point, 0, true) });
+        let effect = Effect::Trap(Trap { skips_empty_syncs: write == Write::Any, ..Trap::new(point, 0, true) });
         Self::new(effect, None)
     }
 
-    /// Counts a new call. If it is the awaited one, returns when to catch it.
-    pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<Catch> {
+    /// Counts a new call. If it is the awaited one, returns when to hold it.
+    pub fn traps(&mut self, io: &Io, volume: &Volume) -> Option<TrapTiming> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
-        if trap.paths.is_some() || trap.skips_idle && io.is_idle(volume) {
+        if trap.paths.is_some() || trap.skips_empty_syncs && io.has_nothing_to_sync(volume) {
             return None;
         }
 
@@ -218,10 +217,10 @@ impl Injection {
             self.tear = Some(Tear { ino: io.tearable(volume)?, number });
         }
         trap.paths = Some(paths);
-        Some(if trap.point.after { Catch::AfterEffect } else { Catch::BeforeEffect })
+        Some(if trap.point.after { TrapTiming::AfterEffect } else { TrapTiming::BeforeEffect })
     }
 
-    /// Begins to hold the caught call. Returns for how long.
+    /// Begins to hold the trapped call. Returns for how long.
     pub fn hold(&mut self) -> Option<Duration> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
         trap.held_since = Some(Instant::now());
@@ -265,14 +264,14 @@ impl Injection {
     /// itself, which an [`Effect::Error`] spares. `retries` recognizes the kernel's read-ahead.
     pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &Protected, retries: &Retries) -> Option<Failure> {
         match self.effect {
-            Effect::Refusal { is_over: false, .. } => self.fail_single_call(io, volume),
+            Effect::SingleError { is_over: false, .. } => self.fail_single_call(io, volume),
             _ => self.fail_read_or_sync(io, volume, protected, retries),
         }
     }
 
-    /// Applies an [`Effect::Refusal`] to the awaited call, or else to the first later one that can get its error.
+    /// Applies an [`Effect::SingleError`] to the awaited call, or else to the first later one that can get its error.
     fn fail_single_call(&mut self, io: &Io, volume: &mut Volume) -> Option<Failure> {
-        let Effect::Refusal { trap, error, is_over } = &mut self.effect else { return None };
+        let Effect::SingleError { trap, error, is_over } = &mut self.effect else { return None };
         let paths = trap.count(self.pattern.as_ref(), io, volume)?;
         if !io.can_fail(volume) || *error == Errno::ENOSPC && !io.needs_room(volume) {
             return None;
@@ -287,9 +286,9 @@ impl Injection {
             }
             (Some(Call::Sync), &Subject::Inode(ino), error) => {
                 volume.fail_sync(ino);
-                Failure::Whole(error)
+                Failure::Error(error)
             }
-            (_, _, error) => Failure::Whole(error),
+            (_, _, error) => Failure::Error(error),
         };
 
         *is_over = true;
@@ -322,7 +321,7 @@ impl Injection {
 
         // The program does not see a failed read-ahead, so that uses up none of the errors.
         if retries.is_read_ahead(io) {
-            return Some(Failure::Unseen);
+            return Some(Failure::ReadAhead);
         }
 
         *left -= 1;
@@ -330,11 +329,11 @@ impl Injection {
             volume.fail_sync(ino);
         }
         self.count(path);
-        Some(Failure::Whole(Errno::EIO))
+        Some(Failure::Error(Errno::EIO))
     }
 
     pub fn has_caused_error(&self) -> bool {
-        self.calls > 0 && matches!(self.effect, Effect::Full { .. } | Effect::Error { .. } | Effect::Refusal { .. })
+        self.calls > 0 && matches!(self.effect, Effect::Full { .. } | Effect::Error { .. } | Effect::SingleError { .. })
     }
 
     /// Counts a hit on this file.
@@ -357,7 +356,7 @@ impl Injection {
         let files: Vec<Value> =
             self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
         let mut evidence = json!({ "calls": self.calls, "files": files });
-        if let Effect::Refusal { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
+        if let Effect::SingleError { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
             evidence["at"] = evidence_of(point, paths);
         }
         Some(evidence)
@@ -399,7 +398,7 @@ impl Trap {
             point,
             stall: Duration::from_micros(stall_us),
             crashes,
-            skips_idle: false,
+            skips_empty_syncs: false,
             seen: Vec::new(),
             counted: 0,
             paths: None,
@@ -408,7 +407,7 @@ impl Trap {
         }
     }
 
-    /// The call that was caught, and for how long it was stalled; `None` unless a hold has ended.
+    /// The call that was trapped, and for how long it was stalled; `None` unless a hold has ended.
     fn evidence(self) -> Option<Value> {
         let Self { point, stall, paths, held, .. } = self;
         let (paths, held) = paths.zip(held)?;
@@ -421,14 +420,14 @@ impl Trap {
     }
 
     /// Whether a path belongs to the `nth_file` to get such a call, if the point has that condition. Paths that differ
-    /// only in numbers, such as `1.log` and `2.log`, are one *family*, and count as one file.
+    /// only in numbers, such as `1.log` and `2.log`, count as one file.
     fn is_awaited_file(&mut self, path: &str) -> bool {
         let Some(nth) = self.point.nth_file.map(|nth| nth as usize) else { return true };
-        let family = without_numbers(path);
-        if self.seen.len() < nth && !self.seen.contains(&family) {
-            self.seen.push(family.clone());
+        let numberless = without_numbers(path);
+        if self.seen.len() < nth && !self.seen.contains(&numberless) {
+            self.seen.push(numberless.clone());
         }
-        self.seen.get(nth - 1) == Some(&family)
+        self.seen.get(nth - 1) == Some(&numberless)
     }
 }
 

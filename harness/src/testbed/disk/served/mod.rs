@@ -1,29 +1,31 @@
-//! A disk that temblor serves to a machine through FUSE. It lies in this process's memory, and outlives the node's lives.
+//! The served disk, which a machine mounts through FUSE. It lies in this process's memory, and outlives the node's
+//! incarnations.
 //!
-//! **Why is a power failure a cut, a kill and a choice, in this order?** First the disk answers no call any more. Then every process
-//! gets SIGKILL. Only then do their calls end, with an error that nobody sees; and when all are gone, the disk chooses what is left.
+//! **Why does a power failure have three steps?** First the disk stops answering calls. Then every process gets
+//! SIGKILL. Only then do their calls end, with an error that nobody sees; and when all are gone, the disk chooses what
+//! survives.
 //!
-//! **Why does the harness never ask the kernel for anything about a mount?** Such a call can wait for a page that waits for this
-//! server. The harness could then not even be killed.
+//! **Why does the controller never ask the kernel for anything about a mount?** Such a call can wait for a page that
+//! waits for this server. The controller could then not even be killed.
 
 mod calls;
 mod damage;
 mod descriptors;
-mod examination;
 mod files;
 mod fuse;
+mod host_check;
 mod incomplete;
 mod injection;
-mod loan;
 mod points;
 mod protected;
 mod retries;
 mod server;
 mod state;
+mod suite_folder;
 mod view;
 
-pub(crate) use loan::LentFolder;
 pub(crate) use protected::Protection;
+pub(crate) use suite_folder::LentFolder;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -47,8 +49,8 @@ use crate::host::containment::pass_on;
 use crate::host::memory::map_large_buffers;
 use crate::testbed::machines::interception::DISK_VARIABLE;
 pub(crate) use calls::{RecordedCall, pattern_of_file};
-pub(crate) use examination::{REMEDY, examine};
 use fuse::Mount;
+pub(crate) use host_check::{REMEDY, examine};
 use injection::Injection;
 pub(crate) use injection::{evidence_of, is_meant};
 pub(crate) use points::{CrashPoints, Period, Progress};
@@ -60,7 +62,7 @@ pub(crate) use state::{DiskState, seed_of};
 /// The most memory for the files of a node, unless its plan or description says otherwise, in bytes.
 pub(crate) const LIMIT: u64 = 1_000_000_000;
 
-/// What a disk is like.
+/// The settings of a served disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSettings {
     pub profile: Profile,
@@ -68,7 +70,7 @@ pub(crate) struct DiskSettings {
     pub sync: Duration,
     /// The most memory for its files, in bytes.
     pub limit: u64,
-    /// From [`seed_of`].
+    /// The seed of the disk's random choices, from [`seed_of`].
     pub seed: u64,
     /// Whether the kernel has to ask before it serves a read from its cache. That is slow, but lets a read fail.
     pub revalidates: bool,
@@ -87,13 +89,14 @@ impl ServedDisk {
         map_large_buffers();
         let server = Arc::new(Server::new(settings, Box::new(wake)));
         let timed = Arc::clone(&server);
-        let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timed.keep_time())?;
+        let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timed.run_timers())?;
         Ok(Self { server, settings, timer: Some(timer) })
     }
 
     /// Serves the machine that this command starts. The thread ends with the machine.
     pub fn connect(&self, command: &mut Command) -> io::Result<JoinHandle<()>> {
-        let mount = Mount::new(Arc::clone(&self.server), self.server.lock().begin_life(), self.settings.revalidates);
+        let mount =
+            Mount::new(Arc::clone(&self.server), self.server.lock().begin_incarnation(), self.settings.revalidates);
         let (socket, thread) = serve(mount, command)?;
         command.env(DISK_VARIABLE, socket.to_string());
         Ok(thread)
@@ -103,14 +106,14 @@ impl ServedDisk {
     pub fn remount(&self, socket: &UnixStream, copy: &DiskState) -> io::Result<bool> {
         let Some(device) = mount::receive(socket) else { return Ok(false) };
         let state = &mut *self.server.lock();
-        state.release(state.life);
-        state.restore(copy.apart());
+        state.release(state.incarnation);
+        state.restore(copy.independent_copy());
         state.footprint = Some(Footprint::new());
-        let mount = Mount::new(Arc::clone(&self.server), state.begin_life(), false);
+        let mount = Mount::new(Arc::clone(&self.server), state.begin_incarnation(), false);
         spawn_session(mount, || Some(device)).map(|_| true)
     }
 
-    /// Whether that mount has got any call.
+    /// Whether the current mount has got any call.
     pub fn is_used(&self) -> bool {
         self.server.lock().is_used
     }
@@ -124,7 +127,7 @@ impl ServedDisk {
         self.server.lock().copy()
     }
 
-    /// Takes the pages that were read from it.
+    /// Takes the set of pages that have been read.
     pub fn footprint(&self) -> Footprint {
         self.server.lock().footprint.take().unwrap_or_default()
     }
@@ -139,7 +142,7 @@ impl ServedDisk {
         Ok(())
     }
 
-    /// Whether it has no files.
+    /// Whether the disk has no files.
     pub fn is_empty(&self) -> bool {
         self.server.lock().volume.get(super::model::ROOT).is_ok_and(|root| root.entries.is_empty())
     }
@@ -158,8 +161,8 @@ impl ServedDisk {
         files::export(&self.server.lock().volume, folder)
     }
 
-    /// The length of a file, and at most so many of its bytes. No fault sees this read.
-    pub fn read(&self, path: &Path, from: u64, most: u64) -> Option<(u64, Vec<u8>)> {
+    /// The length of a file, and at most `max_bytes` of it. No fault sees this read.
+    pub fn read(&self, path: &Path, from: u64, max_bytes: u64) -> Option<(u64, Vec<u8>)> {
         let volume = &self.server.lock().volume;
         let ino = path
             .iter()
@@ -168,29 +171,31 @@ impl ServedDisk {
         let contents = &volume.get(ino.ok()?).ok()?.file.live;
         Some((
             contents.size,
-            if from < contents.size { contents.read(from, most.min(contents.size - from)) } else { Vec::new() },
+            if from < contents.size { contents.read(from, max_bytes.min(contents.size - from)) } else { Vec::new() },
         ))
     }
 
-    /// Takes the files of a copy in place of its own.
+    /// Replaces the disk's files with those of a copy.
     pub fn restore(&self, copy: &DiskState) {
-        self.server.lock().restore(copy.apart());
+        self.server.lock().restore(copy.independent_copy());
     }
 
-    /// Adds its crash points to these from now on.
+    /// Records the disk's crash points in `points` from now on.
     pub fn record(&self, points: CrashPoints) {
         self.server.lock().points = Some(points);
     }
 
-    /// Tells it how far its run has got, and whether the faults of the plan begin to count calls now.
+    /// Records how far the run has got, and whether the faults of the plan begin to count calls now.
     pub fn set_progress(&self, progress: Progress, begins: bool) {
         if let Some(points) = &mut self.server.lock().points {
             points.progress = progress;
-            begins.then(|| points.begin_counting());
+            if begins {
+                points.begin_counting();
+            }
         }
     }
 
-    /// Takes its crash points, with a copy of its files and the memory of both, in bytes.
+    /// Takes the disk's crash points, with a copy of its files and the memory of both, in bytes.
     pub fn take_points(&self) -> Option<(CrashPoints, DiskState, u64)> {
         let state = &mut *self.server.lock();
         let memory = state.memory();
@@ -202,12 +207,12 @@ impl ServedDisk {
         self.server.lock().peak_memory
     }
 
-    /// What has happened since the last call.
+    /// Takes the notices since the last call.
     pub fn notices(&self) -> Vec<Notice> {
         std::mem::take(&mut self.server.lock().notices)
     }
 
-    /// How often each file has got each call since the last time.
+    /// How often each file has got each call since the last call of this function.
     pub fn calls(&self) -> BTreeMap<(Call, String), u64> {
         std::mem::take(&mut self.server.lock().calls)
     }
@@ -224,42 +229,48 @@ impl ServedDisk {
         self.server.lock().begin(fault, at.map_or_else(|| Injection::of(kind), |at| Injection::once(kind, at)));
     }
 
-    /// Stops the disk at the next such write.
+    /// Freezes the disk at the next write of this kind, for a power failure.
     pub fn await_write(&self, fault: u32, write: Write) {
         self.server.lock().begin(fault, Injection::at(write));
     }
 
-    /// Ends a fault. Returns its evidence, if it has met a call. If it was holding that call for a crash, the disk now stands still.
+    /// Ends a fault. Returns its evidence, if it has hit a call. If it was holding that call for a crash, the disk now
+    /// freezes.
     pub fn end(&self, fault: u32) -> Option<Value> {
         self.server.lock().end(fault)
     }
 
-    /// Does now what Linux would do in time. POSIX promises nothing of the kind.
+    /// Writes everything back now, as ext4 would in time. Under the POSIX profile, which promises no writeback, this
+    /// does nothing.
     pub fn write_back(&self) {
         if self.settings.profile.is_ext4() {
             self.server.lock().volume.sync_all();
         }
     }
 
-    /// From now on, nothing gets to the disk.
+    /// Cuts the power, so that no further call has an effect.
     pub fn cut_power(&self) {
         self.server.lock().cut_power();
     }
 
-    /// What lets the calls of this life end. Call it when all its processes have got SIGKILL: until then they can't die.
+    /// Returns a function that ends the waiting calls of this incarnation. Call it once all its processes have got
+    /// SIGKILL: they can't die until then.
     pub fn release(&self) -> impl FnOnce() + use<> {
-        let (server, life) = (Arc::clone(&self.server), self.server.lock().life);
-        move || server.lock().release(life)
+        let server = Arc::clone(&self.server);
+        let incarnation = self.server.lock().incarnation;
+        move || server.lock().release(incarnation)
     }
 
-    /// All processes of the node have ended.
+    /// Ends the incarnation, once all processes of the node have ended.
     pub fn end_life(&self) {
-        self.server.lock().end_life();
+        self.server.lock().end_incarnation();
     }
 
-    /// Does to the files of a node that is down what a fault does, to a file with this pattern if there is one. Returns the evidence.
+    /// Applies a fault's damage to the files of a node that is down, or only to a file with this pattern. Returns the
+    /// evidence.
     pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
-        let (state, seed) = (&mut *self.server.lock(), seed_of_fault(self.settings.seed, fault));
+        let state = &mut *self.server.lock();
+        let seed = seed_of_fault(self.settings.seed, fault);
         if let Some(keep_ppm) = kind.keep_ppm() {
             return state.volume.lose_power(Survival::new(seed, keep_ppm), state.tears.remove(&fault));
         }
@@ -269,10 +280,10 @@ impl ServedDisk {
 
 /// Serves a mount of the machine that this command starts. Returns the socket on which the machine has to send it.
 fn serve(files: impl Filesystem, command: &mut Command) -> io::Result<(RawFd, JoinHandle<()>)> {
-    let (here, there) = UnixStream::pair()?;
-    let socket = there.as_raw_fd();
-    pass_on(command, OwnedFd::from(there));
-    Ok((socket, spawn_session(files, move || mount::receive(&here))?))
+    let (controller_end, machine_end) = UnixStream::pair()?;
+    let socket = machine_end.as_raw_fd();
+    pass_on(command, OwnedFd::from(machine_end));
+    Ok((socket, spawn_session(files, move || mount::receive(&controller_end))?))
 }
 
 fn spawn_session(

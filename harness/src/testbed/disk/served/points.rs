@@ -1,4 +1,4 @@
-//! The crash points of a disk: a copy of it just before each call that changes something.
+//! Records the crash points of a disk: a copy of it just before each call that changes something.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -14,8 +14,8 @@ const POINTS_MAX: usize = 2_000;
 const CALLS_MAX: usize = 200_000;
 /// The memory for a call, in bytes.
 const CALL_COST: u64 = 200;
-/// A tear is rare if it is possible at no more than one call in so many.
-const RARE_TEAR: u64 = 5;
+/// A tear is rare if it is possible at no more than one call in this many.
+const RARE_TEAR_RATIO: u64 = 5;
 
 /// How far the run has got that a disk belongs to.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Progress {
     /// The operations of the plan that have begun, and those of them that have ended.
     pub sent: usize,
     pub ended: usize,
-    /// `None` while a crash could not be judged.
+    /// What the store is doing; `None` while a crash could not be judged.
     pub period: Option<Period>,
 }
 
@@ -58,25 +58,26 @@ pub(crate) struct CrashPoint {
     pub disk: DiskState,
     /// The position of that call.
     pub call: usize,
-    /// What is the same at similar points: the period, and the last three calls that differ.
+    /// A label that similar points share: the period, and the last three calls that differ.
     pub kind: Arc<str>,
-    /// Whether it is the first point since a reply. Whatever is unsynced then is most at stake.
+    /// Whether this is the first point since a reply. Whatever is unsynced then is most at stake.
     pub follows_reply: bool,
     /// Whether a write can be torn here, though at most calls like this one none can.
     pub is_rare_tear: bool,
     cost: u64,
 }
 
-/// All of a recording.
+/// The crash points and the calls of one recording.
 #[derive(Debug, Default)]
 pub(crate) struct CrashPoints {
     pub points: Vec<CrashPoint>,
-    /// The calls since the first start, also those of earlier lives.
+    /// The calls since the first start, also those of earlier incarnations.
     pub calls: Vec<RecordedCall>,
     pub restarts: Vec<Restart>,
-    /// Whether points are missing for lack of room.
+    /// Whether points are missing for lack of memory.
     pub is_thinned: bool,
-    /// Whether something was written to a mapped file. The kernel keeps that through a kill, but no copy of the disk has it.
+    /// Whether something was written to a mapped file. The kernel keeps that through a kill, but no copy of the disk
+    /// has it.
     pub has_mapped_writes: bool,
     pub(super) progress: Progress,
     /// Whether a call has got an error. A point needs a history that has it.
@@ -109,7 +110,7 @@ impl Period {
 }
 
 impl CrashPoints {
-    /// None yet, after these calls.
+    /// An empty recording that continues after these calls.
     pub fn after(calls: &[RecordedCall], preparing: PathBuf) -> Self {
         Self { calls: calls.to_vec(), preparing: Some(preparing), ..Self::default() }
     }
@@ -120,50 +121,57 @@ impl CrashPoints {
         self.calls.clear();
     }
 
-    /// The latest call has got an error.
+    /// Records that the latest call has got an error.
     pub(super) fn fail(&mut self) {
         self.has_failed = true;
         self.calls.last_mut().into_iter().for_each(|call| call.has_failed = true);
     }
 
-    /// Takes the disk with which a life begins.
+    /// Records the disk with which an incarnation begins.
     pub(super) fn restart(&mut self, disk: DiskState) {
-        self.restarts.extend((!self.calls.is_empty()).then_some(Restart {
-            disk,
-            calls: self.calls.len(),
-            sent: self.progress.sent,
-        }));
+        if !self.calls.is_empty() {
+            self.restarts.push(Restart { disk, calls: self.calls.len(), sent: self.progress.sent });
+        }
     }
 
-    /// The memory that they take beside their pages, in bytes.
+    /// The memory that the points take beside their pages, in bytes.
     pub fn memory(&self) -> u64 {
         self.cost + self.calls.len() as u64 * CALL_COST
     }
 
-    /// Takes a call that is about to have its effect on this volume. `copy` copies the disk.
-    pub(super) fn take(&mut self, io: &Io, volume: &Volume, copy: impl FnOnce() -> DiskState) {
+    /// Records a call that is about to have its effect on this volume. `copy` copies the disk.
+    pub(super) fn record_call(&mut self, io: &Io, volume: &Volume, copy: impl FnOnce() -> DiskState) {
         self.has_mapped_writes |= io.origin == Origin::Mapping;
         let Some(call) = io.call else { return };
         if self.calls.len() >= CALLS_MAX {
-            return self.is_thinned = true;
+            self.is_thinned = true;
+            return;
         }
+
         self.preparing.take_if(|mark| !mark.exists());
         let mut progress = self.progress;
         progress.period.take_if(|period| self.preparing.is_some() || self.has_failed && *period != Period::AfterError);
+
         let recorded = self.counter.next(&self.calls, (call, io), volume, progress);
         let label = recorded.label();
         let follows_reply = self.calls.last().is_some_and(|last| last.progress.ended < progress.ended);
+
         let (all, tearable) = self.tearable.entry(label.clone()).or_default();
         *all += 1;
-        *tearable += u64::from(recorded.tearable.is_some());
-        let is_rare_tear = recorded.tearable.is_some() && RARE_TEAR * *tearable <= *all;
+        if recorded.tearable.is_some() {
+            *tearable += 1;
+        }
+        let is_rare_tear = recorded.tearable.is_some() && RARE_TEAR_RATIO * *tearable <= *all;
         self.calls.push(recorded);
+
         self.repeats += 1;
         if label != self.recent[2] {
             self.recent.rotate_left(1);
-            (self.recent[2], self.repeats) = (label, 0);
+            self.recent[2] = label;
+            self.repeats = 0;
         }
         let Some(period) = progress.period else { return };
+
         // The many points within a long series must not crowd out those at its beginning.
         let series = if is_rare_tear {
             " with a rare tear"
@@ -175,6 +183,7 @@ impl CrashPoints {
             " again"
         };
         let kind: Arc<str> = format!("{period:?}: {}{series}", self.recent.join(", ")).into();
+
         let (seen, stride) = self.strides.entry(Arc::clone(&kind)).or_insert((0, 1));
         *seen += 1;
         if seen.is_multiple_of(*stride) {
@@ -189,6 +198,7 @@ impl CrashPoints {
                 cost,
             });
         }
+
         if self.points.len() > POINTS_MAX {
             self.thin();
         }
@@ -198,23 +208,28 @@ impl CrashPoints {
     pub(super) fn thin(&mut self) -> bool {
         let mut counts: HashMap<Arc<str>, usize> = HashMap::new();
         self.points.iter().for_each(|point| *counts.entry(Arc::clone(&point.kind)).or_default() += 1);
-        let Some(most) = counts.values().copied().max() else { return false };
-        counts.retain(|_, count| 2 * *count >= most);
-        counts
-            .keys()
-            .for_each(|kind| _ = self.strides.entry(Arc::clone(kind)).and_modify(|of| of.1 = of.1.saturating_mul(2)));
-        let (mut dropped, before) = (0, self.points.len());
+        let Some(largest) = counts.values().copied().max() else { return false };
+        counts.retain(|_, count| 2 * *count >= largest);
+        counts.keys().for_each(|kind| {
+            _ = self.strides.entry(Arc::clone(kind)).and_modify(|(_, stride)| *stride = stride.saturating_mul(2))
+        });
+
+        let mut dropped = 0;
+        let before = self.points.len();
         self.points.retain(|point| {
             let Some(left) = counts.get_mut(&point.kind) else { return true };
             *left -= 1;
             // Single points go too, if no kind has more.
-            if most == 1 {
-                dropped += 1
+            if largest == 1 {
+                dropped += 1;
+                return dropped % 2 == 0;
             }
-            if most == 1 { dropped % 2 == 0 } else { *left % 2 == 0 }
+            *left % 2 == 0
         });
+
         assert!(self.points.len() < before, "thinning makes room");
-        (self.cost, self.is_thinned) = (self.points.iter().map(|point| point.cost).sum(), true);
+        self.cost = self.points.iter().map(|point| point.cost).sum();
+        self.is_thinned = true;
         true
     }
 }

@@ -1,7 +1,8 @@
 //! Makes an injected error reach the program.
 //!
-//! The kernel splits reads and writes. If a later piece fails, the program sees a short count and asks for the rest. If a read-ahead
-//! fails, the kernel itself asks again. These retries have to fail too, even if the fault has ended meanwhile.
+//! The kernel splits reads and writes. If a later piece fails, the program sees a short count and asks for the rest. If
+//! a read-ahead fails, the kernel itself asks again. These retries have to fail too, even if the fault has ended
+//! meanwhile.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -13,18 +14,18 @@ use temblor_workloads::plan::Call;
 use super::injection::{Failure, Io, Origin, Subject};
 use crate::testbed::disk::model::{Ino, PAGE};
 
-/// A later call is no retry, even on a busy machine.
+/// A later call is no retry, even on a busy host.
 const WINDOW: Duration = Duration::from_secs(2);
 /// The kernel splits only at multiples of this.
 const SECTOR: u64 = 512;
 
-/// The state of one life.
+/// The retries that are expected in one incarnation.
 #[derive(Default)]
 pub(super) struct Retries {
     /// Where the last change of each file ended, if it was a write.
-    ends: HashMap<Ino, u64>,
+    write_ends: HashMap<Ino, u64>,
     /// The reads ahead that have failed.
-    ahead: HashMap<Ino, Vec<Range<u64>>>,
+    failed_read_aheads: HashMap<Ino, Vec<Range<u64>>>,
     expected: HashMap<(Ino, Option<Call>), Retry>,
 }
 
@@ -46,35 +47,46 @@ impl Retries {
 
     fn was_read_ahead(&self, io: &Io) -> bool {
         let Subject::Inode(ino) = io.subject else { return false };
-        self.ahead.get(&ino).is_some_and(|all| all.iter().any(|bytes| bytes.contains(&io.bytes.start)))
+        self.failed_read_aheads.get(&ino).is_some_and(|all| all.iter().any(|bytes| bytes.contains(&io.bytes.start)))
     }
 
-    /// The error of a call that is such a retry.
+    /// The error for a call, if it retries a failed one.
     pub fn error_for(&mut self, io: &Io) -> Option<Errno> {
         let Subject::Inode(ino) = io.subject else { return None };
         let retry = self.expected.remove(&(ino, io.call))?;
-        let is_it =
+        let is_retry =
             retry.bytes.contains(&io.bytes.start) && retry.since.elapsed() < WINDOW && io.origin != Origin::Mapping;
-        let error = is_it.then_some(retry.error)?;
-        self.expected.extend((retry.left > 1).then(|| ((ino, io.call), Retry { left: retry.left - 1, ..retry })));
+        if !is_retry {
+            return None;
+        }
+
+        let error = retry.error;
+        if retry.left > 1 {
+            self.expected.insert((ino, io.call), Retry { left: retry.left - 1, ..retry });
+        }
         Some(error)
     }
 
-    /// Takes any other call, with what a fault does to it.
+    /// Records a call that is no retry, with what a fault does to it.
     pub fn observe(&mut self, io: &Io, failure: Option<&Failure>) {
         let (&Subject::Inode(ino), start) = (&io.subject, io.bytes.start) else { return };
-        let continues = io.call.is_some() && self.ends.remove(&ino) == Some(start) && start.is_multiple_of(SECTOR);
+        let continues =
+            io.call.is_some() && self.write_ends.remove(&ino) == Some(start) && start.is_multiple_of(SECTOR);
         let (error, left) = match (io.call, failure) {
-            (Some(Call::Write), None) => return self.ends.extend([(ino, io.bytes.end)]),
-            (_, Some(Failure::Unseen)) => return self.ahead.entry(ino).or_default().push(io.bytes.clone()),
+            (Some(Call::Write), None) => return self.write_ends.extend([(ino, io.bytes.end)]),
+            (_, Some(Failure::ReadAhead)) => {
+                return self.failed_read_aheads.entry(ino).or_default().push(io.bytes.clone());
+            }
             (_, Some(Failure::NoRoom)) => (Errno::ENOSPC, 1),
-            (Some(Call::Write), Some(Failure::Whole(error))) => (*error, u32::from(continues)),
-            (None, Some(Failure::Whole(error))) if io.origin == Origin::Cache => {
+            (Some(Call::Write), Some(Failure::Error(error))) => (*error, u32::from(continues)),
+            (None, Some(Failure::Error(error))) if io.origin == Origin::Cache => {
                 (*error, u32::from(!self.was_read_ahead(io)) + u32::from(start > 0))
             }
             _ => return,
         };
-        let retry = Retry { bytes: io.bytes.clone(), error, left, since: Instant::now() };
-        self.expected.extend((left > 0).then_some(((ino, io.call), retry)));
+        if left > 0 {
+            let retry = Retry { bytes: io.bytes.clone(), error, left, since: Instant::now() };
+            self.expected.insert((ino, io.call), retry);
+        }
     }
 }

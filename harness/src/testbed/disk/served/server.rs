@@ -1,18 +1,13 @@
-//! Takes each file system call of a node through its simulated disk, and applies the disk's faults on the way.
+//! Takes each file system call of a node through its served disk, and applies the disk's faults on the way.
 //!
-//! A call has an [`Io`] that describes it, and a [`Job`] that performs it on the [`Volume`], which has the files in
-//! memory. First a fault (an [`Injection`], with a `u32` id) may *catch* the call, to stall or crash the node there.
-//! Then the call waits for the disk's latency, and finally it fails or has its effect. Nothing here blocks: a call that
-//! has to wait is stored, so the other threads of its node go on.
+//! A call has an [`Io`] that describes it, and an [`Operation`] that performs it on the [`Volume`]. First a fault may
+//! trap the call, to stall or crash the node there. Then the call waits for the disk's latency, and finally it fails or
+//! has its effect. Nothing here blocks: a call that has to wait is stored, so the other threads of its node go on.
 //!
-//! A *life* is one mount of the disk, from a start of the node to its end. A *crash point* is a snapshot before a call,
-//! from which the results of a crash can be explored later.
-//!
-//! The *executor*, which runs the plan, calls `begin_life` when the node starts, and `begin` and `end` for each fault.
-//! To stop the node, it calls `cut_power` (only for a power failure), `release`, and then `end_life`. Meanwhile FUSE
-//! threads enter through `State::call`, and the timer thread runs `keep_time`. Both lead to `State::advance`, whose
-//! last stage, `carry_out`, is in `execution`. `Volume::advance` is unrelated: it runs the background writeback up to a
-//! time.
+//! The executor calls `begin_incarnation` when the node starts, and `begin` and `end` for each fault. To stop the node,
+//! it calls `cut_power` (only for a power failure), `release`, and then `end_incarnation`. Meanwhile FUSE threads enter
+//! through `State::call`, and the timer thread runs `run_timers`. Both lead to `State::advance`, whose last stage,
+//! `execute`, is in `execution`. `Volume::advance` is unrelated: it runs the background writeback up to a time.
 
 mod execution;
 
@@ -25,7 +20,7 @@ use temblor_workloads::plan::Call;
 
 use super::DiskSettings;
 use super::incomplete::IncompleteFiles;
-use super::injection::{AfterStall, Catch, Effect, Injection, Io, Origin};
+use super::injection::{AfterStall, Effect, Injection, Io, Origin, TrapTiming};
 use super::points::CrashPoints;
 use super::protected::Protected;
 use super::retries::Retries;
@@ -36,14 +31,14 @@ use crate::testbed::disk::model::{Footprint, Result, Tear, Volume};
 const CALLS_MAX: usize = 1_000;
 
 /// The effect of a call, unless it gets an error. If it or its answer is dropped, the call fails with EIO.
-pub(super) type Job = Box<dyn FnOnce(Result<&mut Volume>) -> Answer + Send>;
+pub(super) type Operation = Box<dyn FnOnce(Result<&mut Volume>) -> SendReply + Send>;
 /// Sends the reply of a call to the kernel.
-pub(super) type Answer = Box<dyn FnOnce() + Send>;
+pub(super) type SendReply = Box<dyn FnOnce() + Send>;
 
 /// What a disk reports by itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// The disk has frozen at the call that this fault caught, until its node is killed.
+    /// The disk has frozen at the call that this fault trapped, until its node is killed.
     Stopped(u32),
     /// This fault has made a call fail for the first time.
     Failed(u32),
@@ -66,15 +61,15 @@ pub(super) struct State {
     pub protected: Arc<Protected>,
     /// The disk's crash points, if they are recorded.
     pub points: Option<CrashPoints>,
-    /// The number of the current mount.
-    pub life: u64,
+    /// The number of the current incarnation. Each has its own mount.
+    pub incarnation: u64,
     pub notices: Vec<Notice>,
     /// The number of calls by kind and path, since the map was last taken.
     pub calls: BTreeMap<(Call, String), u64>,
     pub peak_memory: u64,
-    /// The pages that this life has read, if they are recorded.
+    /// The pages that this incarnation has read, if they are recorded.
     pub footprint: Option<Footprint>,
-    /// Whether this life has made any call.
+    /// Whether this incarnation has made any call.
     pub is_used: bool,
     /// Whether a program has asked for a sync.
     pub has_synced: bool,
@@ -90,8 +85,8 @@ pub(super) struct State {
     faults: BTreeMap<u32, Injection>,
     /// The calls that came while the disk was frozen.
     held: Vec<Pending>,
-    /// The call that each fault has caught.
-    caught: BTreeMap<u32, Pending>,
+    /// The call that each fault has trapped.
+    trapped: BTreeMap<u32, Pending>,
     /// The timers by their due times, with the count `timers_set` to break ties.
     timers: BTreeMap<(Instant, u64), Timer>,
     timers_set: u64,
@@ -114,11 +109,11 @@ enum Mode {
 
 /// A call that has not been answered yet.
 struct Pending {
-    /// `None` for a call that no fault can hit, such as a lookup.
+    /// The call as the faults see it; `None` for one that no fault can hit, such as a lookup.
     io: Option<Io>,
-    job: Job,
+    operation: Operation,
     stage: Stage,
-    /// The fault that catches the call after its effect.
+    /// The fault that traps the call after its effect.
     fault: Option<u32>,
 }
 
@@ -145,7 +140,7 @@ impl Server {
             volume: Volume::new(settings.profile),
             protected: Arc::default(),
             points: None,
-            life: 0,
+            incarnation: 0,
             notices: Vec::new(),
             calls: BTreeMap::new(),
             peak_memory: 0,
@@ -160,7 +155,7 @@ impl Server {
             has_power: true,
             faults: BTreeMap::new(),
             held: Vec::new(),
-            caught: BTreeMap::new(),
+            trapped: BTreeMap::new(),
             timers: BTreeMap::new(),
             timers_set: 0,
             begun: Instant::now(),
@@ -176,7 +171,7 @@ impl Server {
     }
 
     /// Continues calls when their time is over, until the disk is closed.
-    pub fn keep_time(&self) {
+    pub fn run_timers(&self) {
         let mut state = self.lock();
         while state.mode != Mode::Closed {
             let next =
@@ -194,20 +189,20 @@ impl Server {
 
 impl State {
     /// Accepts a call from the mount with this number. A call from an earlier mount is dropped, and so fails.
-    pub fn call(&mut self, life: u64, io: Option<Io>, job: Job) {
-        if life == self.life {
+    pub fn call(&mut self, incarnation: u64, io: Option<Io>, operation: Operation) {
+        if incarnation == self.incarnation {
             self.is_used = true;
             self.has_synced |= io.as_ref().is_some_and(|io| io.call == Some(Call::Sync));
-            self.advance(Pending { io, job, stage: Stage::New, fault: None });
+            self.advance(Pending { io, operation, stage: Stage::New, fault: None });
         }
     }
 
     /// Accepts a call of a suite on the folder of its server. No fault sees it, and its effect is durable at once.
-    pub fn call_of_suite(&mut self, life: u64, job: Job) {
-        if life == self.life {
+    pub fn call_from_suite(&mut self, incarnation: u64, operation: Operation) {
+        if incarnation == self.incarnation {
             let before = self.volume.latest_change();
             let room = self.volume.room.take();
-            let answer = job(Ok(&mut self.volume));
+            let answer = operation(Ok(&mut self.volume));
             self.volume.room = room;
             self.volume.sync_since(before);
             answer();
@@ -225,7 +220,7 @@ impl State {
         self.volume = copy.volume;
         self.protected = copy.protected;
 
-        // A copy does not say which of its files are incomplete.
+        // A copy does not record which of its files are incomplete.
         self.incomplete.assume_loss();
     }
 
@@ -235,19 +230,19 @@ impl State {
     }
 
     /// Begins to serve a new mount, and returns its number.
-    pub fn begin_life(&mut self) -> u64 {
+    pub fn begin_incarnation(&mut self) -> u64 {
         self.retries = Retries::default();
         self.is_used = false;
         if let Some(mut points) = self.points.take() {
-            // Record the files with which this life begins among the crash points.
+            // Record the files with which this incarnation begins among the crash points.
             points.restart(self.copy());
             self.points = Some(points);
         }
 
-        self.life += 1;
+        self.incarnation += 1;
         self.mode = Mode::Serving;
         self.has_power = true;
-        self.life
+        self.incarnation
     }
 
     /// Cuts the power: the volume's background writeback catches up to now, and no further call has an effect.
@@ -261,18 +256,18 @@ impl State {
     }
 
     /// Ends all waiting calls, so that a killed node can exit. Unless the power has failed, they have their effect,
-    /// except for those that a fault has caught.
-    pub fn release(&mut self, life: u64) {
-        if life != self.life || self.mode == Mode::Closed {
+    /// except for those that a fault has trapped.
+    pub fn release(&mut self, incarnation: u64) {
+        if incarnation != self.incarnation || self.mode == Mode::Closed {
             return;
         }
         self.mode = Mode::Released;
         self.faults.values_mut().for_each(Injection::handle_kill);
 
         // What a process has written to a mapped file is the kernel's, and survives a kill.
-        let caught = std::mem::take(&mut self.caught).into_values();
+        let trapped = std::mem::take(&mut self.trapped).into_values();
         let mut waiting: Vec<Pending> =
-            caught.filter(|call| call.io.as_ref().is_some_and(|io| io.origin == Origin::Mapping)).collect();
+            trapped.filter(|call| call.io.as_ref().is_some_and(|io| io.origin == Origin::Mapping)).collect();
         waiting.append(&mut self.take_delayed_calls());
         self.timers.clear();
         waiting.append(&mut self.held);
@@ -282,9 +277,9 @@ impl State {
     }
 
     /// Ends the current mount. The number changes, so that late calls from that mount are rejected.
-    pub fn end_life(&mut self) {
-        self.release(self.life);
-        self.life += 1;
+    pub fn end_incarnation(&mut self) {
+        self.release(self.incarnation);
+        self.incarnation += 1;
         // `unmount` completes synchronous writes and closes the files, which a power failure does not.
         if self.has_power {
             self.volume.unmount();
@@ -293,7 +288,7 @@ impl State {
 
     pub fn close(&mut self) {
         self.has_power = false;
-        self.release(self.life);
+        self.release(self.incarnation);
         self.mode = Mode::Closed;
         self.ticks.notify_one();
     }
@@ -304,7 +299,7 @@ impl State {
             // `room` is the number of free pages; `None` without a disk-full fault. The smallest limit applies.
             Effect::Full { room } => self.volume.room = Some(self.volume.room.map_or(room, |left| left.min(room))),
             // `call: None` means reads. They can fail only if they reach the disk, so make the kernel drop its cache.
-            Effect::Error { call: None, .. } => self.volume.outdate_caches(),
+            Effect::Error { call: None, .. } => self.volume.invalidate_caches(),
             _ => {}
         }
         self.faults.insert(fault, injection);
@@ -349,9 +344,9 @@ impl State {
             call.stage = Stage::Counted;
             self.count_call(io);
             let mut faults = self.faults.iter_mut();
-            match faults.find_map(|(id, fault)| Some((*id, fault.catches(io, &self.volume)?))) {
-                Some((fault, Catch::AfterEffect)) => call.fault = Some(fault),
-                Some((fault, Catch::BeforeEffect)) => return self.catch(fault, call),
+            match faults.find_map(|(id, fault)| Some((*id, fault.traps(io, &self.volume)?))) {
+                Some((fault, TrapTiming::AfterEffect)) => call.fault = Some(fault),
+                Some((fault, TrapTiming::BeforeEffect)) => return self.hold_call(fault, call),
                 None => {}
             }
         }
@@ -364,12 +359,13 @@ impl State {
             }
         }
 
-        let answer = self.carry_out(call.io.as_ref(), call.job);
+        let answer = self.execute(call.io.as_ref(), call.operation);
         match call.fault {
             // The effect has happened, so the fault holds a call that only replies.
-            Some(fault) => {
-                self.catch(fault, Pending { io: None, job: Box::new(|_| answer), stage: Stage::Due, fault: None })
-            }
+            Some(fault) => self.hold_call(
+                fault,
+                Pending { io: None, operation: Box::new(|_| answer), stage: Stage::Due, fault: None },
+            ),
             None => answer(),
         }
     }
@@ -387,7 +383,7 @@ impl State {
     /// How long a call takes: the disk's usual time if it is a sync with work to do, plus what the faults add.
     fn latency(&mut self, io: &Io) -> Duration {
         let mut time = Duration::ZERO;
-        if io.call == Some(Call::Sync) && !io.is_idle(&self.volume) {
+        if io.call == Some(Call::Sync) && !io.has_nothing_to_sync(&self.volume) {
             time = self.settings.sync;
         }
         for fault in self.faults.values_mut() {
@@ -396,15 +392,15 @@ impl State {
         time
     }
 
-    /// Holds a call for the stall time of the fault that caught it. If that fault has ended, the call goes on.
-    fn catch(&mut self, fault: u32, mut call: Pending) {
+    /// Holds a call for the stall time of the fault that trapped it. If that fault has ended, the call goes on.
+    fn hold_call(&mut self, fault: u32, mut call: Pending) {
         call.fault = None;
         let Some(stall) = self.faults.get_mut(&fault).and_then(Injection::hold) else { return self.advance(call) };
-        self.caught.insert(fault, call);
+        self.trapped.insert(fault, call);
         if stall.is_zero() { self.end_stall(fault) } else { self.set_timer(stall, Timer::Stall(fault)) }
     }
 
-    /// Ends a fault's stall, if it has one: the disk freezes for the crash, or the caught call goes on.
+    /// Ends a fault's stall, if it has one: the disk freezes for the crash, or the trapped call goes on.
     fn end_stall(&mut self, fault: u32) {
         match self.faults.get_mut(&fault).and_then(Injection::stop_holding) {
             Some(AfterStall::Crash) => {
@@ -412,7 +408,7 @@ impl State {
                 self.notify(Notice::Stopped(fault));
             }
             Some(AfterStall::Resume) => {
-                if let Some(call) = self.caught.remove(&fault) {
+                if let Some(call) = self.trapped.remove(&fault) {
                     self.advance(call);
                 }
             }

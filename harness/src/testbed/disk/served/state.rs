@@ -15,7 +15,7 @@ use super::{damage, files};
 use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Tear, Volume};
 use crate::testbed::disk::survival::Survival;
 
-/// Such a copy.
+/// A copy of a disk at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskState {
     pub(super) volume: Volume,
@@ -35,14 +35,14 @@ pub(super) fn seed_of_fault(disk: u64, fault: u32) -> u64 {
 impl DiskState {
     /// What a kill leaves.
     pub fn killed(&self) -> Self {
-        let mut state = self.apart();
+        let mut state = self.independent_copy();
         state.volume.unmount();
         state
     }
 
     /// What the power failure with this id leaves of a disk with this seed, and its evidence.
     pub fn without_power(&self, (seed, fault): (u64, u32), keep_ppm: u32, tear: Option<Tear>) -> (Self, Vec<Value>) {
-        let mut state = self.apart();
+        let mut state = self.independent_copy();
         let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm), tear);
         (state, evidence)
     }
@@ -59,21 +59,21 @@ impl DiskState {
         let has_data =
             |ino| self.volume.get(ino).is_ok_and(|inode| inode.is_file() && inode.file.live.end_of_data() > 0);
         let files = self.volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
-        let exposed = files.filter(|(path, ino)| has_data(*ino) && !self.protected.covers(&self.volume, path, *ino));
-        exposed.map(|(path, _)| pattern_of_file(&path)).collect()
+        let eligible = files.filter(|(path, ino)| has_data(*ino) && !self.protected.covers(&self.volume, path, *ino));
+        eligible.map(|(path, _)| pattern_of_file(&path)).collect()
     }
 
-    /// The same for equal files, and only for them.
+    /// A digest that is equal for equal files, and only for them.
     pub fn digest(&self) -> Digest {
         self.volume.digest()
     }
 
-    /// The same for equal names, sizes and permissions.
+    /// A digest that is equal for equal names, sizes and permissions.
     pub fn digest_of_metadata(&self) -> Digest {
         self.volume.digest_of_metadata()
     }
 
-    /// The same if these pages are equal.
+    /// A digest that is equal if these pages are equal.
     pub fn digest_of_pages(&self, pages: &Footprint) -> Digest {
         self.volume.digest_of_pages(pages)
     }
@@ -87,9 +87,9 @@ impl DiskState {
         self.volume.get(ROOT).is_ok_and(|root| root.entries.is_empty())
     }
 
-    /// The same after a sync of all directories, and of the files with such a path.
+    /// This state after a sync of all directories, and of the files whose paths `is_meant` accepts.
     pub fn synced(&self, is_meant: impl Fn(&str) -> bool) -> Self {
-        let mut state = self.apart();
+        let mut state = self.independent_copy();
         for (path, ino) in self.volume.walk() {
             if self.volume.get(ino).is_ok_and(|inode| inode.is_directory()) || is_meant(&path.to_string_lossy()) {
                 state.volume.sync(ino, Extent::All);
@@ -105,7 +105,7 @@ impl DiskState {
     }
 
     /// A copy whose new pages don't count for this one.
-    pub(super) fn apart(&self) -> Self {
-        Self { volume: self.volume.apart(), protected: Arc::clone(&self.protected) }
+    pub(super) fn independent_copy(&self) -> Self {
+        Self { volume: self.volume.independent_copy(), protected: Arc::clone(&self.protected) }
     }
 }

@@ -1,4 +1,5 @@
-//! A read-only mount of a served disk on another machine. It shows the live files, also while their node is down. No fault sees its calls.
+//! A read-only mount of a served disk on another machine. It shows the live files, also while their node is down. No
+//! fault sees its calls.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -15,7 +16,7 @@ use super::server::Server;
 use crate::testbed::disk::model::{self, Volume};
 
 /// The node changes the files, so the kernel has to ask each time.
-const TRUSTED: Duration = Duration::ZERO;
+const CACHE_TTL: Duration = Duration::ZERO;
 
 pub(super) struct View {
     server: Arc<Server>,
@@ -28,7 +29,7 @@ impl View {
         Self { server, listings: Mutex::default() }
     }
 
-    fn look<T>(&self, read: impl FnOnce(&Volume) -> model::Result<T>) -> Result<T, fuser::Errno> {
+    fn with_volume<T>(&self, read: impl FnOnce(&Volume) -> model::Result<T>) -> Result<T, fuser::Errno> {
         read(&self.server.lock().volume).map_err(|error| fuser::Errno::from_i32(error as i32))
     }
 
@@ -45,21 +46,21 @@ impl Filesystem for View {
     }
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        match self.look(|volume| attributes(volume, volume.find((directory.0, name))?)) {
-            Ok(attributes) => reply.entry(&TRUSTED, &attributes, Generation(0)),
+        match self.with_volume(|volume| attributes(volume, volume.find((directory.0, name))?)) {
+            Ok(attributes) => reply.entry(&CACHE_TTL, &attributes, Generation(0)),
             Err(error) => reply.error(error),
         }
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        match self.look(|volume| attributes(volume, ino.0)) {
-            Ok(attributes) => reply.attr(&TRUSTED, &attributes),
+        match self.with_volume(|volume| attributes(volume, ino.0)) {
+            Ok(attributes) => reply.attr(&CACHE_TTL, &attributes),
             Err(error) => reply.error(error),
         }
     }
 
     fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
-        match self.look(|volume| Ok(volume.get(ino.0)?.target.clone())) {
+        match self.with_volume(|volume| Ok(volume.get(ino.0)?.target.clone())) {
             Ok(target) => reply.data(target.as_encoded_bytes()),
             Err(error) => reply.error(error),
         }
@@ -76,14 +77,14 @@ impl Filesystem for View {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        match self.look(|volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into()))) {
+        match self.with_volume(|volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into()))) {
             Ok(bytes) => reply.data(&bytes),
             Err(error) => reply.error(error),
         }
     }
 
     fn opendir(&self, _: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        match self.look(|volume| volume.get(ino.0).and_then(|_| listing(volume, ino.0))) {
+        match self.with_volume(|volume| volume.get(ino.0).and_then(|_| listing(volume, ino.0))) {
             Ok(listing) => {
                 let mut listings = self.listings();
                 let handle = listings.last_key_value().map_or(0, |(last, _)| last + 1);

@@ -1,4 +1,4 @@
-//! The system calls of a suite that its tracer looks at. They then run as usual.
+//! The system calls of a suite that its tracer inspects. They then run as usual.
 
 use std::ffi::{CStr, OsStr};
 use std::fs;
@@ -26,7 +26,7 @@ use crate::testbed::seccomp::{Abi, Rule};
 const WRITE_MAX: u64 = 1 << 20;
 const LOG_MAX: u64 = 256 << 20;
 /// The size of `struct iovec`, in bytes.
-const VECTOR: u64 = 16;
+const IOVEC_SIZE: u64 = 16;
 
 /// Other processors have only `unlinkat`.
 #[cfg(target_arch = "x86_64")]
@@ -38,8 +38,8 @@ fn rule(number: i64) -> Rule {
     Rule::trace(Abi::Native, number)
 }
 
-/// The calls of all processes. The kernel passes neither kind of sync on to a FUSE server.
-pub(super) fn of_suite() -> Vec<Rule> {
+/// The calls that are traced in all processes. The kernel passes neither kind of sync on to a FUSE server.
+pub(super) fn suite_rules() -> Vec<Rule> {
     let kills = [libc::SYS_kill, libc::SYS_pidfd_send_signal];
     let mut rules = Vec::from_iter([libc::SYS_sync, libc::SYS_syncfs].into_iter().chain(RMDIR).map(rule));
     rules.extend(kills.map(|number| rule(number).with_argument(1, u32::MAX, libc::SIGKILL as u32)));
@@ -47,8 +47,9 @@ pub(super) fn of_suite() -> Vec<Rule> {
     rules
 }
 
-/// The further calls of servers. Their output stays where the suite has sent it, so their writes are copied.
-pub(super) fn of_servers() -> Vec<Rule> {
+/// The calls that are also traced in servers. Their output stays where the suite has sent it, so their writes are
+/// copied.
+pub(super) fn server_rules() -> Vec<Rule> {
     let mut rules = Vec::from([libc::SYS_bind, libc::SYS_listen].map(rule));
     rules.push(rule(libc::SYS_kill).with_argument(1, u32::MAX, 0));
     for number in [libc::SYS_write, libc::SYS_writev] {
@@ -65,15 +66,17 @@ impl Tracer {
         let id = match (number, server) {
             (libc::SYS_sync | libc::SYS_syncfs, _) => return self.report(&Report::Synced),
             (libc::SYS_kill | libc::SYS_pidfd_send_signal, None) => {
-                self.note_killer(thread);
+                if !self.disk_mounts.is_empty() {
+                    self.killers.add(thread);
+                }
                 return Ok(());
             }
             (libc::SYS_unlinkat, _) => {
-                self.give_way(|| path_of(thread, descriptor as i32, address));
+                self.unmount_before_rmdir(|| path_of(thread, descriptor as i32, address));
                 return Ok(());
             }
             _ if Some(number) == RMDIR => {
-                self.give_way(|| path_of(thread, libc::AT_FDCWD, descriptor));
+                self.unmount_before_rmdir(|| path_of(thread, libc::AT_FDCWD, descriptor));
                 return Ok(());
             }
             (_, Some(id)) => id,
@@ -110,7 +113,7 @@ impl Tracer {
                     gather(thread, address, length)
                 };
                 if let Some(log) =
-                    server.log.as_mut().filter(|log| log.metadata().is_ok_and(|facts| facts.len() < LOG_MAX))
+                    server.log.as_mut().filter(|log| log.metadata().is_ok_and(|metadata| metadata.len() < LOG_MAX))
                 {
                     // A full disk costs only the log.
                     let _ = log.write_all(&bytes);
@@ -140,7 +143,7 @@ fn path_of(thread: Pid, directory: i32, address: u64) -> Option<PathBuf> {
 
 /// The bytes of `writev`.
 fn gather(thread: Pid, vectors: u64, count: u64) -> Vec<u8> {
-    let vectors = read(thread, vectors, count.saturating_mul(VECTOR));
+    let vectors = read(thread, vectors, count.saturating_mul(IOVEC_SIZE));
     let words = Vec::from_iter(vectors.as_chunks().0.iter().map(|word| u64::from_ne_bytes(*word)));
     let pieces = words.as_chunks().0.iter().flat_map(|[address, length]| read(thread, *address, *length));
     pieces.take(WRITE_MAX as usize).collect()

@@ -1,4 +1,4 @@
-//! Suites: a user's tests that start and kill their own servers (`harness/docs/suites.md`).
+//! Runs a suite: a user's tests that start and kill their own servers (`harness/docs/suites.md`).
 //!
 //! ```text
 //! `tracer`       runs the suite under ptrace(2), and knows which of its threads belong to which server
@@ -6,23 +6,25 @@
 //! `stand_in`     takes the server's place for a moment, and gives it a network namespace that the controller connects
 //! `faults`       kills and pauses a server, without the suite's knowledge
 //! `calls`        sees what a server prints, and where it listens
-//! `loans`        mounts the node's served disk on the server's data folder
+//! `disk_mounts`  mounts the node's served disk on the server's data folder
 //! `killers`      holds the suite after its SIGKILL until that folder is back
 //! ```
 //!
-//! **Why does a server stay on the suite's machine, unlike that of a launcher?** Suites signal their servers' children, read pid
-//! files and logs, and connect to Unix sockets. All that works as usual if only the network and the data folder are the node's.
+//! **Why does a server stay on the suite's machine, unlike that of a launcher?** Suites signal their servers' children,
+//! read pid files and logs, and connect to Unix sockets. All that works as usual if only the network and the data
+//! folder are the node's.
 
 mod calls;
 mod channel;
+mod disk_mounts;
 mod faults;
 mod killers;
-mod loans;
 mod output;
 mod raw;
 mod servers;
 mod stand_in;
 mod status;
+mod stops;
 mod tracer;
 
 use std::collections::BTreeMap;
@@ -38,14 +40,14 @@ use crate::store::case_lines::CaseLine;
 /// The number of a server within one execution. It keeps that when temblor restarts it.
 pub(crate) type ServerId = u32;
 
-/// What the tracer has to run.
+/// The settings of a suite's tracer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SuiteJob {
     /// Each pattern of `started-as`, with the `data-folder` of its process.
     pub patterns: Vec<(String, Option<String>)>,
     /// The controller's abstract socket. Without one, this is a survey, in which all servers stay where they are.
     pub socket: Option<String>,
-    /// Without it, the suite works on the host's own files.
+    /// `None` if the suite works on the host's own files.
     pub private_copy: Option<PrivateCopy>,
 }
 
@@ -57,7 +59,8 @@ pub(crate) struct PrivateCopy {
     pub kept: Vec<PathBuf>,
 }
 
-/// A line from the tracer, which then waits for the [`Reply`]. So the controller knows of an event before the suite does.
+/// A line from the tracer, which then waits for the [`Reply`]. So the controller knows of an event before the suite
+/// does.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
     /// The suite has started a server, which needs a node.
@@ -72,24 +75,25 @@ pub(crate) enum Report {
     Parked(ServerId),
     /// The server's data folder has to go to its node's disk. The folder's descriptor was sent.
     Lend(ServerId),
-    /// The server is about to run. Its network namespace was sent, and for a loan the FUSE device and /proc.
+    /// The server is about to run. Its network namespace was sent, and with `has_loan`, which means that its disk is
+    /// mounted, also the FUSE device and /proc.
     Starting {
         server: ServerId,
         has_loan: bool,
         is_abandoned: bool,
     },
-    /// A server on a Unix socket has no port.
+    /// The server listens. One on a Unix socket has no port.
     Listens {
         server: ServerId,
         pid: i32,
         port: Option<u16>,
     },
-    /// One of its processes has died of a fatal signal that the suite has not sent.
+    /// A process of the server has died of a fatal signal that the suite has not sent.
     Crashed {
         server: ServerId,
         status: String,
     },
-    /// The suite is making its main process crash, or another one.
+    /// The suite is making a process of the server crash, perhaps its main one.
     Provoked {
         server: ServerId,
         is_main: bool,
@@ -97,14 +101,15 @@ pub(crate) enum Report {
     /// No thread of a killed server will run again, so its disk may answer their calls.
     Dying(ServerId),
     Paused(ServerId),
-    /// Another server uses the folder that this one has borrowed.
+    /// Another server uses the folder on which this server's disk is mounted.
     Shared(ServerId),
-    /// The folder that this server has borrowed is unmounted, and needs its files back. `is_killed`: by the suite.
+    /// The server's disk is unmounted, and its data folder needs its files back. `is_killed`: the suite has killed the
+    /// server.
     Returned {
         server: ServerId,
         is_killed: bool,
     },
-    /// All its processes have ended. `is_signalled`: the suite has asked for that.
+    /// All processes of the server have ended. `is_signalled`: the suite has asked for that.
     Ended {
         server: ServerId,
         status: String,
@@ -156,7 +161,7 @@ impl SuiteJob {
     }
 }
 
-/// It gets the JSON of its job, and the remaining arguments.
+/// The main function of a hidden verb. It gets its settings as JSON, and the remaining arguments.
 type Main = fn(&str, Vec<String>) -> Result<()>;
 
 /// The main function of a hidden verb of this module.

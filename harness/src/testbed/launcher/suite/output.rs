@@ -10,8 +10,9 @@ use nix::unistd::pipe2;
 use crate::host::terminal::unfiltered;
 use crate::store::case_lines::{CaseLine, CaseLines};
 
-/// The most pieces that are read in a row. That is more than a pipe holds, but an endless output doesn't stall the tracer.
-const PIECES_MAX: usize = 16;
+/// The most chunks that are read in a row. That is more than a pipe holds, but an endless output doesn't stall the
+/// tracer.
+const CHUNKS_MAX: usize = 16;
 
 pub(super) struct Output {
     pipe: File,
@@ -30,12 +31,12 @@ impl Output {
     /// Copies the new output to stderr. Returns the cases that have ended in it.
     pub fn read(&mut self) -> Vec<CaseLine> {
         let mut cases = Vec::new();
-        let mut piece = [0; 16 << 10];
-        for _ in 0..PIECES_MAX {
-            let Ok(length @ 1..) = self.pipe.read(&mut piece) else { break };
+        let mut chunk = [0; 16 << 10];
+        for _ in 0..CHUNKS_MAX {
+            let Ok(length @ 1..) = self.pipe.read(&mut chunk) else { break };
             // A full disk costs only the log.
-            let _ = unfiltered().1.write_all(&piece[..length]);
-            cases.extend(self.lines.feed(&piece[..length]));
+            let _ = unfiltered().1.write_all(&chunk[..length]);
+            cases.extend(self.lines.feed(&chunk[..length]));
         }
         cases
     }

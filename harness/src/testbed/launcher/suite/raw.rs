@@ -11,8 +11,8 @@ use nix::libc;
 use nix::sys::ptrace;
 use nix::unistd::Pid;
 
-/// The next thread that has stopped or ended, with its status if it has ended. That thread stays as it is, so its parent
-/// doesn't know of its end yet.
+/// The next thread that has stopped or ended, with its status if it has ended. That thread stays as it is, so its
+/// parent doesn't know of its end yet.
 pub(super) fn peek() -> Option<(Pid, Option<ExitStatus>)> {
     let (pid, code, status) = wait(libc::P_ALL, 0, libc::WEXITED | libc::WNOWAIT)?;
     let status = match code {
@@ -30,8 +30,8 @@ pub(super) fn take_stop(thread: Pid) -> Option<i32> {
 
 /// waitid(2) without waiting. Returns the thread, what has happened to it, and its status.
 fn wait(kind: libc::idtype_t, id: libc::id_t, options: i32) -> Option<(Pid, i32, i32)> {
-    // SAFETY: all zeroes is a valid value of this plain C struct, and the call only fills it in. The fields that are read
-    // belong to SIGCHLD.
+    // SAFETY: all zeroes is a valid value of this plain C struct, and the call only fills it in. The fields that are
+    // read belong to SIGCHLD.
     let (pid, code, status) = unsafe {
         let mut info: libc::siginfo_t = std::mem::zeroed();
         libc::waitid(kind, id, &raw mut info, options | libc::WNOHANG);
@@ -83,7 +83,7 @@ pub(super) fn move_descriptor(file: OwnedFd, number: i32) {
     }
 }
 
-/// A signal's place in a set.
+/// A signal's bit in a set.
 pub(super) const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }

@@ -15,11 +15,12 @@ use nix::libc;
 use nix::unistd::Pid;
 use temblor_checkers::status::crash_signal;
 
+use super::disk_mounts::overlap;
 use super::faults::Stage;
-use super::loans::overlap;
-use super::stand_in::Life;
+use super::stand_in::ExecSpec;
 use super::status::{Status, descriptors_of, inode_of};
-use super::tracer::{Next, Thread, Tracer};
+use super::stops::Continuation;
+use super::tracer::{Thread, Tracer};
 use super::{Place, Reply, Report, ServerId, raw};
 use crate::host::containment::status_text;
 use crate::testbed::launcher::tracee::{Tracee, replace, resume};
@@ -27,53 +28,54 @@ use crate::testbed::launcher::tracer::report;
 use crate::testbed::launcher::{self, DataFolder, Match, ServerCommand};
 
 /// How long a new server waits for the end of one that the suite has stopped.
-const HANDOVER: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The paths of inherited descriptors.
 const STREAMS: [&str; 3] = ["/dev/stdin", "/dev/fd", "/proc/self/fd"];
 
 pub(super) struct Server {
-    /// The position of the pattern that it matches.
+    /// The index of the pattern that the server matches.
     pattern: usize,
     pub stage: Stage,
     /// The process whose end is that of the server: the first one, or else the daemon that it has left.
     pub main: Pid,
     /// The thread of that process which runs the stand-in.
-    pub carrier: Pid,
+    pub stand_in_thread: Pid,
     pub processes: BTreeSet<Pid>,
     /// The status of the main process, once that has ended.
     pub status: Option<ExitStatus>,
-    pub life: Life,
+    pub exec: ExecSpec,
     pub restart_arguments: Vec<String>,
-    /// Whether a fault has killed it, and it has not listened since.
+    /// Whether a fault has killed the server, and it has not listened since.
     pub is_restarting: bool,
-    /// The files that its arguments named when it started.
+    /// The files that the server's arguments named when it started.
     inputs: Vec<PathBuf>,
-    /// A server without a node has none.
+    /// The node's log; `None` for a server without a node.
     pub log: Option<File>,
-    /// Its data folder, if its node has a disk for that.
+    /// The server's data folder, if its node has a disk for that.
     pub folder: Option<PathBuf>,
-    /// The inode of its network namespace.
+    /// The inode of the server's network namespace.
     pub network: Option<u64>,
-    /// Its ports on the suite's own machine, where they must not look free.
+    /// The server's ports on the suite's own machine, where they must not look free.
     pub reserved: BTreeMap<SocketAddr, OwnedFd>,
-    /// The signals that the suite has sent to each of its processes.
+    /// The signals that the suite has sent to each process of the server.
     pub signals: BTreeMap<Pid, u64>,
 }
 
-/// A process that has stopped right after its exec of a server.
-pub(super) struct Newcomer {
+/// A process that has stopped right after its exec of a server, and waits for a node.
+pub(super) struct PendingServer {
     pid: Pid,
     found: Match,
-    life: Life,
+    exec: ExecSpec,
     folder: Option<PathBuf>,
     since: Instant,
 }
 
 /// The signals with which a suite ends a server, apart from SIGKILL.
-pub(super) const ENDING: u64 = raw::bit(libc::SIGTERM) | raw::bit(libc::SIGINT) | raw::bit(libc::SIGQUIT);
-/// Those with which it makes one crash, perhaps of another signal. After SIGQUIT, many servers go on or shut down.
-const FATAL: u64 = raw::bit(libc::SIGILL)
+pub(super) const TERMINATION_SIGNALS: u64 = raw::bit(libc::SIGTERM) | raw::bit(libc::SIGINT) | raw::bit(libc::SIGQUIT);
+/// The signals with which a suite makes a server crash, perhaps of another signal. After SIGQUIT, many servers go on or
+/// shut down.
+const FATAL_SIGNALS: u64 = raw::bit(libc::SIGILL)
     | raw::bit(libc::SIGTRAP)
     | raw::bit(libc::SIGABRT)
     | raw::bit(libc::SIGBUS)
@@ -82,42 +84,49 @@ const FATAL: u64 = raw::bit(libc::SIGILL)
     | raw::bit(libc::SIGSYS);
 
 impl Server {
-    fn has_got(&self, process: Pid, signals: u64) -> bool {
+    fn has_received(&self, process: Pid, signals: u64) -> bool {
         self.signals.get(&process).is_some_and(|sent| sent & signals != 0)
     }
 
-    /// Whether the suite has ended it without letting it clean up.
+    /// Whether the suite has ended the server without letting it clean up.
     fn is_killed(&self) -> bool {
         self.status.is_some_and(|status| status.signal() == Some(libc::SIGKILL))
-            || self.has_got(self.main, raw::bit(libc::SIGQUIT))
+            || self.has_received(self.main, raw::bit(libc::SIGQUIT))
     }
 
-    /// Whether the suite has removed what it needs for a restart, or it had an input that can be read only once.
+    /// Whether the suite has removed what the server needs for a restart, or the server had an input that can be read
+    /// only once.
     pub fn is_abandoned(&self) -> bool {
         let is_stream = |path: PathBuf| STREAMS.iter().any(|stream| path.starts_with(stream));
-        !self.folder.iter().chain([&self.life.folder]).all(|folder| folder.is_dir())
+        !self.folder.iter().chain([&self.exec.folder]).all(|folder| folder.is_dir())
             || !self.inputs.iter().all(|input| input.exists())
-            || self.life.arguments.iter().any(|argument| argument == "-")
-            || paths_of(&self.life).any(is_stream)
+            || self.exec.arguments.iter().any(|argument| argument == "-")
+            || paths_of(&self.exec).any(is_stream)
     }
 
-    /// Whether a new server with this data folder should wait for its end.
-    fn is_leaving_for(&self, folder: Option<&PathBuf>) -> bool {
+    /// Whether the server has its data folder on a disk, and all its processes have got SIGKILL.
+    pub fn is_dying_with_disk(&self) -> bool {
+        let is_killed = |process: &Pid| Status::of(*process).pending_signals() & raw::bit(libc::SIGKILL) != 0;
+        self.folder.is_some() && self.processes.iter().all(is_killed)
+    }
+
+    /// Whether a new server with this data folder should wait for this server to end.
+    fn is_exiting_before(&self, folder: Option<&PathBuf>) -> bool {
         let has_folder = self.folder.as_ref().zip(folder).is_some_and(|(own, other)| overlap(own, other));
         Status::of(self.main).pending_signals() & raw::bit(libc::SIGKILL) != 0
-            || has_folder && (self.status.is_some() || self.has_got(self.main, ENDING))
+            || has_folder && (self.status.is_some() || self.has_received(self.main, TERMINATION_SIGNALS))
     }
 }
 
 impl Tracer {
-    /// Looks at the exec of a process of the suite. Returns whether that is a server, which then has to stay stopped.
+    /// Inspects the exec of a process of the suite. Returns whether that is a server, which then has to stay stopped.
     pub(super) fn recognize(&mut self, pid: Pid) -> bool {
         // A program that can't be read, such as one of 32 bits, runs in place.
-        let newcomer = self.newcomer(pid).ok().flatten();
-        newcomer.map(|newcomer| self.newcomers.push(newcomer)).is_some()
+        let pending = self.pending_server(pid).ok().flatten();
+        pending.map(|pending| self.pending_servers.push(pending)).is_some()
     }
 
-    fn newcomer(&self, pid: Pid) -> io::Result<Option<Newcomer>> {
+    fn pending_server(&self, pid: Pid) -> io::Result<Option<PendingServer>> {
         let tracee = Tracee::new(pid)?;
         let Some((found, program, arguments)) = tracee.find(self.patterns.iter().map(|(pattern, _)| pattern))? else {
             return Ok(None);
@@ -125,7 +134,7 @@ impl Tracer {
 
         let status = Status::of(pid);
         let environment = fs::read(format!("/proc/{pid}/environ"))?;
-        let life = Life {
+        let exec = ExecSpec {
             program,
             arguments,
             environment: environment
@@ -140,33 +149,36 @@ impl Tracer {
             descriptors: descriptors_of(pid).into_iter().map(|number| (number, inode_of(pid, number))).collect(),
             is_restart: false,
         };
-        let folder = self.patterns[found.pattern].1.as_ref().and_then(|data| data.find(&command_of(&life)));
-        Ok(Some(Newcomer { pid, found, life, folder, since: Instant::now() }))
+        let folder = self.patterns[found.pattern].1.as_ref().and_then(|data| data.find(&command_of(&exec)));
+        Ok(Some(PendingServer { pid, found, exec, folder, since: Instant::now() }))
     }
 
     /// Gives the new servers their nodes. One that takes over from another waits for that one's node and data folder.
-    pub(super) fn admit_newcomers(&mut self) -> Result<()> {
-        for newcomer in std::mem::take(&mut self.newcomers) {
-            let folder = newcomer.folder.as_ref();
-            let is_early = self.servers.values().any(|server| server.is_leaving_for(folder))
-                || folder.and_then(|folder| self.loan_around(folder)).is_some_and(|at| self.loans[at].is_due());
-            if is_early && newcomer.since.elapsed() < HANDOVER {
-                self.newcomers.push(newcomer);
+    pub(super) fn admit_pending_servers(&mut self) -> Result<()> {
+        for pending in std::mem::take(&mut self.pending_servers) {
+            let folder = pending.folder.as_ref();
+            let is_early = self.servers.values().any(|server| server.is_exiting_before(folder))
+                || folder
+                    .and_then(|folder| self.overlapping_mount(folder))
+                    .is_some_and(|at| self.disk_mounts[at].is_unused());
+            if is_early && pending.since.elapsed() < HANDOVER_TIMEOUT {
+                self.pending_servers.push(pending);
             } else {
-                self.admit(newcomer)?;
+                self.admit(pending)?;
             }
         }
         Ok(())
     }
 
-    fn admit(&mut self, Newcomer { pid, found, life, folder, .. }: Newcomer) -> Result<()> {
+    fn admit(&mut self, PendingServer { pid, found, exec, folder, .. }: PendingServer) -> Result<()> {
         self.read_output()?;
         self.last_server += 1;
         let id = self.last_server;
-        let command = Box::new(command_of(&life));
+        let command = Box::new(command_of(&exec));
         if self.channel.is_none() {
             let running = self.servers.values().filter(|server| server.pattern == found.pattern).count() + 1;
-            let (arguments, data_folder) = (command.arguments.clone(), DataFolder::guess(&command));
+            let arguments = command.arguments.clone();
+            let data_folder = DataFolder::guess(&command);
             report(&launcher::Report::Server { pattern: found.pattern, running, arguments, data_folder });
         }
         let reply = self.ask(&Report::New { server: id, found, pid: pid.as_raw(), command, folder: folder.clone() })?;
@@ -175,11 +187,11 @@ impl Tracer {
             pattern: found.pattern,
             stage: Stage::Running,
             main: pid,
-            carrier: pid,
+            stand_in_thread: pid,
             processes: BTreeSet::from([pid]),
             status: None,
-            inputs: paths_of(&life).filter(|path| path.is_file()).collect(),
-            life,
+            inputs: paths_of(&exec).filter(|path| path.is_file()).collect(),
+            exec,
             restart_arguments: Vec::new(),
             is_restarting: false,
             log: None,
@@ -194,13 +206,14 @@ impl Tracer {
             server.folder = folder.filter(|_| has_disk);
             server.restart_arguments = restart_arguments;
             server.stage = Stage::StandIn;
-            (server.life.program, server.life.arguments) = (program, arguments);
+            server.exec.program = program;
+            server.exec.arguments = arguments;
             for (name, value) in environment {
-                server.life.environment.retain(|entry| !entry.starts_with(format!("{name}=").as_bytes()));
-                server.life.environment.push(format!("{name}={value}").into_bytes());
+                server.exec.environment.retain(|entry| !entry.starts_with(format!("{name}=").as_bytes()));
+                server.exec.environment.push(format!("{name}={value}").into_bytes());
             }
             // The suite may have killed it meanwhile.
-            let _ = replace(pid, &server.life.command(id)?);
+            let _ = replace(pid, &server.exec.command(id)?);
         }
         self.threads.insert(pid, Thread { process: pid, server: Some(id) });
         self.servers.insert(id, server);
@@ -208,29 +221,31 @@ impl Tracer {
         Ok(())
     }
 
-    /// Notes a signal that a thread of a server is about to get. Returns whether the suite has sent it.
-    pub(super) fn note_signal(&mut self, id: ServerId, thread: Pid, next: Next) -> Result<bool> {
-        let (Next::Run(signal @ 1..), Some(server)) = (next, self.servers.get_mut(&id)) else { return Ok(false) };
+    /// Records a signal that a thread of a server is about to get. Returns whether the suite has sent it.
+    pub(super) fn record_signal(&mut self, id: ServerId, thread: Pid, next: Continuation) -> Result<bool> {
+        let (Continuation::Run(signal @ 1..), Some(server)) = (next, self.servers.get_mut(&id)) else {
+            return Ok(false);
+        };
         // A sender that has ended may have been the suite's `kill`.
-        let is_of_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
-        if is_of_suite {
+        let is_from_suite = raw::sender(thread).is_some_and(|sender| !server.processes.contains(&sender));
+        if is_from_suite {
             let sent = server.signals.entry(self.threads[&thread].process).or_default();
             // Only the last request to end counts: SIGQUIT may have asked for a thread dump.
-            if raw::bit(signal) & ENDING != 0 {
-                *sent &= !ENDING;
+            if raw::bit(signal) & TERMINATION_SIGNALS != 0 {
+                *sent &= !TERMINATION_SIGNALS;
             }
             *sent |= raw::bit(signal);
-            if raw::bit(signal) & FATAL != 0 {
+            if raw::bit(signal) & FATAL_SIGNALS != 0 {
                 let is_main = self.threads[&thread].process == server.main;
                 self.report(&Report::Provoked { server: id, is_main })?;
             }
         }
-        Ok(is_of_suite)
+        Ok(is_from_suite)
     }
 
     /// Handles the end of any thread.
     pub(super) fn handle_end(&mut self, thread: Pid, status: ExitStatus) -> Result<()> {
-        self.newcomers.retain(|newcomer| newcomer.pid != thread);
+        self.pending_servers.retain(|pending| pending.pid != thread);
         let Some(id) = self.threads.remove(&thread).and_then(|thread| thread.server) else { return Ok(()) };
         let Some(server) = self.servers.get_mut(&id) else { return Ok(()) };
         if !server.processes.remove(&thread) {
@@ -240,16 +255,18 @@ impl Tracer {
         // A child's exit code may stand for anything. That of a wrapper script stands for its server's signal.
         let is_fatal =
             crash_signal(&status_text(status)).is_some() && (status.signal().is_some() || thread == server.main);
-        let is_of_quit = status.signal() == Some(libc::SIGQUIT) || status.code() == Some(128 + libc::SIGQUIT);
-        let causes = if is_of_quit { raw::bit(libc::SIGQUIT) } else { FATAL };
+        let is_from_sigquit = status.signal() == Some(libc::SIGQUIT) || status.code() == Some(128 + libc::SIGQUIT);
+        let causes = if is_from_sigquit { raw::bit(libc::SIGQUIT) } else { FATAL_SIGNALS };
         let is_provoked = server.signals.keys().any(|process| {
             (*process == thread || *process == server.main || status.signal().is_none())
-                && server.has_got(*process, causes)
+                && server.has_received(*process, causes)
         });
         let has_crashed = is_fatal && !is_provoked && server.stage.runs_server();
         if thread == server.main && server.status.is_none() {
             match server.processes.first() {
-                Some(daemon) if status.success() && !server.has_got(thread, ENDING) => server.main = *daemon,
+                Some(daemon) if status.success() && !server.has_received(thread, TERMINATION_SIGNALS) => {
+                    server.main = *daemon
+                }
                 _ => server.status = Some(status),
             }
         }
@@ -265,29 +282,30 @@ impl Tracer {
     fn end_server(&mut self, id: ServerId, last: ExitStatus) -> Result<()> {
         let server = self.servers.remove(&id).expect("it has just ended");
         self.read_output()?;
-        self.leave_loan(id, server.is_killed() && server.stage.runs_server());
-        self.return_loans()?;
+        self.release_mount(id, server.is_killed() && server.stage.runs_server());
+        self.unmount_unused()?;
 
-        let is_signalled =
-            server.is_killed() || server.has_got(server.main, ENDING | FATAL) || !server.stage.runs_server();
+        let is_signalled = server.is_killed()
+            || server.has_received(server.main, TERMINATION_SIGNALS | FATAL_SIGNALS)
+            || !server.stage.runs_server();
         self.report(&Report::Ended { server: id, status: status_text(server.status.unwrap_or(last)), is_signalled })
     }
 }
 
 /// The paths that a server's arguments may mean.
-fn paths_of(life: &Life) -> impl Iterator<Item = PathBuf> {
-    let words = life.arguments.iter().skip(1).map(|word| word.rsplit_once('=').map_or(&**word, |(_, value)| value));
-    words.map(|word| life.folder.join(word))
+fn paths_of(exec: &ExecSpec) -> impl Iterator<Item = PathBuf> {
+    let words = exec.arguments.iter().skip(1).map(|word| word.rsplit_once('=').map_or(&**word, |(_, value)| value));
+    words.map(|word| exec.folder.join(word))
 }
 
-fn command_of(life: &Life) -> ServerCommand {
-    let entries = life.environment.iter().map(|entry| String::from_utf8_lossy(entry));
+fn command_of(exec: &ExecSpec) -> ServerCommand {
+    let entries = exec.environment.iter().map(|entry| String::from_utf8_lossy(entry));
     let variable = |entry: &str| entry.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
     ServerCommand {
-        program: life.program.clone(),
-        arguments: life.arguments.clone(),
+        program: exec.program.clone(),
+        arguments: exec.arguments.clone(),
         environment: entries.filter_map(|entry| variable(&entry)).collect(),
-        folder: life.folder.clone(),
+        folder: exec.folder.clone(),
         ..ServerCommand::default()
     }
 }

@@ -1,6 +1,7 @@
-//! `temblor suite-server`: runs in the process of a suite's server before each of its lives.
+//! `temblor suite-server`: runs in the process of a suite's server before each of its incarnations.
 //!
-//! It drops what the last life has left, takes a new network namespace, and *parks*: the tracer holds it until the node runs.
+//! The stand-in closes what the previous incarnation has left open, and enters a new network namespace. Then it parks:
+//! it raises a signal, at which the tracer keeps it stopped until the node starts.
 
 use std::collections::BTreeMap;
 use std::ffi::CString;
@@ -28,11 +29,11 @@ pub(super) const VERB: &str = "suite-server";
 /// The signal with which a stand-in parks.
 pub(super) const PARK: Signal = Signal::SIGWINCH;
 
-/// How the suite has started a server.
+/// The command and the process state with which the suite has executed a server. A restart repeats them.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Life {
+pub(super) struct ExecSpec {
     pub program: String,
-    /// The first one is the name under which the program runs.
+    /// The arguments, beginning with the name under which the program runs.
     pub arguments: Vec<String>,
     /// Each entry is `NAME=value`, and need not be UTF-8.
     pub environment: Vec<Vec<u8>>,
@@ -45,14 +46,15 @@ pub(super) struct Life {
     pub is_restart: bool,
 }
 
-/// The argument of the verb. A [`Life`] is too long for the stack of a process that is being replaced, and may have secrets.
+/// The argument of the verb. An [`ExecSpec`] is too long for the stack of a process that is being replaced, and may
+/// have secrets.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Argument {
     file: PathBuf,
 }
 
-impl Life {
-    /// Stores it in the machine's memory. Returns the command of the stand-in that takes it from there.
+impl ExecSpec {
+    /// Stores this spec in the machine's memory. Returns the command of the stand-in that takes it from there.
     pub fn command(&self, server: ServerId) -> io::Result<Vec<String>> {
         let file = PathBuf::from(format!("/dev/shm/.temblor-server-{}-{server}", Pid::this()));
         serde_json::to_writer(io::BufWriter::new(File::create(&file)?), self)?;
@@ -63,50 +65,52 @@ impl Life {
 pub(super) fn main(Argument { file }: &Argument) -> Result<()> {
     alarm::cancel();
     raw::set_signals(0, 0);
-    let life: Life = serde_json::from_slice(&fs::read(file)?)?;
+    let exec: ExecSpec = serde_json::from_slice(&fs::read(file)?)?;
     fs::remove_file(file)?;
-    if life.is_restart {
-        close_own_descriptors(&life)?;
+    if exec.is_restart {
+        close_own_descriptors(&exec)?;
     }
     std::env::set_current_dir("/")?;
     enter_new_network().context("failed to create a network namespace for a server")?;
     raise(PARK)?;
 
-    if life.is_restart {
+    if exec.is_restart {
         while reap(ANY, Wait::Poll).is_some() {}
     } else {
-        trace(&calls::of_servers()).context("failed to watch the output of a server")?;
+        trace(&calls::server_rules()).context("failed to watch the output of a server")?;
     }
     // The path may lead to the node's disk now.
-    std::env::set_current_dir(&life.folder).with_context(|| format!("failed to enter {}", life.folder.display()))?;
-    umask(Mode::from_bits_truncate(life.umask));
-    raw::set_signals(life.ignored_signals, life.blocked_signals);
+    std::env::set_current_dir(&exec.folder).with_context(|| format!("failed to enter {}", exec.folder.display()))?;
+    umask(Mode::from_bits_truncate(exec.umask));
+    raw::set_signals(exec.ignored_signals, exec.blocked_signals);
 
-    let arguments = life.arguments.into_iter().map(CString::new).collect::<Result<Vec<_>, _>>()?;
-    let environment = life.environment.into_iter().map(CString::new).collect::<Result<Vec<_>, _>>()?;
-    let Err(error) = execve(&CString::new(&*life.program)?, &arguments, &environment);
-    Err(error).with_context(|| format!("failed to start {}", life.program))
+    let arguments = exec.arguments.into_iter().map(CString::new).collect::<Result<Vec<_>, _>>()?;
+    let environment = exec.environment.into_iter().map(CString::new).collect::<Result<Vec<_>, _>>()?;
+    let Err(error) = execve(&CString::new(&*exec.program)?, &arguments, &environment);
+    Err(error).with_context(|| format!("failed to start {}", exec.program))
 }
 
 /// Closes what the killed server has opened, as its death would have.
-fn close_own_descriptors(life: &Life) -> Result<()> {
+fn close_own_descriptors(exec: &ExecSpec) -> Result<()> {
     for number in descriptors_of(Pid::this()) {
-        let is_inherited = life.descriptors.get(&number) == Some(&inode_of(Pid::this(), number));
+        let is_inherited = exec.descriptors.get(&number) == Some(&inode_of(Pid::this(), number));
         let is_pipe = || fs::read_link(format!("/proc/self/fd/{number}")).is_ok_and(|target| target.is_relative());
         if !is_inherited || is_pipe() && raw::is_broken_pipe(number) {
             let _ = close(number);
         }
     }
-    // The server has closed some that it inherited, or nobody reads them any more. Its next life expects them to work.
+    // The server has closed some that it inherited, or nobody reads them any more. Its next incarnation expects them to
+    // work.
     let open_ones = descriptors_of(Pid::this()).into_iter().filter(|number| inode_of(Pid::this(), *number) != 0);
     let open_ones = Vec::from_iter(open_ones);
-    for number in (0..=2).chain(life.descriptors.keys().copied()).filter(|number| !open_ones.contains(number)) {
+    for number in (0..=2).chain(exec.descriptors.keys().copied()).filter(|number| !open_ones.contains(number)) {
         raw::move_descriptor(open(Path::new("/dev/null"), OFlag::O_RDWR, Mode::empty())?, number);
     }
     Ok(())
 }
 
-/// The first life also gets a user namespace. It keeps the capability for this, because such namespaces nest only 32 deep.
+/// Enters a new network namespace. The first incarnation also gets a user namespace, and keeps `CAP_SYS_ADMIN` for
+/// later ones, because such namespaces nest only 32 deep.
 fn enter_new_network() -> Result<()> {
     if unshare(CloneFlags::CLONE_NEWNET).is_ok() {
         return Ok(());

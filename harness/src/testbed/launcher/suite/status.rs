@@ -1,4 +1,4 @@
-//! What /proc says about a thread of a suite (proc_pid_status(5)).
+//! Reads the status of a suite's thread from /proc (proc_pid_status(5)).
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -7,7 +7,7 @@ use nix::unistd::Pid;
 
 use super::raw;
 
-/// Empty for a thread that is gone.
+/// The text of /proc/PID/status; empty for a thread that is gone.
 pub(super) struct Status(String);
 
 impl Status {
@@ -49,7 +49,7 @@ impl Status {
 
 /// The inode of a thread's network namespace.
 pub(super) fn network_of(thread: Pid) -> Option<u64> {
-    fs::metadata(format!("/proc/{thread}/ns/net")).ok().map(|facts| facts.ino())
+    fs::metadata(format!("/proc/{thread}/ns/net")).ok().map(|metadata| metadata.ino())
 }
 
 /// The numbers of the open descriptors of a process.

@@ -1,4 +1,5 @@
-//! `temblor suite`: runs a suite under ptrace(2), and ends as the suite does. Its end kills whatever the suite has left.
+//! `temblor suite`: runs a suite under ptrace(2), and ends as the suite does. Its end kills whatever the suite has
+//! left.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,36 +16,37 @@ use nix::sys::ptrace::{self, Options};
 use nix::unistd::{Pid, setsid};
 
 use super::channel::Channel;
-use super::killers::Killer;
-use super::loans::Loan;
+use super::disk_mounts::DiskMount;
+use super::killers::Killers;
 use super::output::Output;
-use super::servers::{Newcomer, Server};
+use super::servers::{PendingServer, Server};
 use super::status::{Status, network_of};
+use super::stops::Continuation;
 use super::{PrivateCopy, Reply, Report, ServerId, SuiteJob, calls, raw};
 use crate::host::containment::{Wait, end_as, reap};
 use crate::testbed::launcher::activity::other_processes;
-use crate::testbed::launcher::tracee::{keep_stopped, resume, start_traced};
+use crate::testbed::launcher::tracee::{resume, start_traced};
 use crate::testbed::launcher::{DataFolder, Pattern, View, Workspace};
 use crate::testbed::machines::{become_user, user_inside, watch_children};
 use crate::testbed::seccomp::trace;
 
 pub(super) const VERB: &str = "suite";
-/// How often the tracer looks at whatever waits, in ms.
-const LOOK_MS: u8 = 5;
+/// How often the tracer polls while something is pending, in ms.
+const POLL_MS: u8 = 5;
 /// The most stops that are handled before the controller's orders get their turn.
 const STOPS_MAX: usize = 100;
 
 pub(super) struct Tracer {
     pub patterns: Vec<(Pattern, Option<DataFolder>)>,
-    /// A survey has none.
+    /// The connection to the controller; `None` in a survey.
     pub channel: Option<Channel>,
     pub threads: BTreeMap<Pid, Thread>,
     pub servers: BTreeMap<ServerId, Server>,
     pub last_server: ServerId,
     /// The processes that have executed a server, and wait for their node.
-    pub newcomers: Vec<Newcomer>,
-    pub loans: Vec<Loan>,
-    pub killers: BTreeMap<Pid, Killer>,
+    pub pending_servers: Vec<PendingServer>,
+    pub disk_mounts: Vec<DiskMount>,
+    pub killers: Killers,
     output: Output,
 }
 
@@ -54,37 +56,19 @@ pub(super) struct Thread {
     pub server: Option<ServerId>,
 }
 
-/// How a stopped thread goes on.
-#[derive(Clone, Copy)]
-pub(super) enum Next {
-    /// It runs, with this signal unless that is 0.
-    Run(i32),
-    /// The suite has stopped it, so it waits for SIGCONT.
-    StayStopped,
-}
-
-impl Next {
-    pub fn apply(self, thread: Pid) {
-        match self {
-            Self::Run(signal) => resume(thread, signal),
-            Self::StayStopped => keep_stopped(thread),
-        }
-    }
-}
-
-pub(super) fn main(job: &SuiteJob, command: &[String]) -> Result<()> {
+pub(super) fn main(spec: &SuiteJob, command: &[String]) -> Result<()> {
     ensure!(other_processes().is_some(), "a suite needs a /proc of its own, which this container forbids");
     let folder = std::env::current_dir()?;
     become_user(user_inside(), CloneFlags::CLONE_NEWNS).map_err(|refusal| anyhow!("{refusal}"))?;
-    if let Some(copy) = &job.private_copy {
+    if let Some(copy) = &spec.private_copy {
         enter_copy(copy, &folder)?;
     }
 
     let parse = |(command, data): &(String, Option<String>)| {
         Ok((Pattern::parse(command)?, data.as_deref().map(DataFolder::parse).transpose()?))
     };
-    let patterns = job.patterns.iter().map(parse).collect::<Result<_, String>>().map_err(|why| anyhow!(why))?;
-    let channel = job.socket.as_deref().map(Channel::connect).transpose().context("failed to reach temblor")?;
+    let patterns = spec.patterns.iter().map(parse).collect::<Result<_, String>>().map_err(|why| anyhow!(why))?;
+    let channel = spec.socket.as_deref().map(Channel::connect).transpose().context("failed to reach temblor")?;
     let output = Output::open()?;
 
     let mut suite = Command::new(&command[0]);
@@ -98,19 +82,20 @@ pub(super) fn main(job: &SuiteJob, command: &[String]) -> Result<()> {
         suite.stdin(Stdio::null());
     }
     // In a session of its own, the suite can signal its whole process group.
-    let prepare = || setsid().map_err(io::Error::from).and_then(|_| trace(&calls::of_suite()));
+    let prepare = || setsid().map_err(io::Error::from).and_then(|_| trace(&calls::suite_rules()));
     let root = start_traced(suite, Options::PTRACE_O_TRACESECCOMP | Options::PTRACE_O_EXITKILL, prepare)?;
 
-    let (threads, servers) = (BTreeMap::new(), BTreeMap::new());
+    let threads = BTreeMap::new();
+    let servers = BTreeMap::new();
     let mut tracer = Tracer {
         patterns,
         channel,
         threads,
         servers,
         last_server: 0,
-        newcomers: Vec::new(),
-        loans: Vec::new(),
-        killers: BTreeMap::new(),
+        pending_servers: Vec::new(),
+        disk_mounts: Vec::new(),
+        killers: Killers::default(),
         output,
     };
     end_as(tracer.run(root)?)
@@ -118,15 +103,15 @@ pub(super) fn main(job: &SuiteJob, command: &[String]) -> Result<()> {
 
 /// Gives this execution its own copy of the project. The controller removes that.
 fn enter_copy(PrivateCopy { logs, kept }: &PrivateCopy, folder: &Path) -> Result<()> {
-    let workspace = Workspace::create_here(logs, folder)?;
+    let workspace = Workspace::create_in_own_namespace(logs, folder)?;
     let view = View { logs: logs.clone(), roots: workspace.roots.clone(), kept: kept.clone(), copy: None };
     std::mem::forget(workspace);
     view.mount()?;
 
     // The results may lie within the project, which would then contain itself.
-    let own = Workspace::folder_in(logs);
-    mount(Some("tmpfs"), &own, Some("tmpfs"), MsFlags::MS_RDONLY, None::<&str>)
-        .with_context(|| format!("failed to hide {}", own.display()))
+    let workspace_folder = Workspace::folder_in(logs);
+    mount(Some("tmpfs"), &workspace_folder, Some("tmpfs"), MsFlags::MS_RDONLY, None::<&str>)
+        .with_context(|| format!("failed to hide {}", workspace_folder.display()))
 }
 
 impl Tracer {
@@ -149,17 +134,20 @@ impl Tracer {
 
             self.read_output()?;
             while let Some((server, order)) = self.channel.as_mut().map_or(Ok(None), Channel::order)? {
-                self.carry_out(server, order)?;
+                self.execute_order(server, order)?;
             }
-            self.return_loans()?;
-            self.release_killers();
-            self.look_at_servers()?;
-            self.admit_newcomers()?;
+            self.unmount_unused()?;
+            if !self.killers.is_empty() {
+                let is_server_dying = self.servers.values().any(Server::is_dying_with_disk);
+                self.killers.release(is_server_dying, |thread| self.threads.contains_key(thread));
+            }
+            self.poll_servers()?;
+            self.admit_pending_servers()?;
 
             let timeout = if stops == STOPS_MAX || self.channel.as_ref().is_some_and(Channel::has_backlog) {
                 PollTimeout::ZERO
             } else if self.is_waiting() {
-                LOOK_MS.into()
+                POLL_MS.into()
             } else {
                 PollTimeout::NONE
             };
@@ -170,9 +158,9 @@ impl Tracer {
     }
 
     fn is_waiting(&self) -> bool {
-        !self.newcomers.is_empty()
+        !self.pending_servers.is_empty()
             || !self.killers.is_empty()
-            || self.loans.iter().any(Loan::is_due)
+            || self.disk_mounts.iter().any(DiskMount::is_unused)
             || self.servers.values().any(Server::is_waiting)
     }
 
@@ -191,9 +179,10 @@ impl Tracer {
     }
 
     fn take_stop(&mut self, thread: Pid) -> Result<()> {
-        // A kill may have ended the stop. The end then has to wait for its turn.
+        // A kill may have ended the stop. The exit is then handled in a later round.
         let Some(stop) = raw::take_stop(thread) else { return Ok(()) };
-        let (signal, event) = (stop & 0xFF, stop >> 8);
+        let signal = stop & 0xFF;
+        let event = stop >> 8;
         let Some(Thread { server, .. }) = self.register(thread) else {
             resume(thread, 0);
             return Ok(());
@@ -217,16 +206,16 @@ impl Tracer {
         }
 
         let next = match event {
-            0 => Next::Run(signal),
-            libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => Next::StayStopped,
-            _ => Next::Run(0),
+            0 => Continuation::Run(signal),
+            libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => Continuation::StayStopped,
+            _ => Continuation::Run(0),
         };
         match server {
             Some(server) => {
-                let is_of_suite = self.note_signal(server, thread, next)?;
-                self.handle_server_stop(server, thread, event, next, is_of_suite);
+                let is_from_suite = self.record_signal(server, thread, next)?;
+                self.handle_server_stop(server, thread, event, next, is_from_suite);
             }
-            None => self.handle_suite_stop(thread, event, next),
+            None => self.killers.handle_stop(thread, event, next),
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Which packets go to twins.
+//! Decides which packets go to the proxy's mirrors instead of to the machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,19 +10,20 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::testbed::machines::packet::{Endpoint, PacketHeaders};
 use crate::testbed::machines::tap::Tap;
 
-/// The stages of a connection: the server has yet to accept it, the proxy has it, it bypasses the proxy, or it was refused.
+/// The stages of a connection: the server has yet to accept it, the proxy has it, it bypasses the proxy, or it was
+/// refused.
 const CONNECTING: u8 = 0;
 const PROXIED: u8 = 1;
 const DIRECT: u8 = 2;
 const REFUSED: u8 = 3;
-/// After so many new connections, those are forgotten that had ended the time before.
-const GENERATION: u64 = 8_192;
+/// After this many new connections, the flows that had already ended at the previous sweep are forgotten.
+const SWEEP_INTERVAL: u64 = 8_192;
 /// The most frames that wait of one connection. TCP sends the others again.
 const HELD_MAX: usize = 32;
 
 pub(in crate::testbed::machines) struct Diversion {
-    /// By the positions of their machines.
-    pub twins: Vec<Arc<Tap>>,
+    /// The taps of the mirrors, by the positions of their machines.
+    pub mirrors: Vec<Arc<Tap>>,
     /// The links whose new connections are diverted, each from the caller to the server.
     pub links: BTreeSet<(usize, usize)>,
     flows: BTreeMap<(Endpoint, Endpoint), Flow>,
@@ -33,9 +34,9 @@ pub(in crate::testbed::machines) struct Diversion {
 }
 
 struct Flow {
-    /// That of its SYN.
+    /// The sequence number of the connection's SYN.
     sequence: u32,
-    /// The proxy shares it until the connection has ended.
+    /// The connection's stage, which the proxy shares until the connection has ended.
     stage: Arc<AtomicU8>,
     has_ended: bool,
 }
@@ -47,17 +48,17 @@ pub(super) struct Opening {
     frame: Vec<u8>,
     stage: Arc<AtomicU8>,
     machine: Arc<Tap>,
-    twin: Arc<Tap>,
+    mirror: Arc<Tap>,
 }
 
 impl Opening {
-    /// Sends it on to the twin.
+    /// Forwards the SYN to the server's mirror.
     pub fn accept(&self) {
         self.stage.store(PROXIED, Ordering::SeqCst);
-        self.twin.write(&self.frame);
+        self.mirror.write(&self.frame);
     }
 
-    /// The proxy could not connect. Sends it on to the server, which then refuses it itself.
+    /// Forwards the SYN to the server after the proxy has failed to connect, so that the server refuses it itself.
     pub fn bypass(&self, error: &io::Error) {
         self.stage
             .store(if error.kind() == io::ErrorKind::ConnectionRefused { REFUSED } else { DIRECT }, Ordering::SeqCst);
@@ -66,8 +67,8 @@ impl Opening {
 }
 
 impl Diversion {
-    pub(super) fn new(twins: Vec<Arc<Tap>>, proxy: UnboundedSender<Opening>) -> Self {
-        Self { twins, links: BTreeSet::new(), flows: BTreeMap::new(), blocked: BTreeMap::new(), opened: 0, proxy }
+    pub(super) fn new(mirrors: Vec<Arc<Tap>>, proxy: UnboundedSender<Opening>) -> Self {
+        Self { mirrors, links: BTreeSet::new(), flows: BTreeMap::new(), blocked: BTreeMap::new(), opened: 0, proxy }
     }
 
     /// Whether the proxy has the connection that `caller` has opened.
@@ -87,13 +88,16 @@ impl Diversion {
         let Some(PacketHeaders { from, to, segment: Some(segment), .. }) = PacketHeaders::read(frame) else {
             return false;
         };
-        let known = self.flows.get(&(from, to)).filter(|flow| !segment.opens || flow.sequence == segment.sequence);
+
+        let flow_of_packet =
+            self.flows.get(&(from, to)).filter(|flow| !segment.is_initial_syn || flow.sequence == segment.sequence);
         // If a refusal gets lost, the same SYN comes again.
-        match known.map(|flow| flow.stage.load(Ordering::SeqCst)).filter(|stage| *stage != REFUSED) {
-            Some(PROXIED) => _ = self.twins[to.machine].write(frame),
+        match flow_of_packet.map(|flow| flow.stage.load(Ordering::SeqCst)).filter(|stage| *stage != REFUSED) {
+            Some(PROXIED) => _ = self.mirrors[to.machine].write(frame),
             Some(CONNECTING) => {}
-            None if segment.opens && self.links.contains(&(from.machine, to.machine)) => {
-                let (stage, twin) = (Arc::new(AtomicU8::new(CONNECTING)), Arc::clone(&self.twins[to.machine]));
+            None if segment.is_initial_syn && self.links.contains(&(from.machine, to.machine)) => {
+                let stage = Arc::new(AtomicU8::new(CONNECTING));
+                let mirror = Arc::clone(&self.mirrors[to.machine]);
                 self.add((from, to), Flow { sequence: segment.sequence, stage: Arc::clone(&stage), has_ended: false });
                 // The proxy only ends with the run.
                 let _ = self.proxy.send(Opening {
@@ -102,7 +106,7 @@ impl Diversion {
                     frame: frame.to_vec(),
                     stage,
                     machine: Arc::clone(machine),
-                    twin,
+                    mirror,
                 });
             }
             _ => return false,
@@ -117,7 +121,7 @@ impl Diversion {
         frames.push(frame.to_vec());
     }
 
-    /// Takes those that are no longer cut, each with its sender and receiver.
+    /// Removes the frames that no cut blocks any more, each with its sender and receiver.
     pub fn unblock(&mut self, is_cut: impl Fn(Endpoint, Endpoint) -> bool) -> Vec<(Endpoint, Endpoint, Vec<u8>)> {
         let free: BTreeMap<_, _>;
         (self.blocked, free) =
@@ -127,14 +131,14 @@ impl Diversion {
             .collect()
     }
 
-    /// Silences the twin of a machine that has lost its power.
+    /// Silences the mirror of a machine that has lost its power.
     pub fn forget(&mut self, machine: usize) {
         self.flows.retain(|(caller, server), _| caller.machine != machine && server.machine != machine);
     }
 
     fn add(&mut self, ends: (Endpoint, Endpoint), flow: Flow) {
         self.opened += 1;
-        if self.opened.is_multiple_of(GENERATION) {
+        if self.opened.is_multiple_of(SWEEP_INTERVAL) {
             self.flows.retain(|_, flow| !std::mem::replace(&mut flow.has_ended, Arc::strong_count(&flow.stage) == 1));
         }
         self.flows.insert(ends, flow);

@@ -24,21 +24,22 @@ use crate::testbed::machines::packet::Endpoint;
 use crate::testbed::machines::veth::{Namespace, Veth};
 
 /// Linux gives up a handshake after about this time.
-const HANDSHAKE: Duration = Duration::from_secs(65);
-/// The interval at which a connection looks at its fault, and the time for its last bytes before a reset.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(65);
+/// The interval at which a connection polls its fault, and the time for its last bytes before a reset.
 const TICK: Duration = Duration::from_millis(2);
 /// The most bytes of one read.
-const PIECE: usize = 256 << 10;
+const READ_MAX: usize = 256 << 10;
 const BACKLOG: u32 = 4_096;
 
-/// The harness's handle. The thread ends with the [`Diversion`].
+/// The controller's handle of the proxy. The thread ends with the [`Diversion`].
 #[derive(Clone)]
 pub(in crate::testbed::machines) struct CallProxy {
     registry: Arc<Mutex<Registry>>,
     clock: RunClock,
 }
 
-struct Twins {
+/// The proxy's state on its own thread: the mirrors' namespaces, and its listeners in them.
+struct MirrorSockets {
     proxy: CallProxy,
     namespaces: Vec<Namespace>,
     listening: RefCell<BTreeSet<SocketAddr>>,
@@ -48,19 +49,21 @@ struct Twins {
 }
 
 impl CallProxy {
-    /// Starts it with a second veth pair for each machine.
+    /// Starts the proxy, with a second veth pair for each machine.
     pub fn start(veths: Vec<Veth>, clock: RunClock) -> io::Result<(Self, Diversion)> {
         let (namespaces, taps): (Vec<_>, Vec<_>) =
             veths.into_iter().map(|veth| (veth.namespace, Arc::new(veth.tap))).unzip();
-        let (proxy, (sender, mut openings)) = (Self { registry: Arc::default(), clock }, mpsc::unbounded_channel());
+        let proxy = Self { registry: Arc::default(), clock };
+        let (sender, mut openings) = mpsc::unbounded_channel();
         let (listening, awaited) = Default::default();
-        let twins = Twins { proxy: proxy.clone(), namespaces, listening, awaited, buffer: vec![0; PIECE].into() };
+        let mirrors =
+            MirrorSockets { proxy: proxy.clone(), namespaces, listening, awaited, buffer: vec![0; READ_MAX].into() };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::Builder::new().name("calls".to_owned()).spawn(move || {
-            let twins = Rc::new(twins);
+            let mirrors = Rc::new(mirrors);
             LocalSet::new().block_on(&runtime, async {
                 while let Some(opening) = openings.recv().await {
-                    spawn_local(Rc::clone(&twins).serve(opening));
+                    spawn_local(Rc::clone(&mirrors).serve(opening));
                 }
             });
         })?;
@@ -74,7 +77,7 @@ impl CallProxy {
     }
 }
 
-impl Twins {
+impl MirrorSockets {
     async fn serve(self: Rc<Self>, opening: Opening) {
         let server = match self.connect(&opening).await {
             Ok(server) => server,
@@ -83,7 +86,7 @@ impl Twins {
         let (sender, accepted) = oneshot::channel();
         self.awaited.borrow_mut().insert((opening.caller.address(), opening.server.address()), sender);
         opening.accept();
-        let Ok(Ok(caller)) = timeout(HANDSHAKE, accepted).await else { return reset(server) };
+        let Ok(Ok(caller)) = timeout(HANDSHAKE_TIMEOUT, accepted).await else { return reset(server) };
         let route = Route { from: opening.caller.machine, to: opening.server.machine, port: opening.server.port };
         // The programs have decided already how to pack their bytes.
         let _ = caller.set_nodelay(true).and(server.set_nodelay(true));
@@ -96,7 +99,8 @@ impl Twins {
     async fn connect(self: &Rc<Self>, &Opening { caller, server, .. }: &Opening) -> io::Result<TcpStream> {
         let stream = self.bound(caller)?.connect(server.address()).await?;
         if !self.listening.borrow().contains(&server.address()) {
-            let (listener, twins) = (self.bound(server)?.listen(BACKLOG)?, Rc::clone(self));
+            let listener = self.bound(server)?.listen(BACKLOG)?;
+            let mirrors = Rc::clone(self);
             self.listening.borrow_mut().insert(server.address());
             spawn_local(async move {
                 loop {
@@ -104,7 +108,7 @@ impl Twins {
                         sleep(TICK).await;
                         continue;
                     };
-                    match twins.awaited.borrow_mut().remove(&(peer, server.address())) {
+                    match mirrors.awaited.borrow_mut().remove(&(peer, server.address())) {
                         Some(awaited) => awaited.send(stream).unwrap_or_else(reset),
                         None => reset(stream),
                     }
@@ -144,19 +148,22 @@ impl Twins {
                     _ => {}
                 }
             }
+
             if [CALLER, SERVER].iter().all(|&side| sockets[side].is_none() || relay.has_ended(side) && is_shut[side]) {
                 return;
             }
             if has_changed {
                 continue;
             }
+
             let side = tokio::select! {
                 () = ready(relay, CALLER, &sockets) => CALLER,
                 () = ready(relay, SERVER, &sockets) => SERVER,
                 () = sleep(TICK), if is_waiting => continue,
             };
             self.transfer(relay, side, sockets[side].as_ref().expect("it was ready"));
-            // Waiting for readiness takes nothing from a task's budget, so a long body would starve all other connections.
+            // Waiting for readiness takes nothing from a task's budget, so a long body would starve all other
+            // connections.
             tokio::task::consume_budget().await;
         }
     }

@@ -1,17 +1,8 @@
-//! Matches remote *calls* (a request with its reply) to the faults that wait for them, and collects the evidence.
+//! Matches remote calls to the faults that wait for them, and collects the evidence.
 //!
-//! A call fault, [`Call`], names the nth call of some kind, when the `server` gets it, and what the `caller` gets in
-//! place of the reply. It may first *hold* the caller until something else has happened. The conductor, which executes
-//! the plan, *arms* and *lifts* (ends) faults with [`CallOrder`]s, and reads [`CallNotice`]s. The proxy's connections
-//! all share the [`Registry`], and report each call and reply to it.
-//!
-//! An *operation* is a request of the workload to an *adapter* (a client), and may cause several calls. In protocols
-//! other than HTTP, a call is a *turn*: all that the caller sends until the server responds.
-//!
-//! For each call, its connection calls `choose`, then `open`, and at the reply `answered`. The connection itself
-//! injects the chosen fault, and updates the public fields of its `Armed`. `Delivery::Now` means that the server gets
-//! the call as usual, rather than late or never. A `Head` is what is known of a call when it begins. Its `Identity` has
-//! the call's names, and its `Access`: whether it may write.
+//! The conductor arms and heals faults with [`CallOrder`]s, and reads [`CallNotice`]s. The proxy's connections all
+//! share the [`Registry`]. For each call, its connection calls `choose`, then `open`, and at the reply `answered`. The
+//! connection itself injects the chosen fault, and updates the public fields of its [`Armed`].
 
 use std::collections::BTreeMap;
 
@@ -22,9 +13,9 @@ use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 
 use super::protocols::{Head, Identity, likeness};
 
-/// The longest wait for a reply once its fault is lifted, in ns.
-const LATE_NS: u64 = 4_000_000_000;
-/// No calls are recorded while so many notices wait to be taken.
+/// The longest wait for a reply once its fault is healed, in ns.
+const HEALED_WAIT_NS: u64 = 4_000_000_000;
+/// No calls are recorded while this many notices wait to be taken.
 const NOTICES_MAX: usize = 40_000;
 /// How many bytes of a payload are kept, to distinguish a call from others with its name.
 const CONTENT_MAX: usize = 2_048;
@@ -70,7 +61,7 @@ pub(crate) enum CallNotice {
     },
     /// Another call has written while this fault, which waits for that, holds its caller.
     Written(u32),
-    /// The fault is over; without an effect, this says why.
+    /// The fault is over; without an effect, `hit` has the reason.
     Ended {
         id: u32,
         hit: Result<Box<Hit>, &'static str>,
@@ -117,7 +108,8 @@ pub(super) struct OpenCall {
 #[derive(Debug, Default)]
 pub(in crate::testbed::machines) struct Registry {
     pub(super) now_ns: u64,
-    /// How many requests adapters have got, and the type of the last one.
+    /// The number of the workload's current operation, which may cause several calls, and its type. An operation begins
+    /// whenever an adapter gets a request.
     pub(super) operation: u64,
     during: Option<String>,
     pub(super) faults: BTreeMap<u32, Armed>,
@@ -150,7 +142,7 @@ pub(super) struct Armed {
     pub is_released: bool,
     /// Whether the call's connection still has to do something for the fault.
     pub is_pending: bool,
-    pub lifted_ns: Option<u64>,
+    pub healed_ns: Option<u64>,
 }
 
 impl Registry {
@@ -161,7 +153,7 @@ impl Registry {
                 self.faults.insert(id, Armed { fault: *fault, links, ports, ..Armed::default() });
             }
             (CallOrder::Release, Some(armed)) => armed.is_released = true,
-            (CallOrder::Lift, Some(armed)) => _ = armed.lifted_ns.get_or_insert(self.now_ns),
+            (CallOrder::Lift, Some(armed)) => _ = armed.healed_ns.get_or_insert(self.now_ns),
             (_, None) => {}
         }
     }
@@ -172,11 +164,12 @@ impl Registry {
         self.during = Some(kind.to_owned());
     }
 
-    /// Removes the lifted faults that have finished or run out of time, and returns the notices since the last call.
+    /// Removes the healed faults that have finished or run out of time, and returns the notices since the last call.
     pub fn take_notices(&mut self) -> Vec<CallNotice> {
         let Self { faults, notices, now_ns, .. } = self;
         faults.retain(|&id, armed| {
-            let is_over = armed.lifted_ns.is_some_and(|lifted_ns| !armed.is_pending || *now_ns > lifted_ns + LATE_NS);
+            let is_over =
+                armed.healed_ns.is_some_and(|healed_ns| !armed.is_pending || *now_ns > healed_ns + HEALED_WAIT_NS);
             if is_over {
                 notices.push(CallNotice::Ended { id, hit: armed.take_evidence() });
             }
@@ -189,7 +182,7 @@ impl Registry {
     /// connection `is_free` of other faults.
     pub(super) fn choose(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
         let mut chosen = None;
-        for (id, armed) in self.faults.iter_mut().filter(|(_, armed)| armed.hit.is_none() && armed.lifted_ns.is_none())
+        for (id, armed) in self.faults.iter_mut().filter(|(_, armed)| armed.hit.is_none() && armed.healed_ns.is_none())
         {
             let Some(name) = armed.matching_name(route, head, self.during.as_ref()) else { continue };
 
@@ -294,7 +287,7 @@ impl OpenCall {
     }
 
     /// Records that a later part of the turn may change the server's data.
-    pub fn note_write(&mut self) {
+    pub fn record_write(&mut self) {
         self.identity.access = Access::Writes;
     }
 
@@ -318,7 +311,7 @@ impl OpenCall {
 }
 
 impl Armed {
-    /// Takes the fault's evidence, or says why it had no effect.
+    /// Takes the fault's evidence, or the reason why it had no effect.
     fn take_evidence(&mut self) -> Result<Box<Hit>, &'static str> {
         match self.hit.take() {
             Some(hit) if hit.got.is_some() => Ok(Box::new(hit)),
@@ -339,9 +332,9 @@ impl Armed {
         }
 
         // The same name within one operation is enough, since a retry may have a new id or time in it, or be encrypted.
-        let is_of_same_request =
+        let is_same_operation =
             call.identity.name() == first.identity.name() && call.operation == first.operation && call.operation > 0;
-        if is_of_same_request || call.has_content_of(first) {
+        if is_same_operation || call.has_content_of(first) {
             hit.retry.get_or_insert_with(|| CallRetry::new(call.route.to, call.at_ns, Some(reply.to_owned())));
         }
         self.is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
@@ -355,9 +348,9 @@ impl Armed {
         }
     }
 
-    /// Whether the fault was lifted so long ago that it must act now to do so at all.
-    pub fn is_running_out(&self, now_ns: u64) -> bool {
-        self.lifted_ns.is_some_and(|lifted_ns| now_ns > lifted_ns + LATE_NS / 2)
+    /// Whether the fault was healed so long ago that it must act now to do so at all.
+    pub fn is_about_to_expire(&self, now_ns: u64) -> bool {
+        self.healed_ns.is_some_and(|healed_ns| now_ns > healed_ns + HEALED_WAIT_NS / 2)
     }
 
     /// The name under which a call matches the fault, if it does. `during` is the type of the current operation.
@@ -378,7 +371,7 @@ impl Armed {
         }
 
         // A call may have two identities: by its whole request, and by its first bytes alone. Either may match.
-        head.identity.readings().find_map(|identity| {
+        head.identity.alternatives().find_map(|identity| {
             // A shape is a hash of the payload's structure, as a search has recorded it.
             if fault.payload.as_ref().is_some_and(|shape| *shape != identity.payload()) {
                 return None;

@@ -1,45 +1,42 @@
-//! The state machine of one connection through the proxy that injects faults into single remote *calls*.
+//! The state machine of one connection through the proxy, which injects faults into single remote calls.
 //!
 //! The relay does no I/O. It gets the bytes of each `side` ([`CALLER`] or [`SERVER`]), has them parsed into requests
-//! and replies, and fills an output buffer for each side. In protocols other than HTTP/1.1, a call is a *turn* (all
-//! that the caller sends until the server responds), whose end often has to be guessed from silence.
+//! and replies, and fills an output buffer for each side. The end of a turn often has to be guessed from silence.
 //!
 //! The [`Registry`], which all connections share, chooses the call that a fault hits. That call becomes the relay's
-//! [`Target`]. `fault.server` is when the server gets it: now, never, or late. `fault.caller` is what the caller gets:
-//! for example a reset, silence, or the true reply in slices. A fault may first *hold* the caller until something else
-//! has happened. Its entry in the registry, [`Armed`], collects the evidence (`hit`), and is *lifted* when the plan
-//! ends the fault.
+//! [`Target`], and the fault's [`Armed`] entry collects the evidence.
 //!
 //! The proxy's loop calls `advance`, writes `output`, closes the sockets that `end_for` names, and passes what it reads
-//! to `feed` or `ended`. It calls `finish` last. The parser calls back into `handle` with each `Piece`: bytes to
-//! forward, or a mark such as the end of a reply. A fault goes through `begin`, `is_due`, perhaps a hold, and `inject`.
-//! While `Armed::is_pending` is set, the registry keeps a lifted fault for a few more seconds.
+//! to `feed` or `ended`. It calls `finish` last. The parser calls back into `handle` with each [`Event`]. A fault goes
+//! through `begin`, `is_due`, perhaps a hold, and `inject`. While `Armed::is_pending` is set, the registry keeps a
+//! healed fault for a few more seconds.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use temblor_checkers::faults::CallerResult;
 use temblor_workloads::faults::{Delivery, Response};
 
-use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent, UPGRADED};
+use super::protocols::{CALLER, Event, Head, Parser, Partial, SERVER, Sink, StreamEvent, UPGRADED};
 use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
 use super::target::{End, Target, UNNUMBERED};
 
 /// The request of a turn is complete after this much silence, in ns.
-const TURN_NS: u64 = 20_000_000;
+const REQUEST_SILENCE_NS: u64 = 20_000_000;
 /// The reply of a turn is complete after this much silence, in ns.
-const QUIET_NS: u64 = 100_000_000;
-/// The longest wait for that silence, in ns. A server may also send what nobody has asked for.
-const UNMARKED_NS: u64 = 300_000_000;
-/// The longest wait for that silence with Redis, in ns.
-const PIPELINE_NS: u64 = 1_000_000_000;
+const REPLY_SILENCE_NS: u64 = 100_000_000;
+/// The longest wait for silence after a turn's reply has begun, in ns. A server may also send what nobody has asked
+/// for.
+const REPLY_WAIT_MAX_NS: u64 = 300_000_000;
+/// The longest wait for silence after a reply of Redis has begun, in ns.
+const REDIS_REPLY_WAIT_MAX_NS: u64 = 1_000_000_000;
 /// The longest silence within the head of an HTTP request, in ns.
-const HEAD_NS: u64 = 2_000_000_000;
+const HEAD_TIMEOUT_NS: u64 = 2_000_000_000;
 /// The longest wait for any other part of a request that names its call, in ns.
-const NAMING_NS: u64 = 100_000_000;
+const NAMING_TIMEOUT_NS: u64 = 100_000_000;
 /// The longest that the beginning of a turn is held back while more of it keeps coming, in ns.
-const HELD_NS: u64 = 1_000_000_000;
+const HELD_MAX_NS: u64 = 1_000_000_000;
 /// The longest wait for the end of a reply that has begun, in ns. A stream may never end.
-const ENDLESS_NS: u64 = 5_000_000_000;
+const STREAM_WAIT_MAX_NS: u64 = 5_000_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Relay {
@@ -121,7 +118,7 @@ impl Relay {
             && target.awaits_server()
         {
             // Only a close well after the reply began means giving up: some callers half-close with the request.
-            target.is_abandoned = target.answered_ns.is_some_and(|ns| registry.now_ns > ns + TURN_NS);
+            target.is_abandoned = target.answered_ns.is_some_and(|ns| registry.now_ns > ns + REQUEST_SILENCE_NS);
         }
     }
 
@@ -161,13 +158,14 @@ impl Relay {
         }
     }
 
-    /// Does what is due. Returns whether it has to be called again soon, even without new bytes.
+    /// Handles timeouts and advances the fault. Returns whether this has to be called again soon, even without new
+    /// bytes.
     pub fn advance(&mut self, registry: &mut Registry) -> bool {
         let silent_ns = registry.now_ns.saturating_sub(self.last_sent_ns[CALLER]);
         let is_overdue = match self.parser.partial() {
-            Some(Partial::Head) => silent_ns > HEAD_NS,
-            Some(Partial::FirstLine | Partial::Body) => silent_ns > NAMING_NS,
-            Some(Partial::Turn) => silent_ns > NAMING_NS || registry.now_ns > self.held_ns + HELD_NS,
+            Some(Partial::Head) => silent_ns > HEAD_TIMEOUT_NS,
+            Some(Partial::FirstLine | Partial::Body) => silent_ns > NAMING_TIMEOUT_NS,
+            Some(Partial::Turn) => silent_ns > NAMING_TIMEOUT_NS || registry.now_ns > self.held_ns + HELD_MAX_NS,
             None => false,
         };
         if is_overdue {
@@ -199,7 +197,7 @@ impl Relay {
     fn update_progress(&mut self, target: &mut Target, silent_ns: u64, now_ns: u64) {
         // No reply will end a turn that the server does not get, so silence has to.
         let is_withheld_turn = !self.parser.is_http() && target.fault.server != Delivery::Now;
-        target.is_request_complete |= self.has_ended(CALLER) || is_withheld_turn && silent_ns > TURN_NS;
+        target.is_request_complete |= self.has_ended(CALLER) || is_withheld_turn && silent_ns > REQUEST_SILENCE_NS;
         target.is_reply_complete |= self.is_reply_complete(target, now_ns);
 
         if let Some(turns) = self.parser.turns() {
@@ -240,58 +238,59 @@ impl Relay {
         // request is still open, the end of the reply has to be guessed from silence.
         let ends_with_stream = target.stream.is_some() && (target.is_request_complete || target.number == UNNUMBERED);
 
-        let deadline_ns = if turns.is_of_redis() {
+        let deadline_ns = if turns.is_redis() {
             // Nothing marks the end of a pipeline to Redis, which may be long. So both sides have to be quiet.
-            (self.last_sent_ns[CALLER].max(self.last_sent_ns[SERVER]) + QUIET_NS).min(answered_ns + PIPELINE_NS)
+            (self.last_sent_ns[CALLER].max(self.last_sent_ns[SERVER]) + REPLY_SILENCE_NS)
+                .min(answered_ns + REDIS_REPLY_WAIT_MAX_NS)
         } else {
-            (self.last_sent_ns[SERVER] + QUIET_NS).min(answered_ns + UNMARKED_NS)
+            (self.last_sent_ns[SERVER] + REPLY_SILENCE_NS).min(answered_ns + REPLY_WAIT_MAX_NS)
         };
         // `owes_reply` means that a database's protocol shows more of the reply to come.
         !ends_with_stream && !turns.owes_reply() && (now_ns > deadline_ns || self.has_ended(SERVER))
     }
 
-    /// Runs the parser, and handles each piece that it emits.
+    /// Runs the parser, and handles each event that it emits.
     fn parse(&mut self, registry: &mut Registry, work: impl FnOnce(&mut Parser, &mut Sink<'_>)) {
         let mut parser = std::mem::take(&mut self.parser);
-        work(&mut parser, &mut |piece| self.handle(piece, registry));
+        work(&mut parser, &mut |event| self.handle(event, registry));
         self.parser = parser;
     }
 
-    /// Forwards or withholds the bytes of a piece, or records the event that it marks.
-    fn handle(&mut self, piece: Piece<'_>, registry: &mut Registry) {
+    /// Forwards or withholds the bytes of an event, or records the boundary that it marks.
+    fn handle(&mut self, event: Event<'_>, registry: &mut Registry) {
         let is_cut_off = self.is_cut_off();
         // The server is replying to the target while `replies == target.number`.
         let replies = self.replies;
 
-        match (piece, self.target.as_mut()) {
-            (Piece::Request([]), _) => {}
-            (Piece::Call(_) | Piece::Request(_), _) if is_cut_off => self.has_dropped = true,
-            (Piece::Payload(_), _) if is_cut_off => {}
-            (Piece::Call(head), _) => self.begin(head, registry),
+        match (event, self.target.as_mut()) {
+            (Event::Request([]), _) => {}
+            (Event::Call(_) | Event::Request(_), _) if is_cut_off => self.has_dropped = true,
+            (Event::Payload(_), _) if is_cut_off => {}
+            (Event::Call(head), _) => self.begin(head, registry),
             // A payload is a request's content without framing. It is not forwarded, but kept to recognize a retry.
-            (Piece::Payload(bytes), _) => {
+            (Event::Payload(bytes), _) => {
                 if let Some(call) = self.open.back_mut() {
                     call.add(bytes);
                 }
             }
             // A later part of the turn may change the server's data.
-            (Piece::Writes, _) => {
+            (Event::Writes, _) => {
                 if let Some(call) = self.open.back_mut() {
-                    call.note_write();
+                    call.record_write();
                 }
             }
-            (Piece::Request(bytes), Some(target)) => target.route_request(bytes, &mut self.output[SERVER]),
-            (Piece::Request(bytes), None) => self.output[SERVER].extend_from_slice(bytes),
-            (Piece::RequestEnd, target) => end_request(self.open.back_mut(), target),
+            (Event::Request(bytes), Some(target)) => target.route_request(bytes, &mut self.output[SERVER]),
+            (Event::Request(bytes), None) => self.output[SERVER].extend_from_slice(bytes),
+            (Event::RequestEnd, target) => end_request(self.open.back_mut(), target),
 
-            (Piece::Reply(bytes), Some(target)) => target.route_reply(bytes, replies, &mut self.output[CALLER]),
-            (Piece::Reply(bytes), None) => self.output[CALLER].extend_from_slice(bytes),
+            (Event::Reply(bytes), Some(target)) => target.route_reply(bytes, replies, &mut self.output[CALLER]),
+            (Event::Reply(bytes), None) => self.output[CALLER].extend_from_slice(bytes),
             // The caller may need an interim reply, such as `100 Continue`, to finish its request.
-            (Piece::Interim, Some(target)) if target.answered_ns.is_none() => {
+            (Event::Interim, Some(target)) if target.answered_ns.is_none() => {
                 self.output[CALLER].append(&mut target.reply)
             }
             // After an upgrade to HTTP/2, the open call continues as a stream.
-            (Piece::Upgraded, target) => {
+            (Event::Upgraded, target) => {
                 self.streams.extend(self.open.pop_front().map(|call| (UPGRADED, call)));
                 if let Some(target) =
                     target.filter(|target| replies == target.number && target.fault.server == Delivery::Now)
@@ -301,27 +300,27 @@ impl Relay {
                 self.replies += 1;
             }
             // The next turn completes the work, as with the rows of a `COPY`, so the fault waits for that reply.
-            (Piece::GoesOn, Some(target))
+            (Event::ContinuesInNextTurn, Some(target))
                 if replies == target.number && !self.open.is_empty() && target.fault.server == Delivery::Now =>
             {
                 target.move_to_next_turn();
             }
             // A reply has begun, and `reply` is its status.
-            (Piece::Answer(reply), target) => {
+            (Event::Answer(reply), target) => {
                 let Some(call) = self.open.pop_front() else { return };
                 registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
                 if let Some(target) = target.filter(|target| replies == target.number && !target.is_reply_complete) {
                     target.record_answer(call, reply, registry);
                 }
             }
-            (Piece::ReplyEnd, target) => {
+            (Event::ReplyEnd, target) => {
                 if let Some(target) = target.filter(|target| replies == target.number) {
                     target.reply_length = Some(target.reply.len());
                 }
                 self.replies += 1;
             }
-            (Piece::Stream(stream, event), _) => self.handle_stream(stream, event, registry),
-            (Piece::Interim | Piece::GoesOn, _) => {}
+            (Event::Stream(stream, event), _) => self.handle_stream(stream, event, registry),
+            (Event::Interim | Event::ContinuesInNextTurn, _) => {}
         }
     }
 
@@ -388,11 +387,10 @@ impl Relay {
             return target.is_request_complete && (is_next || self.has_ended(SERVER));
         }
 
-        // Otherwise it is after the server's reply, unless its end is not needed or can't be awaited. A fault *runs
-        // out* when it was lifted so long ago that it must act now or never.
+        // Otherwise it is after the server's reply, unless its end is not needed or can't be awaited.
         let Some(answered_ns) = target.answered_ns else { return false };
-        let cannot_end = self.has_ended(SERVER) || target.is_cancelled || now_ns > answered_ns + ENDLESS_NS;
-        target.is_reply_complete || cannot_end || !target.needs_whole_reply() || armed.is_running_out(now_ns)
+        let cannot_end = self.has_ended(SERVER) || target.is_cancelled || now_ns > answered_ns + STREAM_WAIT_MAX_NS;
+        target.is_reply_complete || cannot_end || !target.needs_whole_reply() || armed.is_about_to_expire(now_ns)
     }
 
     /// Takes the next steps of a fault. Returns whether it still controls the connection.
@@ -428,7 +426,7 @@ impl Relay {
             hit.unfinished = is_now && !target.is_reply_complete && target.needs_whole_reply();
         }
 
-        let is_held = target.fault.hold.is_some() && !armed.is_released && armed.lifted_ns.is_none();
+        let is_held = target.fault.hold.is_some() && !armed.is_released && armed.healed_ns.is_none();
         if is_held && !armed.is_held {
             notices.push(CallNotice::Held { id: target.id, caller: self.route.from });
         }
@@ -468,13 +466,13 @@ impl Relay {
             target.reply = Vec::new();
             // A fault that kills the caller ends by itself.
             if target.fault.caller == Response::Kill {
-                armed.lifted_ns.get_or_insert(now_ns);
+                armed.healed_ns.get_or_insert(now_ns);
             }
         }
 
-        // A late call arrives after its retry has been answered (`is_repeated`), or else when the fault is lifted.
+        // A late call arrives after its retry has been answered (`is_repeated`), or else when the fault is healed.
         let is_late = target.fault.server == Delivery::Late && !self.has_ended(SERVER);
-        if is_late && !target.is_delivered && (armed.is_repeated || armed.lifted_ns.is_some()) {
+        if is_late && !target.is_delivered && (armed.is_repeated || armed.healed_ns.is_some()) {
             target.deliver(&mut self.output[SERVER]);
             hit.late_ns = Some(now_ns);
         }

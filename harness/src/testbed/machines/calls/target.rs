@@ -1,13 +1,7 @@
-//! Tracks the one remote *call* that a fault hits on a connection: what is withheld, and what the caller gets instead.
+//! Tracks the one remote call that a fault hits on a connection: what is withheld, and what the caller gets instead.
 //!
-//! `fault.server` is when the server gets the request: now, never, or *late* (after the caller's retry). `fault.caller`
-//! is what the caller gets: an HTTP status, a close, a reset, silence, a kill, the first bytes of the reply, or the
-//! true reply, whole or in small *slices*. The connection's relay drives a [`Target`], and the evidence goes to the
-//! fault's entry in the [`Registry`].
-//!
-//! A call is an HTTP/1.1 request, an HTTP/2 stream, or a *turn*: all that the caller sends until the server responds.
-//!
-//! The relay passes the bytes of both sides through `route_request` and `route_reply`, and sets the public flags as the
+//! The connection's relay drives a [`Target`], and the evidence goes to the fault's entry in the [`Registry`]. The
+//! relay passes the bytes of both sides through `route_request` and `route_reply`, and sets the public flags as the
 //! request and the reply end. Once the fault is due, it calls `respond` until that returns a result, and then `deliver`
 //! for a late call. If the fault ends while the target still exists, it calls `handle_fault_end`.
 
@@ -30,7 +24,7 @@ const LATE_MAX: usize = 16 << 20;
 const WINDOW: usize = 16 << 10;
 /// The number of slices, how many of them are single bytes, and the pause between two, in ns.
 const SLICES: u64 = 40;
-const SINGLE: u64 = 16;
+const SINGLE_BYTE_SLICES: u64 = 16;
 const SLICE_NS: u64 = 2_000_000;
 
 /// How one side of a connection ends.
@@ -197,7 +191,7 @@ impl Target {
         self.is_delivered = true;
     }
 
-    /// Notes that the next bytes of the server are an HTTP/2 frame of the reply.
+    /// Records that the next bytes of the server are an HTTP/2 frame of the reply.
     pub fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
         self.answered_ns.get_or_insert(now_ns);
         // Withhold as early as possible, since gRPC only retries by itself if it has seen nothing of the reply. But a
@@ -256,8 +250,8 @@ impl Target {
                 output.extend(error_reply(status, self.is_head));
                 (CallerResult::Error(status.to_string()), Some(End::Close))
             }
-            Response::Bytes(most) => {
-                if !self.send_prefix(output, most) {
+            Response::Bytes(max_bytes) => {
+                if !self.send_prefix(output, max_bytes) {
                     return None;
                 }
                 // A close would make a part of such a body look like all of it.
@@ -281,19 +275,24 @@ impl Target {
         Some(got)
     }
 
-    /// Sends up to `most` bytes of the reply in total, but never its last one. Returns whether no more will be sent.
-    fn send_prefix(&mut self, output: &mut Vec<u8>, most: u64) -> bool {
+    /// Sends up to `max_bytes` bytes of the reply in total, but never its last one. Returns whether no more will be
+    /// sent.
+    fn send_prefix(&mut self, output: &mut Vec<u8>, max_bytes: u64) -> bool {
         let available = self.reply_length.unwrap_or(self.reply.len()).saturating_sub(1);
-        let count = (available as u64).min(most - self.sent);
+        let count = (available as u64).min(max_bytes - self.sent);
         output.extend(self.reply.drain(..count as usize));
         self.sent += count;
-        self.sent == most || self.reply_length.is_some()
+        self.sent == max_bytes || self.reply_length.is_some()
     }
 
     /// Sends the next slice if it is due: first single bytes, then equal parts. Returns whether that was the last one.
     fn send_slice(&mut self, output: &mut Vec<u8>, now_ns: u64) -> bool {
         if now_ns >= self.due_ns {
-            let count = if self.sent < SINGLE { 1 } else { self.reply.len().div_ceil((SLICES - self.sent) as usize) };
+            let count = if self.sent < SINGLE_BYTE_SLICES {
+                1
+            } else {
+                self.reply.len().div_ceil((SLICES - self.sent) as usize)
+            };
             output.extend(self.reply.drain(..count.min(self.reply.len())));
             self.sent += 1;
             self.due_ns = now_ns + SLICE_NS;

@@ -6,14 +6,14 @@ use crate::testbed::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segme
 const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
 const SERVER: Endpoint = Endpoint { machine: 0, version: IpVersion::V4, port: 80 };
 
-fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> PacketHeaders {
+fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, acknowledgement: Option<u32>) -> PacketHeaders {
     let segment = Segment {
         sequence,
         length,
-        expects,
-        opens: expects.is_none(),
+        acknowledgement,
+        is_initial_syn: acknowledgement.is_none(),
         resets: false,
-        finishes: false,
+        is_fin: false,
         has_zero_window: false,
     };
     PacketHeaders { from, to, protocol: 6, segment: Some(segment) }
@@ -27,8 +27,8 @@ fn established() -> Connections {
         packet(SERVER, CLIENT, u32::MAX, 1, Some(101)),
         packet(CLIENT, SERVER, 101, 10, Some(0)),
     ] {
-        assert!(connections.note(&packet, 0));
-        connections.passed(&packet);
+        assert!(connections.record_sent(&packet, 0));
+        connections.record_passed(&packet);
     }
     connections
 }
@@ -46,13 +46,13 @@ fn a_connection_has_resumed_only_if_it_stays_open() {
         assert_eq!(connections.take_used(0).len(), 1);
 
         let mut data = packet(CLIENT, SERVER, 111, 5, Some(0));
-        connections.lost(&data, &[]);
-        connections.note(&data, 7);
-        connections.passed(&data);
+        connections.record_lost(&data, &[]);
+        connections.record_sent(&data, 7);
+        connections.record_passed(&data);
         assert!(connections.take_used(8).is_empty());
 
-        data.segment.as_mut().unwrap().finishes = closes;
-        connections.passed(&data);
+        data.segment.as_mut().unwrap().is_fin = closes;
+        connections.record_passed(&data);
         assert_eq!(Vec::from_iter(connections.take_used(8 + CLOSING_NS).into_values()), resumed);
     }
 }
@@ -62,8 +62,8 @@ fn a_connection_without_a_handshake_has_no_client() {
     let mut connections = Connections::default();
     for (from, to) in [(SERVER, CLIENT), (CLIENT, SERVER), (SERVER, CLIENT)] {
         let data = packet(from, to, 1, 5, Some(1));
-        connections.note(&data, 0);
-        connections.passed(&data);
+        connections.record_sent(&data, 0);
+        connections.record_passed(&data);
     }
     assert!(connections.take_used(0).is_empty());
 }
@@ -86,24 +86,24 @@ fn what_is_said_on_a_connection_that_was_reset_is_answered_by_a_reset_until_it_i
     let mut connections = established();
     connections.reset_all(1, 0, ResetTarget::Both);
     let more = packet(CLIENT, SERVER, 111, 5, Some(7));
-    assert!(!connections.note(&more, 0));
+    assert!(!connections.record_sent(&more, 0));
     let (sent, was_open) = connections.reset(&more);
     assert_eq!((resets(&sent), was_open), (vec![(1, 7)], false));
-    assert!(connections.note(&packet(CLIENT, SERVER, 900, 1, None), 0));
+    assert!(connections.record_sent(&packet(CLIENT, SERVER, 900, 1, None), 0));
 }
 
 #[test]
 fn the_last_packet_that_was_lost_is_late_unless_another_has_passed() {
     let mut connections = established();
     let (one, other) = (packet(CLIENT, SERVER, 111, 5, Some(0)), packet(CLIENT, SERVER, 116, 5, Some(0)));
-    connections.lost(&one, &[1]);
-    connections.lost(&other, &[2]);
-    assert_eq!(connections.late(0, 1), vec![]);
-    assert_eq!(connections.late(1, 0), vec![(0, vec![2])]);
-    assert_eq!(connections.late(1, 0), vec![], "once");
-    connections.lost(&one, &[1]);
-    connections.passed(&other);
-    assert_eq!(connections.late(1, 0), vec![]);
+    connections.record_lost(&one, &[1]);
+    connections.record_lost(&other, &[2]);
+    assert_eq!(connections.resend_lost(0, 1), vec![]);
+    assert_eq!(connections.resend_lost(1, 0), vec![(0, vec![2])]);
+    assert_eq!(connections.resend_lost(1, 0), vec![], "once");
+    connections.record_lost(&one, &[1]);
+    connections.record_passed(&other);
+    assert_eq!(connections.resend_lost(1, 0), vec![]);
 }
 
 #[test]
@@ -111,21 +111,21 @@ fn lost_data_is_late_whatever_its_size_and_whatever_acknowledgements_follow() {
     let mut connections = established();
     let (data, ack) = (packet(CLIENT, SERVER, 111, 60_000, Some(0)), packet(CLIENT, SERVER, 60_111, 0, Some(0)));
     let frame = vec![1; 60_000];
-    connections.lost(&data, &frame);
-    connections.passed(&ack);
-    connections.lost(&ack, &[2]);
-    assert_eq!(connections.late(1, 0), [(0, frame), (0, vec![2])]);
+    connections.record_lost(&data, &frame);
+    connections.record_passed(&ack);
+    connections.record_lost(&ack, &[2]);
+    assert_eq!(connections.resend_lost(1, 0), [(0, frame), (0, vec![2])]);
 }
 
 #[test]
 fn ports_that_are_used_once_more_have_numbers_of_their_own() {
     let mut connections = established();
     let first = packet(CLIENT, SERVER, 50, 1, None);
-    connections.note(&first, 0);
-    connections.passed(&first);
+    connections.record_sent(&first, 0);
+    connections.record_passed(&first);
     let answer = packet(SERVER, CLIENT, 7, 1, Some(51));
-    connections.note(&answer, 0);
-    connections.passed(&answer);
+    connections.record_sent(&answer, 0);
+    connections.record_passed(&answer);
     let (sent, _) = connections.reset_all(1, 0, ResetTarget::Both);
     assert_eq!(resets(&sent), [(0, 51), (1, 8)]);
 }
@@ -133,7 +133,7 @@ fn ports_that_are_used_once_more_have_numbers_of_their_own() {
 #[test]
 fn a_machine_that_is_gone_has_no_connections() {
     let mut connections = established();
-    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+    connections.record_passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
     connections.forget(0);
     assert!(connections.all.is_empty());
 }
@@ -141,15 +141,15 @@ fn a_machine_that_is_gone_has_no_connections() {
 #[test]
 fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
     let mut connections = established();
-    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+    connections.record_passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
     let mut fin = packet(SERVER, CLIENT, 0, 1, Some(111));
-    fin.segment.as_mut().unwrap().finishes = true;
-    connections.lost(&fin, &[7]);
+    fin.segment.as_mut().unwrap().is_fin = true;
+    connections.record_lost(&fin, &[7]);
     connections.forget(0);
     connections.forget(0);
-    assert_eq!(connections.late(0, 1), [(1, vec![7])]);
+    assert_eq!(connections.resend_lost(0, 1), [(1, vec![7])]);
 
-    connections.lost(&fin, &[7]);
+    connections.record_lost(&fin, &[7]);
     connections.forget_ends(0);
     connections.forget(0);
     assert!(connections.all.is_empty());
@@ -158,16 +158,16 @@ fn an_idle_peer_gets_the_fin_that_was_lost_before_a_restart() {
 #[test]
 fn a_peer_is_reset_after_each_boot_until_a_reset_has_passed() {
     let mut connections = established();
-    connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(110)));
+    connections.record_passed(&packet(SERVER, CLIENT, 0, 0, Some(110)));
     connections.forget(0);
     assert_eq!(connections.reset_all(1, 0, ResetTarget::Both).1, 0);
     let sent = connections.resets_after_boot(0);
     assert_eq!(sent, [super::reset(SERVER, CLIENT, 0, 111)]);
     let answer = PacketHeaders::read(&sent[0]).unwrap();
-    connections.lost(&answer, &sent[0]);
+    connections.record_lost(&answer, &sent[0]);
     connections.forget(0);
     assert_eq!(connections.resets_after_boot(0), sent);
-    connections.passed(&answer);
+    connections.record_passed(&answer);
     connections.forget(0);
     assert!(connections.all.is_empty());
 }
@@ -178,10 +178,10 @@ fn a_window_probe_is_answered_after_a_boot_but_a_keepalive_is_not() {
         let mut connections = established();
         let mut ack = packet(SERVER, CLIENT, 0, 0, Some(111));
         ack.segment.as_mut().unwrap().has_zero_window = has_zero_window;
-        connections.passed(&ack);
+        connections.record_passed(&ack);
         connections.forget(0);
         assert!(connections.resets_after_boot(0).is_empty());
-        connections.note(&packet(CLIENT, SERVER, 110, 0, Some(0)), 0);
+        connections.record_sent(&packet(CLIENT, SERVER, 110, 0, Some(0)), 0);
         assert_eq!(connections.resets_after_boot(0).len(), usize::from(has_zero_window));
     }
 }

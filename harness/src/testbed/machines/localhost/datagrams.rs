@@ -9,10 +9,10 @@ use nix::sys::epoll::{Epoll, EpollEvent, EpollFlags};
 use super::published::{PublishedPort, bind_both};
 use crate::testbed::machines::veth::Namespace;
 
-/// The most senders that can get replies. The one that has been silent for longest gives way.
+/// The most senders that can get replies. Beyond that, the one that has been silent for longest is replaced.
 const SENDERS_MAX: usize = 256;
 
-/// Its sockets are numbered: first the ports, then the senders.
+/// The UDP relay of one machine. Its sockets are numbered: first the ports, then the senders.
 #[derive(Debug)]
 pub(super) struct Relay {
     namespace: Namespace,
@@ -51,13 +51,13 @@ impl Relay {
             return self.ports[*port].0.send_to(&buffer[..length], address).map(drop);
         }
         let (length, address) = self.ports[socket].0.recv_from(buffer)?;
-        let known = self.senders.iter().position(|of| (of.address, of.port) == (address, socket));
-        let at = known.map_or_else(|| self.add(address, socket, readable), Ok)?;
+        let existing = self.senders.iter().position(|sender| (sender.address, sender.port) == (address, socket));
+        let at = existing.map_or_else(|| self.add(address, socket, readable), Ok)?;
         self.senders[at].last_sent = Instant::now();
         self.senders[at].to_server.send(&buffer[..length]).map(drop)
     }
 
-    /// Returns the position of the new sender.
+    /// Adds a sender, and returns its position.
     fn add(&mut self, address: SocketAddr, port: usize, readable: &Epoll) -> io::Result<usize> {
         let to_server = self.namespace.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))?;
         to_server.connect(self.ports[port].1)?;

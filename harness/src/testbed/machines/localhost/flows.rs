@@ -1,13 +1,13 @@
 //! Translates between the addresses that programs use on localhost, and those of their machines.
 //!
-//! A *flow* is a TCP connection, or the UDP datagrams between two sockets. On the network it has the machines' addresses and
+//! On the network, a flow (a TCP connection, or the UDP datagrams between two sockets) has the machines' addresses and
 //! the server's port, so every fault treats it like any other traffic.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 
-use crate::testbed::machines::envelope::{Envelope, readdressed};
+use crate::testbed::machines::ip_header::{IpHeader, readdressed};
 use crate::testbed::machines::packet::{Segment, TCP, UDP};
 use crate::testbed::machines::veth::{address, address6};
 
@@ -24,7 +24,7 @@ const SERVER: usize = 1;
 pub(super) struct Socket {
     pub machine: usize,
     pub protocol: u8,
-    pub own: SocketAddr,
+    pub local: SocketAddr,
     pub peer: SocketAddr,
 }
 
@@ -66,24 +66,24 @@ pub(super) struct Flows {
 
 impl<'a> Packet<'a> {
     pub fn read(frame: &'a [u8]) -> Option<Self> {
-        let (envelope, payload) = Envelope::open(frame)?;
-        let segment = match envelope.protocol {
+        let (ip_header, payload) = IpHeader::parse(frame)?;
+        let segment = match ip_header.protocol {
             TCP => Some(Segment::read(payload, payload.len())?),
             UDP if payload.len() >= 8 => None,
             _ => return None,
         };
-        let (from, to) = envelope.ends(payload)?;
-        Some(Self { frame, protocol: envelope.protocol, from, to, segment, payload })
+        let (from, to) = ip_header.ends(payload)?;
+        Some(Self { frame, protocol: ip_header.protocol, from, to, segment, payload })
     }
 
-    /// The socket that has sent it from this machine.
+    /// The socket that has sent this packet from this machine.
     pub fn sender(&self, machine: usize) -> Socket {
-        Socket { machine, protocol: self.protocol, own: self.from, peer: self.to }
+        Socket { machine, protocol: self.protocol, local: self.from, peer: self.to }
     }
 
-    /// Whether it is a SYN or a datagram.
+    /// Whether the packet is a SYN or a datagram.
     pub fn may_begin_flow(&self) -> bool {
-        self.segment.is_none_or(|segment| segment.opens)
+        self.segment.is_none_or(|segment| segment.is_initial_syn)
     }
 
     fn between(&self, from: SocketAddr, to: SocketAddr) -> Vec<u8> {
@@ -115,8 +115,8 @@ impl Flows {
     /// Adds a flow on the shared localhost, to a server on this machine. Both ends see the original addresses.
     pub fn add_shared(&mut self, client: Socket, machine: usize) {
         self.remove_flow_of(&client);
-        let mut server = Socket { machine, protocol: client.protocol, own: client.peer, peer: client.own };
-        let ends = [on_network(client.machine, client.own), on_network(machine, client.peer)];
+        let mut server = Socket { machine, protocol: client.protocol, local: client.peer, peer: client.local };
+        let ends = [on_network(client.machine, client.local), on_network(machine, client.peer)];
         let mut route = Route { protocol: client.protocol, ends };
 
         // Two machines may choose the same port, and two addresses of localhost may lead to the same machine.
@@ -133,7 +133,7 @@ impl Flows {
     /// A packet from the `lo` of a machine as it goes over the network; `None` if it belongs to no flow.
     pub fn outgoing(&mut self, machine: usize, packet: &Packet<'_>) -> Option<Vec<u8>> {
         let (route, end) = *self.routes.get(&packet.sender(machine))?;
-        self.flows.get_mut(&route).expect("each route has its flow").note(end, packet);
+        self.flows.get_mut(&route).expect("each route has its flow").record(end, packet);
         Some(packet.between(route.ends[end], route.ends[1 - end]))
     }
 
@@ -143,13 +143,15 @@ impl Flows {
         let (route, sender) = self.route_of(&packet)?;
         let flow = self.flows.get_mut(&route).expect("it was found");
         let receiver = flow.sockets[1 - sender]?;
-        flow.note(sender, &packet);
-        Some(packet.between(receiver.peer, receiver.own))
+        flow.record(sender, &packet);
+        Some(packet.between(receiver.peer, receiver.local))
     }
 
     /// Forgets the flow whose addresses a program now uses on the network itself.
-    pub fn give_way_to(&mut self, frame: &[u8]) {
-        if let Some((route, _)) = Packet::read(frame).filter(Packet::may_begin_flow).and_then(|it| self.route_of(&it)) {
+    pub fn forget_conflicting_flow(&mut self, frame: &[u8]) {
+        if let Some((route, _)) =
+            Packet::read(frame).filter(Packet::may_begin_flow).and_then(|packet| self.route_of(&packet))
+        {
             self.remove(route);
         }
     }
@@ -162,11 +164,12 @@ impl Flows {
 
     /// Whether a new flow may have this route. Datagrams keep theirs, because they have no end.
     fn is_free(&self, route: Route) -> bool {
-        let gives_way = |flow: &Flow| route.protocol == TCP && !flow.is_open();
-        [route, route.reversed()].iter().all(|route| self.flows.get(route).is_none_or(gives_way))
+        let is_replaceable = |flow: &Flow| route.protocol == TCP && !flow.is_open();
+        [route, route.reversed()].iter().all(|route| self.flows.get(route).is_none_or(is_replaceable))
     }
 
-    /// Takes the spare ports in turn, so that late packets still find their flow. One in use gives way only if all are.
+    /// Takes the spare ports in turn, so that late packets still find their flow. A port in use is taken over only if
+    /// all are.
     fn spare_route(&mut self, protocol: u8, client: SocketAddr, server: SocketAddr) -> Route {
         let route = |port| Route { protocol, ends: [(client.ip(), port).into(), server] };
         let mut ports = (self.next_port..SPARE_PORTS.end).chain(SPARE_PORTS.start..self.next_port);
@@ -215,16 +218,16 @@ impl Flow {
         self.is_open.contains(&true)
     }
 
-    fn note(&mut self, sender: usize, packet: &Packet<'_>) {
+    fn record(&mut self, sender: usize, packet: &Packet<'_>) {
         let Some(segment) = packet.segment else { return };
-        if segment.opens || segment.resets {
-            self.is_open = [segment.opens; 2];
+        if segment.is_initial_syn || segment.resets {
+            self.is_open = [segment.is_initial_syn; 2];
         }
-        self.is_open[sender] &= !segment.finishes;
+        self.is_open[sender] &= !segment.is_fin;
     }
 }
 
-/// The same port and version of IP, at the address of a machine.
+/// The address of a machine on the network, with the port and the IP version of `local`.
 fn on_network(machine: usize, local: SocketAddr) -> SocketAddr {
     match local {
         SocketAddr::V4(_) => (address(machine), local.port()).into(),
@@ -277,7 +280,7 @@ mod tests {
         let mut flows = Flows::new();
         connect(&mut flows, 0, "127.0.0.1:80");
         let direct = syn("10.77.0.1:40000", "10.77.0.3:80");
-        flows.give_way_to(&direct);
+        flows.forget_conflicting_flow(&direct);
         assert_eq!(flows.incoming(&direct), None);
     }
 }

@@ -1,8 +1,9 @@
-//! Leads packets for a machine's localhost to other machines: to `published` ports of servers, or on a `shared` localhost.
+//! Routes packets for a machine's localhost to other machines: to `published` ports of servers, or on a `shared`
+//! localhost.
 //!
-//! **Why is there no proxy for TCP?** It would accept a connection to a dead server, and acknowledge bytes on a cut link. So the router
-//! takes the segments from the machine's `lo` and changes their addresses, and the client's kernel talks to the server's. That needs
-//! no module, unlike the kernel's NAT.
+//! **Why is there no proxy for TCP?** It would accept a connection to a dead server, and acknowledge bytes on a cut
+//! link. So the router takes the segments from the machine's `lo` and changes their addresses, and the client's kernel
+//! talks to the server's. That needs no module, unlike the kernel's NAT.
 
 mod datagrams;
 mod flows;
@@ -25,7 +26,7 @@ pub(crate) use published::{Protocol, PublishedPort};
 pub(crate) use shared::SharedLocalhost;
 use shared::{Destination, Member};
 
-/// What is readable. Lower numbers belong to the relay.
+/// The epoll tokens of the veth pair and of `lo`. Lower numbers belong to the relay.
 const VETH: u64 = u64::MAX;
 const FRAMES: u64 = u64::MAX - 1;
 /// The last instructions of a filter.
@@ -48,7 +49,7 @@ enum Ports {
 }
 
 impl Localhost {
-    /// Sets it up. This thread has to be in the machine's namespace.
+    /// Sets up the localhost of a machine. This thread has to be in the machine's namespace.
     pub fn open(
         machine: usize,
         services: &NetworkServices,
@@ -71,13 +72,15 @@ impl Localhost {
         Ok(Self { readable, loopback, ports })
     }
 
-    /// Serves the socket whose turn it is. Returns the length of a frame for the switch, if that gave one.
+    /// Serves the next readable socket. Returns the length of a frame for the switch, if that gave one.
     pub fn read(&self, to: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
         let mut events = [EpollEvent::empty()];
         self.readable.wait(&mut events, EpollTimeout::ZERO).ok().filter(|count| *count == 1)?;
         match (events[0].data(), &self.ports) {
             (VETH, Ports::Published(_)) => read_veth(to),
-            (VETH, Ports::Shared(member)) => read_veth(to).inspect(|length| member.give_way_to(&to[..*length])),
+            (VETH, Ports::Shared(member)) => {
+                read_veth(to).inspect(|length| member.forget_conflicting_flow(&to[..*length]))
+            }
             (FRAMES, _) | (_, Ports::Shared(_)) => {
                 let length = self.loopback.read(to)?;
                 let frame = self.outgoing(&to[..length])?;
@@ -98,7 +101,7 @@ impl Localhost {
             Ports::Published(published) => published.outgoing(frame),
             Ports::Shared(member) => match member.route(frame) {
                 Destination::Network(frame) => Some(frame),
-                Destination::Here(frame) => {
+                Destination::SameMachine(frame) => {
                     self.loopback.write(&frame);
                     None
                 }

@@ -1,4 +1,4 @@
-//! Ports of servers on the localhost of a client machine.
+//! Publishes the ports of servers on the localhost of a client machine.
 //!
 //! A listener that drops every packet reserves each port, and keeps the kernel from refusing its connections.
 
@@ -26,7 +26,7 @@ use crate::testbed::machines::veth::Namespace;
 pub(crate) struct PublishedPort {
     pub protocol: Protocol,
     pub port: u16,
-    /// Its address is one of IPv4.
+    /// The server's IPv4 address and port.
     pub server: SocketAddr,
 }
 
@@ -58,7 +58,8 @@ impl PublishedPorts {
         loopback: &PacketSocket,
         readable: &Epoll,
     ) -> io::Result<Self> {
-        let (tcp, udp): (Vec<PublishedPort>, Vec<_>) = ports.iter().partition(|of| of.protocol == Protocol::Tcp);
+        let (tcp, udp): (Vec<PublishedPort>, Vec<_>) =
+            ports.iter().partition(|published| published.protocol == Protocol::Tcp);
         let mut listeners = Vec::new();
         for published in &tcp {
             listeners.extend(bind_both(published.port, TcpListener::bind)?);
@@ -108,6 +109,6 @@ fn segments_to(ports: &[PublishedPort]) -> Vec<sock_filter> {
     let port = [instruction(BPF_LDX | BPF_B | BPF_MSH, 14), instruction(BPF_LD | BPF_H | BPF_IND, 14 + 2)];
     let v4 = [&only_tcp(14 + 9)[..], &port, &[instruction(BPF_JMP | BPF_JA, v6.len() as u32)]].concat();
     let version = [load(BPF_H, 12), skip_unless(libc::ETH_P_IP as u32, v4.len() as u8)];
-    let wanted = ports.iter().flat_map(|of| [skip_unless(of.port.into(), 1), KEEP]);
+    let wanted = ports.iter().flat_map(|published| [skip_unless(published.port.into(), 1), KEEP]);
     version.into_iter().chain(v4).chain(v6).chain(wanted).chain([DROP]).collect()
 }

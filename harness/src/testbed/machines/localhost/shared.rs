@@ -1,7 +1,8 @@
 //! One localhost for all machines: a packet for 127.0.0.0/8 or ::1 goes to the machine that has a socket for it.
 //!
-//! **Why does a machine's kernel not answer first?** Its `lo` gets a neighbour with a foreign hardware address. The kernel then ignores
-//! every frame there as another host's, and only the router reads it. Routes and source addresses stay as they are.
+//! **Why does a machine's kernel not answer first?** Its `lo` gets a neighbour with a foreign hardware address. The
+//! kernel then ignores every frame there as another host's, and only the router reads it. Routes and source addresses
+//! stay as they are.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -14,7 +15,7 @@ use nix::libc::{BPF_ABS, BPF_B, BPF_JEQ, BPF_JMP, BPF_LD, sock_filter};
 
 use super::flows::{Flows, Packet, Socket};
 use super::{DROP, KEEP, instruction, lock};
-use crate::testbed::machines::envelope::VIRTIO;
+use crate::testbed::machines::ip_header::VIRTIO;
 use crate::testbed::machines::netlink::{LOOPBACK, MAC, Netlink};
 use crate::testbed::machines::packet::{TCP, UDP};
 use crate::testbed::machines::packet_socket::{PacketSocket, attach_filter};
@@ -33,13 +34,13 @@ pub(crate) struct SharedLocalhost {
 #[derive(Debug)]
 struct State {
     flows: Flows,
-    /// By machine: the connection over which its kernel says what sockets it has, as long as it has power.
+    /// By machine: the connection over which its kernel lists its sockets, as long as it has power.
     kernels: Vec<Weak<Netlink>>,
     /// By protocol and address: the machine that last had a socket there.
     owners: BTreeMap<(u8, SocketAddr), usize>,
 }
 
-/// One life of a machine on the shared localhost.
+/// One incarnation of a machine on the shared localhost.
 #[derive(Debug)]
 pub(super) struct Member {
     localhost: Arc<SharedLocalhost>,
@@ -49,12 +50,12 @@ pub(super) struct Member {
 
 /// Where a frame from `lo` has to go.
 pub(super) enum Destination {
-    Here(Vec<u8>),
+    SameMachine(Vec<u8>),
     Network(Vec<u8>),
 }
 
 impl SharedLocalhost {
-    /// For so many nodes. With `has_launcher`, one more machine follows them.
+    /// Divides the ephemeral ports among `nodes` machines. With `has_launcher`, one more machine follows them.
     pub fn new(nodes: usize, has_launcher: bool) -> Self {
         // A launcher may choose its servers' ports by asking for free ones, and should not get the same one twice.
         let end_of_nodes = EPHEMERAL_PORTS.end - if has_launcher { EPHEMERAL_PORTS.len() / 2 } else { 0 };
@@ -94,17 +95,18 @@ impl Member {
         Ok(Self { localhost, machine, _kernel: kernel })
     }
 
-    /// Decides on a frame from `lo`.
+    /// Decides where a frame from `lo` goes.
     pub fn route(&self, frame: &[u8]) -> Destination {
         self.route_flow(frame).unwrap_or_else(|| {
             let mut frame = frame.to_vec();
             frame[VIRTIO..][..MAC.len()].fill(0);
-            Destination::Here(frame)
+            Destination::SameMachine(frame)
         })
     }
 
     fn route_flow(&self, frame: &[u8]) -> Option<Destination> {
-        let packet = Packet::read(frame).filter(|it| it.from.ip().is_loopback() && it.to.ip().is_loopback())?;
+        let packet =
+            Packet::read(frame).filter(|packet| packet.from.ip().is_loopback() && packet.to.ip().is_loopback())?;
         let sender = packet.sender(self.machine);
         let state = &mut *lock(&self.localhost.state);
 
@@ -118,7 +120,7 @@ impl Member {
 
         let frame = state.flows.outgoing(self.machine, &packet)?;
         if receiver == Some(self.machine) {
-            state.flows.incoming(&frame).map(Destination::Here)
+            state.flows.incoming(&frame).map(Destination::SameMachine)
         } else {
             Some(Destination::Network(frame))
         }
@@ -129,9 +131,9 @@ impl Member {
         lock(&self.localhost.state).flows.incoming(frame)
     }
 
-    /// Takes note of a frame that the machine sends on `eth0`.
-    pub fn give_way_to(&self, frame: &[u8]) {
-        lock(&self.localhost.state).flows.give_way_to(frame);
+    /// Forgets the flow whose addresses this frame, which the machine sends on `eth0`, now uses.
+    pub fn forget_conflicting_flow(&self, frame: &[u8]) {
+        lock(&self.localhost.state).flows.forget_conflicting_flow(frame);
     }
 }
 
@@ -145,7 +147,7 @@ impl State {
         let mut machines = [sender.machine].into_iter().chain(peer).chain(last).chain(0..self.kernels.len());
         let owner = machines.find(|machine| {
             let kernel = self.kernels[*machine].upgrade();
-            kernel.is_some_and(|kernel| kernel.has_receiver(sender.protocol, sender.own, sender.peer))
+            kernel.is_some_and(|kernel| kernel.has_receiver(sender.protocol, sender.local, sender.peer))
         });
         self.owners.extend(owner.map(|owner| (port, owner)));
 

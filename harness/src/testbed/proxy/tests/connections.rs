@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{check, expect, expect_reset, fill, frame, frames, rest};
-use crate::testbed::proxy::frames::LINE_MAX;
+use crate::testbed::proxy::framing::LINE_MAX;
 
 #[test]
 fn a_stream_arrives_as_it_was_sent_however_it_is_cut() {

@@ -11,7 +11,7 @@ use super::{check, cut, delay, frames, rest};
 enum Step {
     Send(usize),
     Apply(Kind),
-    Lift(usize),
+    Heal(usize),
     Turn(usize),
 }
 
@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (1_usize..30).prop_map(Step::Send),
         2 => kind.prop_map(Step::Apply),
-        2 => (0_usize..8).prop_map(Step::Lift),
+        2 => (0_usize..8).prop_map(Step::Heal),
         3 => (1_usize..5).prop_map(Step::Turn),
     ]
 }
@@ -45,7 +45,7 @@ proptest! {
     fn every_frame_arrives_or_was_taken_and_whoever_left_the_order_was_set_aside(steps in proptest::collection::vec(step(), 1..40)) {
         check(async |rig| {
             let (mut sender, mut receiver) = rig.connect(0, 1).await;
-            let (mut sent, mut id, mut bites, mut reorders) = (0, 0, 0, false);
+            let (mut sent, mut id, mut impacts, mut reorders) = (0, 0, 0, false);
             for step in steps {
                 match step {
                     Step::Send(count) => {
@@ -57,8 +57,8 @@ proptest! {
                         reorders |= matches!(kind, Kind::Reorder { .. });
                         rig.proxy.apply(id, &kind, &[(0, 1)]);
                     }
-                    Step::Lift(back) => {
-                        bites += rig.proxy.lift(id.saturating_sub(back as u32)).len();
+                    Step::Heal(back) => {
+                        impacts += rig.proxy.lift(id.saturating_sub(back as u32)).len();
                     }
                     Step::Turn(turns) => {
                         for _ in 0..turns {
@@ -69,14 +69,15 @@ proptest! {
             }
             sender.shutdown().await.unwrap();
             rig.until((0, 1), |tally| tally.frames_in == sent as u64).await;
-            assert!(bites + rig.proxy.heal().len() == id as usize);
+            assert!(impacts + rig.proxy.heal().len() == id as usize);
             let text = String::from_utf8(rest(&mut receiver).await).unwrap();
             let tally = rig.tally(0, 1);
             assert_eq!(tally.frames_in + tally.doubled, tally.frames_out + tally.dropped);
             assert_eq!(text.lines().count() as u64, tally.frames_out);
             assert_eq!(rig.trace().len() as u64, tally.frames_out + tally.dropped);
             let numbers: Vec<u64> = text.lines().map(number).collect();
-            // A frame set aside may in turn overtake one that another fault delays; that is no evidence of a reordering.
+            // A reordered frame may in turn overtake one that another fault delays; that is no evidence of a
+            // reordering.
             let late = numbers.iter().enumerate().filter(|(at, n)| numbers[..*at].iter().any(|before| before > n));
             assert!(reorders || numbers.is_sorted());
             assert!(late.count() as u64 >= tally.overtaken);

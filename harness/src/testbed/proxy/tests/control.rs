@@ -7,7 +7,7 @@ use std::rc::Rc;
 use temblor_workloads::plan::PartitionMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{bitten, check, cut, expect, expect_reset, fill, frame, frames, rest};
+use super::{check, cut, expect, expect_reset, fill, frame, frames, frames_hit, rest};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::{Awaited, Proxy, ProxySettings};
 
@@ -18,7 +18,7 @@ fn faults_are_lifted_at_once_on_a_link_whose_receiver_does_not_read() {
         fill(rig, &mut sender).await;
         rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         // None of these calls can wait: they are no futures, and nothing else runs meanwhile.
-        assert_eq!(bitten(&rig.proxy.lift(1)), [(0, 1, 0)]);
+        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, 0)]);
         assert_eq!(rig.proxy.heal(), []);
         assert!(rig.tally(0, 1).back_pressure > 0);
         let mut buffer = vec![0; 1 << 20];
@@ -54,7 +54,7 @@ fn a_reset_breaks_a_connection_whose_receiver_does_not_read() {
         expect_reset(&mut sender).await;
         let tally = rig.tally(0, 1);
         assert_eq!(tally.frames_in, tally.frames_out + tally.reset);
-        assert_eq!(bitten(&rig.proxy.lift(1)), [(0, 1, tally.reset)]);
+        assert_eq!(frames_hit(&rig.proxy.lift(1)), [(0, 1, tally.reset)]);
     });
 }
 
@@ -84,8 +84,8 @@ fn connections_to_a_crashed_node_are_reset_until_it_is_back() {
         drop(receiver);
         expect_reset(&mut sender).await;
         assert_eq!(rig.tally(0, 1).down, 2);
-        let mut again = rig.dial(0, 1).await;
-        expect_reset(&mut again).await;
+        let mut second_connection = rig.dial(0, 1).await;
+        expect_reset(&mut second_connection).await;
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         sender.write_all(&frame("back")).await.unwrap();
         expect(&mut receiver, &frame("back")).await;

@@ -3,7 +3,7 @@
 use temblor_workloads::plan::PartitionMode;
 use tokio::io::AsyncWriteExt;
 
-use super::{FrameFormat, Rig, bitten, check_framing, cut, delay, expect, expect_reset, rest};
+use super::{FrameFormat, Rig, check_framing, cut, delay, expect, expect_reset, frames_hit, rest};
 
 /// The server's position and the client's.
 const SERVER: usize = 0;
@@ -59,7 +59,7 @@ fn a_response_is_dropped_as_a_whole_and_its_client_hears_nothing() {
         server.write_all(&lost[..20]).await.unwrap();
         server.write_all(&lost[20..]).await.unwrap();
         rig.until((SERVER, CLIENT), |tally| tally.dropped == 1).await;
-        assert_eq!(bitten(&rig.proxy.lift(7)), [(SERVER, CLIENT, 1)]);
+        assert_eq!(frames_hit(&rig.proxy.lift(7)), [(SERVER, CLIENT, 1)]);
         server.write_all(&response("charge/2")).await.unwrap();
         expect(&mut client, &response("charge/2")).await;
     });
@@ -86,8 +86,8 @@ fn a_reset_of_either_direction_breaks_the_connection_on_both_sides() {
             let (mut client, mut server) = rig.connect(CLIENT, SERVER).await;
             client.write_all(&request("charge/1")).await.unwrap();
             expect(&mut server, &request("charge/1")).await;
-            let bites = rig.proxy.reset(7, &[link]);
-            assert_eq!(bites.iter().map(|bite| bite.connections).sum::<u64>(), 1);
+            let impacts = rig.proxy.reset(7, &[link]);
+            assert_eq!(impacts.iter().map(|impact| impact.connections).sum::<u64>(), 1);
             expect_reset(&mut client).await;
             expect_reset(&mut server).await;
         });

@@ -116,7 +116,8 @@ async fn expect_reset(stream: &mut TcpStream) {
     assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
 }
 
-/// Writes without waiting until the kernel takes no more even though the proxy has worked; gives how many frames of 64 KiB went.
+/// Writes without waiting until the kernel takes no more even though the proxy has worked. Returns how many frames of
+/// 64 KiB went.
 async fn fill(rig: &Rig, sender: &mut TcpStream) -> u64 {
     let frame = [vec![b'x'; (64 << 10) - 1], vec![b'\n']].concat();
     let (mut whole, mut idle) = (0, 0);
@@ -146,6 +147,6 @@ fn delay(delay_us: u64) -> Kind {
 }
 
 /// How many frames a fault bit on each of its links.
-fn bitten(bites: &[FaultImpact]) -> Vec<(usize, usize, u64)> {
-    bites.iter().map(|bite| (bite.from, bite.to, bite.frames)).collect()
+fn frames_hit(impacts: &[FaultImpact]) -> Vec<(usize, usize, u64)> {
+    impacts.iter().map(|impact| (impact.from, impact.to, impact.frames)).collect()
 }

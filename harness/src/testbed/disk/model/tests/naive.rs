@@ -27,7 +27,7 @@ struct State {
 struct Naive {
     steps: Vec<State>,
     changed: BTreeMap<Ino, usize>,
-    grown: BTreeMap<Ino, usize>,
+    last_resize: BTreeMap<Ino, usize>,
     /// The last sync of each file or directory.
     synced: BTreeMap<Ino, usize>,
     /// Each with its new size; without one, ext4 has begun to write the file back.
@@ -45,9 +45,9 @@ struct Program {
 }
 
 impl Naive {
-    fn step(&mut self, state: State, changed: &[Ino], grown: &[Ino]) {
+    fn step(&mut self, state: State, changed: &[Ino], last_resize: &[Ino]) {
         self.changed.extend(changed.iter().map(|ino| (*ino, self.steps.len())));
-        self.grown.extend(grown.iter().map(|ino| (*ino, self.steps.len())));
+        self.last_resize.extend(last_resize.iter().map(|ino| (*ino, self.steps.len())));
         self.steps.push(state);
     }
 
@@ -106,7 +106,7 @@ impl Program {
                 let (ino, extent) = [(ino, Extent::Data), (ino, Extent::All), (name.0, Extent::All)][self.below(3)];
                 self.volume.sync(ino, extent);
                 self.naive.flush(ino);
-                let steps = if extent == Extent::Data { &self.naive.grown } else { &self.naive.changed };
+                let steps = if extent == Extent::Data { &self.naive.last_resize } else { &self.naive.changed };
                 self.naive.committed = self.naive.committed.max(steps[&ino]);
             }
         }

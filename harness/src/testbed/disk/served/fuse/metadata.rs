@@ -1,6 +1,4 @@
 //! Converts the inodes and directories of a simulated file system, a [`Volume`], into the types of FUSE.
-//!
-//! `Ino` is an inode number. A file's `live` contents are those that programs see, synced or not.
 
 use std::ffi::OsString;
 
@@ -15,7 +13,7 @@ pub(crate) type Listing = Vec<(Ino, FileType, OsString)>;
 
 /// Returns an inode's attributes for a reply that counts as a lookup: the inode must live until the kernel forgets it.
 pub(super) fn count_lookup(volume: &mut Volume, ino: Ino) -> Result<FileAttr> {
-    volume.remember(ino);
+    volume.add_lookup(ino);
     attributes(volume, ino)
 }
 
@@ -33,7 +31,7 @@ pub(crate) fn attributes(volume: &Volume, ino: Ino) -> Result<FileAttr> {
         // The volume keeps no times of access or creation.
         atime: inode.modified,
         mtime: inode.modified,
-        ctime: inode.touched,
+        ctime: inode.ctime,
         crtime: inode.modified,
         kind: kind(inode.mode),
         perm: (inode.mode & 0o7777) as u16,

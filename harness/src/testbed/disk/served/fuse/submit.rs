@@ -1,12 +1,10 @@
-//! Hands the calls of a FUSE mount to the simulated disk's [`Server`], with one method for each type of reply.
+//! Hands the calls of a FUSE mount to the disk's [`Server`], with one method for each type of reply.
 //!
-//! A call has an [`Io`] that describes it to the faults (`None` if no fault applies), an *effect* on the [`Volume`],
-//! which has the files in memory, and an *answer* to the kernel. Effect and answer are separate closures, since a
-//! fault may stall or crash the node between them.
+//! A call's effect on the [`Volume`] and its answer to the kernel are separate closures, since a fault may stall or
+//! crash the node between them.
 //!
 //! The FUSE handlers in the parent module call these methods. The server runs both closures, at once or later from
-//! another thread. A `Mount` lasts for one *life* of a node, from its start to its end, and the server rejects the
-//! calls of earlier lives. Its `descriptors` track the open files.
+//! another thread. A `Mount` lasts for one incarnation of a node, and the server rejects the calls of earlier ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,8 +16,8 @@ use super::metadata::{attributes, count_lookup};
 use super::{CACHED, Mount, locked};
 use crate::testbed::disk::model::{Ino, Result, Volume};
 use crate::testbed::disk::served::injection::Io;
-use crate::testbed::disk::served::loan::Callers;
-use crate::testbed::disk::served::server::{Answer, Job, Server};
+use crate::testbed::disk::served::server::{Operation, SendReply, Server};
+use crate::testbed::disk::served::suite_folder::Callers;
 
 /// How long the kernel may cache names and attributes: nobody else changes the disk while it is mounted.
 const CACHE_TTL: Duration = Duration::from_secs(86_400);
@@ -38,12 +36,12 @@ macro_rules! serve {
 pub(super) use serve;
 
 impl Mount {
-    /// Creates the mount with the number `life`. With `revalidates`, the kernel does not cache attributes.
-    pub fn new(server: Arc<Server>, life: u64, revalidates: bool) -> Self {
+    /// Creates the mount for an incarnation. With `revalidates`, the kernel does not cache attributes.
+    pub fn new(server: Arc<Server>, incarnation: u64, revalidates: bool) -> Self {
         let attribute_ttl = if revalidates { Duration::ZERO } else { CACHE_TTL };
         Self {
             server,
-            life,
+            incarnation,
             attribute_ttl,
             listings: Arc::default(),
             descriptors: Arc::default(),
@@ -53,7 +51,7 @@ impl Mount {
         }
     }
 
-    /// The same mount, which a suite uses too.
+    /// Makes this a mount that a suite uses too. `callers` separates its calls from the server's.
     pub fn shared_with(self, callers: Callers) -> Self {
         Self { callers: Some(callers), ..self }
     }
@@ -71,18 +69,18 @@ impl Mount {
         answer: impl FnOnce(Result<T>) + Send + 'static,
     ) {
         // The server passes the volume or a fault's error, and gets back the closure that replies.
-        let job = move |volume: Result<&mut Volume>| {
+        let operation = move |volume: Result<&mut Volume>| {
             let result = volume.and_then(effect);
-            Box::new(move || answer(result)) as Answer
+            Box::new(move || answer(result)) as SendReply
         };
-        self.call(request, io, Box::new(job));
+        self.call(request, io, Box::new(operation));
     }
 
-    pub(super) fn call(&self, request: &Request, io: Option<Io>, job: Job) {
-        if self.callers.as_ref().is_some_and(|callers| callers.is_of_suite(request.pid())) {
-            self.server.lock().call_of_suite(self.life, job);
+    pub(super) fn call(&self, request: &Request, io: Option<Io>, operation: Operation) {
+        if self.callers.as_ref().is_some_and(|callers| callers.is_from_suite(request.pid())) {
+            self.server.lock().call_from_suite(self.incarnation, operation);
         } else {
-            self.server.lock().call(self.life, io, job);
+            self.server.lock().call(self.incarnation, io, operation);
         }
     }
 

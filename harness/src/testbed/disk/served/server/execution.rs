@@ -1,17 +1,12 @@
-//! The last stage of a file system call on a simulated disk: the call fails because of a fault, or has its effect.
+//! The last stage of a file system call on a served disk: the call fails because of a fault, or has its effect.
 //!
-//! An [`Io`] describes the call to the faults, and a [`Job`] performs it on the *volume*, which has the files in
-//! memory. The harness gets a [`Notice`] at a fault's first error, when the files that errors left incomplete are whole
-//! again, and when the disk takes too much memory. A *crash point* is a snapshot before a call, from which the results
-//! of a crash can be explored later.
-//!
-//! `State` is the disk's locked state. Its `advance` calls `carry_out` once a call's delays are over. A job gets either
-//! the volume or the error to reply with. `io` is `None` for calls that no fault applies to, and `io.call` is `None`
-//! for a read. `volume.room` is the number of free pages during a disk-full fault.
+//! `State::advance` calls `execute` once a call's delays are over. The call's [`Operation`] gets either the volume or
+//! the error to reply with. The executor gets a [`Notice`] at a fault's first error, when the files that errors left
+//! incomplete are whole again, and when the disk takes too much memory.
 
 use nix::errno::Errno;
 
-use super::{Answer, Job, Mode, Notice, State};
+use super::{Mode, Notice, Operation, SendReply, State};
 use crate::host::info::available_memory;
 use crate::host::size::shown;
 use crate::testbed::disk::model::PAGE;
@@ -21,11 +16,11 @@ use crate::testbed::disk::served::points::CrashPoints;
 /// The memory that the host has to keep free, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
 /// The host's memory is checked whenever a disk has grown by this many bytes.
-const GROWTH: u64 = 16_000_000;
+const MEMORY_CHECK_STEP: u64 = 16_000_000;
 
 impl State {
     /// Performs a call or makes it fail. Returns its reply, which has not been sent yet.
-    pub(super) fn carry_out(&mut self, io: Option<&Io>, job: Job) -> Answer {
+    pub(super) fn execute(&mut self, io: Option<&Io>, operation: Operation) -> SendReply {
         // Let the simulated background writeback catch up to now.
         self.volume.advance(self.begun.elapsed());
         if let Some(io) = io {
@@ -33,23 +28,23 @@ impl State {
         }
 
         let answer = match io.and_then(|io| self.injected_failure(io)) {
-            Some(Failure::Whole(error)) => {
+            Some(Failure::Error(error)) => {
                 self.record_failure(io);
-                return job(Err(error));
+                return operation(Err(error));
             }
             // Only the kernel's read-ahead fails, which the program does not notice.
-            Some(Failure::Unseen) => return job(Err(Errno::EIO)),
+            Some(Failure::ReadAhead) => return operation(Err(Errno::EIO)),
             // The disk is full for this call alone.
             Some(Failure::NoRoom) => {
                 let room = self.volume.room.replace(0);
-                let answer = job(Ok(&mut self.volume));
+                let answer = operation(Ok(&mut self.volume));
                 self.volume.room = room;
                 answer
             }
-            None => job(Ok(&mut self.volume)),
+            None => operation(Ok(&mut self.volume)),
         };
 
-        // The volume itself refuses what does not fit, and notes the file.
+        // The volume itself refuses what does not fit, and records the file.
         if let Some(ino) = self.volume.refused.take() {
             self.count_disk_full_hit(&self.volume.path(ino));
             self.record_failure(io);
@@ -61,11 +56,11 @@ impl State {
         answer
     }
 
-    /// Offers a crash point before this call, and notes the pages of a read, if those are being recorded.
+    /// Offers a crash point before this call, and records the pages of a read, if those are being recorded.
     fn record_for_exploration(&mut self, io: &Io) {
-        // The recorder is moved out so that the closure can borrow `self`. Its own `take` may take a snapshot.
+        // The recorder is moved out so that the closure can borrow `self`.
         if let Some(mut points) = self.points.take() {
-            points.take(io, &self.volume, || self.copy());
+            points.record_call(io, &self.volume, || self.copy());
             self.points = Some(points);
         }
         // The footprint is the set of pages that the node has read since it started.
@@ -80,7 +75,7 @@ impl State {
     fn injected_failure(&mut self, io: &Io) -> Option<Failure> {
         // The kernel or the program may retry the failed part of a call. That must fail too, or the error goes unseen.
         if let Some(error) = self.retries.error_for(io) {
-            return Some(Failure::Whole(error));
+            return Some(Failure::Error(error));
         }
 
         // Faults hit only while the node is up, and not the calls that complete while it is being killed. `protected`
@@ -97,7 +92,7 @@ impl State {
         }
 
         let (fault, failure) = hit?;
-        if !matches!(failure, Failure::Unseen) {
+        if !matches!(failure, Failure::ReadAhead) {
             self.report_error(fault);
         }
         Some(failure)
@@ -127,14 +122,14 @@ impl State {
     }
 
     /// Reports that the files are intact again, but only once all faults that have caused errors have ended. A fault
-    /// announces only its first error, so the harness would not learn of later damage.
+    /// announces only its first error, so the executor would not learn of later damage.
     pub(super) fn report_repair(&mut self) {
         if !self.faults.values().any(Injection::has_caused_error) && self.incomplete.take_repair(&self.volume) {
             self.notify(Notice::Intact);
         }
     }
 
-    /// Notes an error of this fault, and announces its first one. This precedes the reply, since the harness has to
+    /// Records an error of this fault, and announces its first one. This precedes the reply, since the executor has to
     /// know of an error before the node can exit because of it.
     fn report_error(&mut self, fault: u32) {
         // Mark the latest call as failed in the record of crash points.
@@ -154,7 +149,7 @@ impl State {
 
         let memory = self.memory();
         let limit = self.settings.limit;
-        let has_grown = memory / GROWTH > self.peak_memory / GROWTH;
+        let has_grown = memory / MEMORY_CHECK_STEP > self.peak_memory / MEMORY_CHECK_STEP;
         self.peak_memory = self.peak_memory.max(memory);
         let why = if memory > limit {
             format!(

@@ -6,10 +6,10 @@ use temblor_workloads::draw::items::Access;
 
 use super::identity::Operation;
 use super::postgres::Flow;
+use super::progress::Progress;
 use super::sql::{Statement, Transaction};
-use super::turns::Progress;
 
-/// So many bytes of a message are read, and so many prepared statements are remembered.
+/// The most bytes that are read of a message, and the most prepared statements that are remembered.
 const READ_MAX: usize = 64 << 10;
 const PREPARED_MAX: usize = 10_000;
 /// The bytes of a message that show its length, in PostgreSQL and in MySQL.
@@ -28,14 +28,15 @@ const LOCAL_INFILE: u8 = 0xFB;
 /// A flag in the status of its server.
 const MORE_RESULTS_EXISTS: u8 = 8;
 
-/// One connection.
+/// The parser of one connection to a database.
 #[derive(Debug, Default)]
 pub(super) struct Database {
     is_mysql: bool,
     /// The beginning of the client's present message, and how many bytes of an earlier one are still to come.
     message: Vec<u8>,
     skipped: usize,
-    /// By their names or ids. MySQL gives the id in its reply, and until then the name is empty.
+    /// The prepared statements, by their names or ids. MySQL gives the id in its reply, and until then the name is
+    /// empty.
     prepared: BTreeMap<Vec<u8>, Statement>,
     transaction: Transaction,
     postgres: Flow,
@@ -52,18 +53,18 @@ pub(super) struct Database {
 /// What one message does.
 enum Message {
     Runs(Vec<Statement>),
-    /// Nothing that lasts. The call has this name.
+    /// The message changes no data. Its call has this name.
     Prepares(&'static str),
     Other,
 }
 
 impl Database {
-    /// One for a client that begins with PostgreSQL's StartupMessage, or with a request for encryption.
+    /// A parser for a client that begins with PostgreSQL's StartupMessage, or with a request for encryption.
     pub fn of_client(first: &[u8]) -> Option<Self> {
         matches!(first, [0, 0, _, _, 0, 3, 0, ..] | [0, 0, 0, 8, 4, 0xD2, 0x16, _]).then(Self::default)
     }
 
-    /// One for a server that begins with MySQL's greeting.
+    /// A parser for a server that begins with MySQL's greeting.
     pub fn of_server(first: &[u8]) -> Option<Self> {
         let is_greeting = matches!(first, [length, 0, 0, 0, 10, ..] if usize::from(*length) + 4 == first.len());
         is_greeting.then(|| Self { is_mysql: true, ..Self::default() })
@@ -77,7 +78,7 @@ impl Database {
         self.postgres.is_copying
     }
 
-    /// Takes bytes of the client.
+    /// Parses bytes of the client.
     pub fn request(&mut self, mut bytes: &[u8]) -> Progress {
         let was_copying = self.is_copying();
         while let Some(message) = self.next_message(&mut bytes) {
@@ -88,18 +89,18 @@ impl Database {
             }
         }
         match self.progress {
-            _ if was_copying => Progress::Whole,
+            _ if was_copying => Progress::Complete,
             progress if self.message.is_empty() => progress,
             progress => progress.max(Progress::WithinMessage),
         }
     }
 
-    /// What the messages so far do, if it knows.
+    /// The operation of the messages so far, if it is known.
     pub fn peek_operation(&self) -> Option<Operation> {
         self.operation(&mut self.transaction.clone())
     }
 
-    /// The same for the end of a call's name. Later messages are counted apart.
+    /// Takes the operation of the messages so far, once the call is named. Later messages count as another operation.
     pub fn take_operation(&mut self) -> Option<Operation> {
         let mut transaction = std::mem::take(&mut self.transaction);
         let operation = self.operation(&mut transaction);
@@ -116,7 +117,7 @@ impl Database {
         Some(Operation { name: name.to_owned(), access: Access::Reads, ..Operation::default() })
     }
 
-    /// Takes bytes of the server. Returns whether the work goes on in the client's next turn.
+    /// Parses bytes of the server. Returns whether the work goes on in the client's next turn.
     pub fn reply(&mut self, bytes: &[u8]) -> bool {
         if self.is_mysql {
             if let (Some(statement), Some([0, id @ ..])) = (self.prepared.remove(&b""[..]), bytes.get(4..9)) {
@@ -133,7 +134,8 @@ impl Database {
     /// The next message, or the beginning of a long one, once it is there.
     fn next_message(&mut self, bytes: &mut &[u8]) -> Option<Vec<u8>> {
         let count = self.skipped.min(bytes.len());
-        (self.skipped, *bytes) = (self.skipped - count, &bytes[count..]);
+        self.skipped -= count;
+        *bytes = &bytes[count..];
         self.fill(if self.is_mysql { MYSQL_HEADER } else { HEADER }, bytes)?;
         let length = match self.message[..] {
             [a, b, c, ..] if self.is_mysql => 4 + u32::from_le_bytes([a, b, c, 0]) as usize,
@@ -183,7 +185,7 @@ impl Database {
         // A command has the sequence number 0.
         let command = message.get(3..).unwrap_or_default();
         if !matches!(command, [0, COM_QUIT | COM_STMT_SEND_LONG_DATA | COM_STMT_CLOSE, ..]) {
-            self.progress = Progress::Whole;
+            self.progress = Progress::Complete;
         }
         match command {
             [0, COM_QUERY, text @ ..] => Message::Runs(Statement::all_in(text, true)),

@@ -6,7 +6,7 @@ const LINE_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) enum Body {
-    /// So many bytes are left.
+    /// This many bytes are left.
     Sized(u64),
     /// The line with the size of a chunk, the rest of a chunk with its line end, or a line after the last chunk.
     ChunkSize(Vec<u8>),
@@ -21,7 +21,8 @@ pub(super) fn values<'h>(headers: &'h [Header<'_>], name: &'h str) -> impl Itera
 }
 
 impl Body {
-    /// That of a message with these headers, or `otherwise` if they say nothing; `None` if they make no sense.
+    /// The body of a message with these headers, or `otherwise` if they specify no framing; `None` if they make no
+    /// sense.
     pub fn of(headers: &[Header<'_>], otherwise: Self) -> Option<Self> {
         if let Some(coding) = values(headers, "transfer-encoding").last() {
             return coding.to_ascii_lowercase().ends_with(b"chunked").then_some(Self::ChunkSize(Vec::new()));
@@ -35,7 +36,7 @@ impl Body {
         matches!(self, Self::Sized(0))
     }
 
-    /// The payload among those of these bytes that it takes next.
+    /// The payload within the bytes that the next [`Body::take`] would consume.
     pub fn payload<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         let left = match self {
             Self::Sized(left) => *left,
@@ -46,7 +47,8 @@ impl Body {
         &bytes[..(bytes.len() as u64).min(left) as usize]
     }
 
-    /// Takes some of these bytes, and returns how many; `None` if they are no such body.
+    /// Consumes the bytes that belong to the body, up to the end of its current part. Returns how many; `None` if they
+    /// are malformed.
     pub fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         let count = match self {
             Self::UntilClose => bytes.len(),
@@ -61,6 +63,7 @@ impl Body {
                 (line.len() <= LINE_MAX).then_some(count)?
             }
         };
+
         *self = match self {
             Self::Chunk(0) => Self::ChunkSize(Vec::new()),
             Self::ChunkSize(line) if line.ends_with(b"\n") => match httparse::parse_chunk_size(line).ok()? {

@@ -1,21 +1,21 @@
 //! Finds the remote calls in a cleartext HTTP/2 connection (RFC 9113), so that a fault can hit a single one.
 //!
-//! Each stream is a call. In a stream that the caller leaves open, as with gRPC streaming, each *message* is a call
-//! too: the caller's data, up to the server's next data. The parser only reads. It emits every byte unchanged as a
-//! [`Piece`], between other pieces that mark where calls and replies begin and end. A `side` is the index of the
+//! Each stream is a call. In a stream that the caller leaves open, as with gRPC streaming, each message is a call too:
+//! the caller's data, up to the server's next data. The parser only reads. It emits every byte unchanged as an
+//! [`Event`], between other events that mark where calls and replies begin and end. A `side` is the index of the
 //! sender: [`CALLER`], or else the server.
 //!
-//! The proxy's parser calls `Http2::feed` repeatedly with the bytes of either side. A call yields `Piece::Call`, and
-//! then these events: `Payload` (request data), `RequestEnd`, `ReplyFrame` (before each frame of the reply), and
-//! `Answer` (with the final status) or `Cancelled`. Its `Identity` has the names by which faults select it.
+//! The proxy's parser calls `Http2::feed` repeatedly with the bytes of either side. A call yields `Event::Call`, and
+//! then these [`StreamEvent`]s: `Payload` (request data), `RequestEnd`, `ReplyFrame` (before each frame of the reply),
+//! and `Answer` (with the final status) or `Cancelled`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use loona_hpack::Decoder;
 
-use super::identity::{Identity, OF_MESSAGE};
-use super::{CALLER, Head, Piece, StreamEvent, names};
+use super::identity::{Identity, MESSAGE_SUFFIX};
+use super::{CALLER, Event, Head, StreamEvent, names};
 
 /// The bytes before the caller's first frame, and those of a frame's header.
 const PREFACE: usize = 24;
@@ -32,7 +32,7 @@ const PUSH_PROMISE: u8 = 5;
 const CONTINUATION: u8 = 9;
 const WINDOW_UPDATE: u8 = 8;
 /// A message within a stream is a call too. It goes by the id of its stream with this bit, which no real one has.
-const MESSAGE: u32 = 1 << 31;
+const MESSAGE_BIT: u32 = 1 << 31;
 /// Flags of frames.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
@@ -132,52 +132,52 @@ impl Http2 {
     }
 
     /// Emits the bytes of a side up to the end of a frame. Returns how many; `None` if they can't be read as HTTP/2.
-    pub fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> Option<usize> {
+    pub fn feed<'b>(&mut self, side: usize, bytes: &'b [u8], events: &mut Vec<Event<'b>>) -> Option<usize> {
         // Split the bytes into the rest of a frame's header, up to `begin`, and payload.
-        let own = &mut self.sides[side];
-        let begin = if own.frame.is_some() { 0 } else { own.read_header(bytes) };
-        let Some((frame, left)) = own.frame.take() else {
-            pieces.push(raw_piece(side, &bytes[..begin]));
+        let sender = &mut self.sides[side];
+        let begin = if sender.frame.is_some() { 0 } else { sender.read_header(bytes) };
+        let Some((frame, left)) = sender.frame.take() else {
+            events.push(bytes_event(side, &bytes[..begin]));
             return Some(begin);
         };
         let payload = &bytes[begin..bytes.len().min(begin + left)];
         if payload.len() < left {
-            own.frame = Some((frame, left - payload.len()));
+            sender.frame = Some((frame, left - payload.len()));
         }
 
         // A HEADERS frame counts as completed only with its last CONTINUATION.
         let mut completed = None;
         if frame.has_headers() {
-            if let HeaderBlock::Complete { first, fields } = own.read_block(frame, payload)?
+            if let HeaderBlock::Complete { first, fields } = sender.read_block(frame, payload)?
                 && first.kind == HEADERS
             {
-                self.read_fields(side, first.stream, &fields, pieces)?;
+                self.read_fields(side, first.stream, &fields, events)?;
                 completed = Some(first);
             }
-        } else if own.frame.is_none() {
+        } else if sender.frame.is_none() {
             completed = Some(frame);
         }
 
         // These events precede the bytes, so that a fault can withhold them. `begin > 0` means that the frame's header
         // has just been completed, so each frame is announced once.
         match frame.kind {
-            DATA if side == CALLER => pieces.push(Piece::Stream(frame.stream, StreamEvent::Payload(payload))),
+            DATA if side == CALLER => events.push(Event::Stream(frame.stream, StreamEvent::Payload(payload))),
             DATA | HEADERS | RST_STREAM if side != CALLER && begin > 0 => {
-                pieces.push(Piece::Stream(frame.stream, StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
+                events.push(Event::Stream(frame.stream, StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
             }
             _ => {}
         }
-        self.begin_message(side, frame, payload, pieces);
+        self.begin_message(side, frame, payload, events);
 
         let consumed = begin + payload.len();
-        pieces.push(raw_piece(side, &bytes[..consumed]));
+        events.push(bytes_event(side, &bytes[..consumed]));
 
         if let Some(completed) = completed {
-            pieces.extend(self.end_message(side, completed));
+            events.extend(self.end_message(side, completed));
             if completed.ends_stream()
                 && let Some(event) = self.end(side, completed)
             {
-                pieces.push(Piece::Stream(frame.stream, event));
+                events.push(Event::Stream(frame.stream, event));
             }
         }
         Some(consumed)
@@ -193,33 +193,34 @@ impl Http2 {
 
         // Both windows have to grow: that of the connection, which is stream 0, and that of the stream.
         // Each frame has the length 4, its type, no flags, the stream id, and the increment.
-        let frames = [0, stream & !MESSAGE]
+        let frames = [0, stream & !MESSAGE_BIT]
             .map(|id| [&[0, 0, 4, WINDOW_UPDATE, 0][..], &id.to_be_bytes(), &bytes.to_be_bytes()].concat());
         Some(frames.concat())
     }
 
     /// Adds the events of a message that come before these bytes of a frame.
-    fn begin_message<'b>(&mut self, side: usize, frame: Frame, payload: &'b [u8], pieces: &mut Vec<Piece<'b>>) {
+    fn begin_message<'b>(&mut self, side: usize, frame: Frame, payload: &'b [u8], events: &mut Vec<Event<'b>>) {
         if frame.kind != DATA {
             return;
         }
         let Some(stream) = self.open.get_mut(&frame.stream) else { return };
-        let id = frame.stream | MESSAGE;
+        let id = frame.stream | MESSAGE_BIT;
 
         if side == CALLER && !frame.ends_stream() && !stream.has_message {
             stream.has_message = true;
-            let identity = Identity { full_name: Some(format!("{}{OF_MESSAGE}", stream.name)), ..Identity::default() };
-            pieces.push(Piece::Call(Head { identity, stream: Some(id), ..Head::default() }));
+            let identity =
+                Identity { full_name: Some(format!("{}{MESSAGE_SUFFIX}", stream.name)), ..Identity::default() };
+            events.push(Event::Call(Head { identity, stream: Some(id), ..Head::default() }));
         }
         if stream.has_message {
             let event =
                 if side == CALLER { StreamEvent::Payload(payload) } else { StreamEvent::ReplyFrame { is_last: true } };
-            pieces.push(Piece::Stream(id, event));
+            events.push(Event::Stream(id, event));
         }
     }
 
     /// The event of a message after a whole frame. If the stream ends before any reply, it was no call of its own.
-    fn end_message(&mut self, side: usize, frame: Frame) -> Option<Piece<'static>> {
+    fn end_message(&mut self, side: usize, frame: Frame) -> Option<Event<'static>> {
         let stream = self.open.get_mut(&frame.stream).filter(|stream| stream.has_message)?;
         let event = match frame.kind {
             DATA if side != CALLER => StreamEvent::Answer("a message".to_owned()),
@@ -227,12 +228,12 @@ impl Http2 {
             _ => return None,
         };
         stream.has_message = false;
-        Some(Piece::Stream(frame.stream | MESSAGE, event))
+        Some(Event::Stream(frame.stream | MESSAGE_BIT, event))
     }
 
     /// Handles a complete block of headers: the caller's begins a call, and the server's may have its status. Returns
     /// `None` if a request has no method, or too many streams are open.
-    fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, pieces: &mut Vec<Piece<'_>>) -> Option<()> {
+    fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, events: &mut Vec<Event<'_>>) -> Option<()> {
         if side == CALLER && stream > self.latest {
             self.latest = stream;
             let headers = Vec::from_iter(fields.iter().map(|(name, value)| httparse::Header { name, value }));
@@ -242,7 +243,7 @@ impl Http2 {
             let identity = names::of_stream(method, target, &headers);
             self.open
                 .insert(stream, Stream { name: identity.name().to_owned(), status: String::new(), has_message: false });
-            pieces.push(Piece::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
+            events.push(Event::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
         } else if side != CALLER
             && let Some(open) = self.open.get_mut(&stream)
             && let Some(status) = reply_status(fields)
@@ -310,9 +311,9 @@ impl Side {
     }
 }
 
-/// The piece that passes on these bytes of a side.
-fn raw_piece(side: usize, bytes: &[u8]) -> Piece<'_> {
-    if side == CALLER { Piece::Request(bytes) } else { Piece::Reply(bytes) }
+/// The event that passes on these bytes of a side.
+fn bytes_event(side: usize, bytes: &[u8]) -> Event<'_> {
+    if side == CALLER { Event::Request(bytes) } else { Event::Reply(bytes) }
 }
 
 fn field_text<'f>(fields: &'f Fields, wanted: &str) -> Option<&'f str> {

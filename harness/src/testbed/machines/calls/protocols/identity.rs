@@ -1,4 +1,4 @@
-//! What tells one call from another, and which names of faults stand for it.
+//! Identifies a call, and matches it against the name or pattern of a fault.
 
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::Access;
@@ -7,14 +7,16 @@ use temblor_workloads::faults::Call;
 use crate::host::wildcard::Wildcard;
 
 /// What the name of a message within a stream ends with.
-pub(super) const OF_MESSAGE: &str = " (message)";
+pub(super) const MESSAGE_SUFFIX: &str = " (message)";
 
 /// What is known about a call when it begins. It has no values, since it goes into histories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
-    /// `COMMIT (INSERT, UPDATE)`. A turn has none if the streams on its connection are the real calls.
+    /// The name with its details, such as `COMMIT (INSERT, UPDATE)`. A turn has none if the streams on its connection
+    /// are the real calls.
     pub full_name: Option<String>,
-    /// `COMMIT`: what its first bytes show. A stream of HTTP/2 has none. Stored plans count by it, so it must never change.
+    /// The name that the first bytes show, such as `COMMIT`. A stream of HTTP/2 has none. Stored plans count by it, so
+    /// it must never change.
     pub short_name: Option<String>,
     /// A hash of its payload without the values.
     pub shape: u32,
@@ -36,20 +38,21 @@ pub(super) struct Operation {
 }
 
 impl Identity {
-    /// The name under which this pattern means it, if it does.
+    /// The name of this call that matches the pattern, if any.
     pub fn name_for(&self, pattern: Option<&str>, is_exact: bool) -> Option<&str> {
-        let (full, short) = (self.full_name.as_deref(), self.short_name.as_deref());
+        let full = self.full_name.as_deref();
+        let short = self.short_name.as_deref();
         match pattern {
             None => short,
             Some(name) if is_exact => full.filter(|full| *full == name),
-            Some(pattern) if short.is_none() && full?.ends_with(OF_MESSAGE) && !pattern.contains(" (") => None,
+            Some(pattern) if short.is_none() && full?.ends_with(MESSAGE_SUFFIX) && !pattern.contains(" (") => None,
             Some(path) if path.starts_with('/') => full.filter(|full| matches(&format!("gRPC {}", &path[1..]), full)),
             Some(pattern) => if is_full(pattern) { full } else { short }.filter(|name| matches(pattern, name)),
         }
     }
 
-    /// Itself, and what its first bytes show. A fault counts a call that fits either.
-    pub fn readings(&self) -> impl Iterator<Item = &Self> {
+    /// This identity, and the one that the first bytes show. A fault counts a call that fits either.
+    pub fn alternatives(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.by_first_bytes.as_deref())
     }
 
@@ -57,7 +60,7 @@ impl Identity {
         self.full_name.as_ref().or(self.short_name.as_ref()).expect("a call has one of its names")
     }
 
-    /// Its shape, as plans have it.
+    /// The payload's shape, in the format of plans.
     pub fn payload(&self) -> String {
         format!("{:08x}", self.shape)
     }

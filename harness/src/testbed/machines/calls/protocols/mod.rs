@@ -1,16 +1,14 @@
-//! Finds the remote *calls* (a request with its reply) in the bytes of a connection, so that a fault can hit one.
+//! Finds the remote calls in the bytes of a connection, so that a fault can hit one.
 //!
-//! The [`Parser`] assumes HTTP/1.1. Once that fails, it hands over to [`Turns`], for which a call is a *turn*: all that
-//! the caller sends until the server responds. Either way the output is a series of [`Piece`]s: every byte, in its
-//! order, and marks where calls and replies begin and end.
+//! The [`Parser`] assumes HTTP/1.1. Once that fails, it hands over to [`Turns`]. Either way the output is a series of
+//! [`Event`]s: every byte, in its order, and marks where calls and replies begin and end.
 //!
 //! Faults select calls by name, and a name may come from the body, as in GraphQL. So a request is held back until its
 //! name is known.
 //!
 //! The proxy passes each side's bytes to `Parser::request` or `Parser::reply`. It calls `flush` when a side closes, or
 //! when bytes have been held back for too long. A simple HTTP call yields `Call`, `Payload`, `Request`, `RequestEnd`,
-//! `Reply` (the head), `Answer`, `Reply` (the body) and `ReplyEnd`. `Body` tracks the framing of a body: its `take`
-//! returns how many of the given bytes belong to it.
+//! `Reply` (the head), `Answer`, `Reply` (the body) and `ReplyEnd`.
 
 mod databases;
 mod framing;
@@ -19,6 +17,7 @@ mod identity;
 mod names;
 mod payload;
 mod postgres;
+mod progress;
 mod redis;
 mod sql;
 mod turns;
@@ -62,7 +61,7 @@ pub(super) struct Head {
 
 /// The output of the parser.
 #[derive(Debug)]
-pub(super) enum Piece<'b> {
+pub(super) enum Event<'b> {
     Call(Head),
     /// Bytes of the caller, to be forwarded.
     Request(&'b [u8]),
@@ -78,7 +77,7 @@ pub(super) enum Piece<'b> {
     /// The server has switched to HTTP/2, where the reply follows on a stream.
     Upgraded,
     /// The server's next bytes answer the open call, but its work is only done after the caller's next turn.
-    GoesOn,
+    ContinuesInNextTurn,
     /// A reply has begun, with this status.
     Answer(String),
     ReplyEnd,
@@ -99,8 +98,8 @@ pub(super) enum StreamEvent<'b> {
     Cancelled,
 }
 
-/// The consumer of the pieces.
-pub(super) type Sink<'s> = dyn FnMut(Piece<'_>) + 's;
+/// The consumer of the events.
+pub(super) type Sink<'s> = dyn FnMut(Event<'_>) + 's;
 
 /// What the parser holds back of a request, until it knows the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +122,7 @@ pub(super) struct Parser {
     /// By side: the progress of the body that is being read.
     bodies: [Option<Body>; 2],
     /// The request that is held back until its body has been read.
-    unnamed: Option<Unnamed>,
+    held_request: Option<HeldRequest>,
     /// The methods of the calls without a reply.
     open: VecDeque<String>,
     has_had_request: bool,
@@ -132,7 +131,7 @@ pub(super) struct Parser {
 /// A request that is held back because its body may name the call. `bytes` is all of it so far, and `payload` is the
 /// body without framing.
 #[derive(Debug)]
-struct Unnamed {
+struct HeldRequest {
     head: Head,
     is_graphql: bool,
     bytes: Vec<u8>,
@@ -150,7 +149,7 @@ impl Parser {
     pub fn partial(&self) -> Option<Partial> {
         match &self.heads[CALLER][..] {
             [] if self.turns.as_ref().is_some_and(Turns::holds_request) => Some(Partial::Turn),
-            [] => self.unnamed.as_ref().map(|_| Partial::Body),
+            [] => self.held_request.as_ref().map(|_| Partial::Body),
             head if head.trim_ascii_start().contains(&b'\n') => Some(Partial::Head),
             _ => Some(Partial::FirstLine),
         }
@@ -189,7 +188,7 @@ impl Parser {
             let count = if has_body { self.request_body(bytes, sink) } else { self.request_head(bytes, sink) };
             if self.bodies[CALLER].take_if(|body| body.is_complete()).is_some() {
                 self.release_request(sink);
-                sink(Piece::RequestEnd);
+                sink(Event::RequestEnd);
             }
             match count {
                 Some(count) => bytes = &bytes[count..],
@@ -205,11 +204,11 @@ impl Parser {
         self.release_request(sink);
         while !bytes.is_empty() && self.is_http() {
             let count = match &mut self.bodies[SERVER] {
-                Some(body) => body.take(bytes).inspect(|count| sink(Piece::Reply(&bytes[..*count]))),
+                Some(body) => body.take(bytes).inspect(|count| sink(Event::Reply(&bytes[..*count]))),
                 None => self.reply_head(bytes, sink),
             };
             if self.bodies[SERVER].take_if(|body| body.is_complete()).is_some() {
-                sink(Piece::ReplyEnd);
+                sink(Event::ReplyEnd);
             }
             match count {
                 Some(count) => bytes = &bytes[count..],
@@ -223,9 +222,9 @@ impl Parser {
     fn switch_to_turns(&mut self, sink: &mut Sink<'_>) {
         self.release_request(sink);
         if self.bodies[SERVER].take().is_some() {
-            sink(Piece::ReplyEnd);
+            sink(Event::ReplyEnd);
         }
-        // `Turns` is told how many HTTP calls are still unanswered.
+        // `Turns` needs to know how many HTTP calls are still unanswered.
         self.turns = Some(Turns::new(self.open.len()));
         let held = std::mem::take(&mut self.heads[CALLER]);
         self.feed_turns(CALLER, &held, sink);
@@ -255,7 +254,7 @@ impl Parser {
             && self.has_had_request
             && let count @ 1.. = leading_newlines(bytes)
         {
-            sink(Piece::Request(&bytes[..count]));
+            sink(Event::Request(&bytes[..count]));
             return Some(count);
         }
 
@@ -290,7 +289,7 @@ impl Parser {
         self.open.push_back(method.to_owned());
         self.bodies[CALLER] = Some(body);
         self.has_had_request = true;
-        self.unnamed = Some(Unnamed { head, is_graphql, bytes: text[..length].to_vec(), payload: Vec::new() });
+        self.held_request = Some(HeldRequest { head, is_graphql, bytes: text[..length].to_vec(), payload: Vec::new() });
         if skips_body {
             self.release_request(sink);
         }
@@ -302,18 +301,22 @@ impl Parser {
         let body = self.bodies[CALLER].as_mut()?;
         let payload = body.payload(bytes);
         let taken = &bytes[..body.take(bytes)?];
-        if self.unnamed.as_ref().is_some_and(|unnamed| unnamed.bytes.len() + taken.len() > HEAD_MAX + BODY_MAX) {
+        if self
+            .held_request
+            .as_ref()
+            .is_some_and(|held_request| held_request.bytes.len() + taken.len() > HEAD_MAX + BODY_MAX)
+        {
             self.release_request(sink);
         }
 
-        match &mut self.unnamed {
-            Some(unnamed) => {
-                unnamed.bytes.extend(taken);
-                unnamed.payload.extend(payload);
+        match &mut self.held_request {
+            Some(held_request) => {
+                held_request.bytes.extend(taken);
+                held_request.payload.extend(payload);
             }
             None => {
-                sink(Piece::Payload(payload));
-                sink(Piece::Request(taken));
+                sink(Event::Payload(payload));
+                sink(Event::Request(taken));
             }
         }
         Some(taken.len())
@@ -321,14 +324,14 @@ impl Parser {
 
     /// Begins the call whose request is held back, if there is one.
     fn release_request(&mut self, sink: &mut Sink<'_>) {
-        let Some(Unnamed { mut head, is_graphql, bytes, payload }) = self.unnamed.take() else { return };
+        let Some(HeldRequest { mut head, is_graphql, bytes, payload }) = self.held_request.take() else { return };
         // Only a complete body can contribute to the name.
         if self.bodies[CALLER].is_none() {
             names::add_body(&mut head.identity, &payload, is_graphql);
         }
-        sink(Piece::Call(head));
-        sink(Piece::Payload(&payload));
-        sink(Piece::Request(&bytes));
+        sink(Event::Call(head));
+        sink(Event::Payload(&payload));
+        sink(Event::Request(&bytes));
     }
 
     /// Parses the head of a reply. Returns how many of the bytes belong to it; `None` if they are not an HTTP/1.1 reply
@@ -341,7 +344,7 @@ impl Parser {
         let mut response = Response::new(&mut headers);
         let Status::Complete(length) = response.parse(&text).ok()? else {
             self.heads[SERVER].clone_from(&text);
-            sink(Piece::Reply(&bytes[..text.len() - before]));
+            sink(Event::Reply(&bytes[..text.len() - before]));
             return Some(text.len() - before);
         };
 
@@ -350,22 +353,22 @@ impl Parser {
         let has_body = !is_tunnel && method != "HEAD" && !matches!(code, ..200 | 204 | 304);
         let body = if has_body { Body::of(response.headers, Body::UntilClose)? } else { Body::Sized(0) };
         self.heads[SERVER].clear();
-        sink(Piece::Reply(&bytes[..length - before]));
+        sink(Event::Reply(&bytes[..length - before]));
 
         // An upgrade to HTTP/2 is followed only if no other request is under way. Otherwise it is a tunnel like any.
         let is_h2c = code == 101 && values(response.headers, "upgrade").any(|name| name.eq_ignore_ascii_case(b"h2c"));
         if is_h2c && self.open.len() == 1 && self.heads[CALLER].is_empty() && self.bodies[CALLER].is_none() {
             self.turns = Some(Turns::upgraded(method));
-            sink(Piece::Upgraded);
+            sink(Event::Upgraded);
             return Some(length - before);
         }
 
         if code < 200 && !is_tunnel {
-            sink(Piece::Interim);
+            sink(Event::Interim);
         } else {
             self.open.pop_front();
             self.bodies[SERVER] = Some(body);
-            sink(Piece::Answer(code.to_string()));
+            sink(Event::Answer(code.to_string()));
         }
         if is_tunnel {
             self.switch_to_turns(sink);

@@ -1,4 +1,5 @@
-//! The names of calls. They go into histories, so of a header, a query or a payload they have only what names the operation.
+//! Derives the names of calls. Names go into histories, so they take from a header, a query or a payload only what
+//! names the operation.
 
 use httparse::Header;
 use temblor_workloads::draw::items::Access;
@@ -8,13 +9,13 @@ use super::identity::{Identity, access_of};
 use super::payload::{self, is_identifier};
 use crate::host::pattern::template;
 
-/// The keys of a query that say which operation it is, in S3 and its like. Any other key could be a secret.
-const KEYS: &str =
+/// The keys of a query that select the operation, in S3 and its like. Any other key could be a secret.
+const QUERY_KEYS: &str =
     "acl attributes comp delete list-type location partNumber tagging uploadId uploadType uploads versioning versions";
 const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];
 /// The words that name a call in SQL and other protocols, and how far into a payload they are looked for.
 const VERBS: &str = "BEGIN COMMIT ROLLBACK SELECT INSERT UPDATE DELETE UPSERT MERGE REPLACE CREATE DROP ALTER COPY SHOW FIND FINDANDMODIFY PUB HPUB PING SET GET INCR APPEND CAS";
-const SEARCHED: usize = 64;
+const VERB_SEARCH_BYTES: usize = 64;
 /// The longest path in a name, in characters, and the longest part that is no id.
 const PATH_MAX: usize = 200;
 const SEGMENT_MAX: usize = 100;
@@ -25,7 +26,7 @@ pub(super) fn path(target: &str) -> &str {
     if path.starts_with('/') { path } else { path.match_indices('/').nth(2).map_or("/", |(at, _)| &path[at..]) }
 }
 
-/// What the head of a request in HTTP/1.1 shows.
+/// The identity that the head of an HTTP/1.1 request shows.
 pub(super) fn of_request(method: &str, target: &str, headers: &[Header<'_>]) -> Identity {
     let text = |name| values(headers, name).find_map(|value| str::from_utf8(value).ok());
     let name = of_http(method, target, headers);
@@ -42,7 +43,7 @@ pub(super) fn of_request(method: &str, target: &str, headers: &[Header<'_>]) -> 
     }
 }
 
-/// The same in HTTP/2: `gRPC shop.Till/Charge`, `HTTP/2 POST /orders`.
+/// The identity of an HTTP/2 stream, with a name such as `gRPC shop.Till/Charge`, `HTTP/2 POST /orders`.
 pub(super) fn of_stream(method: &str, target: &str, headers: &[Header<'_>]) -> Identity {
     let identity = of_request(if is_identifier(method) { method } else { "*" }, target, headers);
     let is_grpc = values(headers, "content-type").any(|kind| kind.starts_with(b"application/grpc"));
@@ -72,7 +73,7 @@ pub(super) fn add_body(identity: &mut Identity, body: &[u8], is_graphql: bool) {
     }
 }
 
-/// `PUT /bucket/log/*.json if-none-match`
+/// The name of an HTTP request, such as `PUT /bucket/log/*.json if-none-match`.
 fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
     let is_version = |part: &str| matches!(part.as_bytes(), [b'v', b'0'..=b'9']);
     let parts = path(target).split('/').map(|part| {
@@ -86,9 +87,10 @@ fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
     });
     let path = String::from_iter(Vec::from_iter(parts).join("/").chars().take(PATH_MAX));
     let query = target.split_once('?').map_or("", |(_, query)| query);
-    let keys =
-        Vec::from_iter(KEYS.split(' ').filter(|key| query.split('&').any(|pair| pair.split('=').next() == Some(key))))
-            .join("&");
+    let keys = Vec::from_iter(
+        QUERY_KEYS.split(' ').filter(|key| query.split('&').any(|pair| pair.split('=').next() == Some(key))),
+    )
+    .join("&");
     let name = format!("{method} {path}{}{keys}", if keys.is_empty() { "" } else { "?" });
     CONDITIONS
         .iter()
@@ -98,7 +100,7 @@ fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
 
 /// The command at the beginning of a payload, if it shows one.
 pub(super) fn verb(payload: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(&payload[..payload.len().min(SEARCHED)]).to_ascii_uppercase();
+    let text = String::from_utf8_lossy(&payload[..payload.len().min(VERB_SEARCH_BYTES)]).to_ascii_uppercase();
     // In the protocol of Redis, the first string of the array is the command.
     if let [count, length, command, _, ..] = Vec::from_iter(text.split("\r\n"))[..]
         && count.starts_with('*')
@@ -110,7 +112,7 @@ pub(super) fn verb(payload: &[u8]) -> Option<String> {
     }
     // The last byte of a length may look like a letter.
     let text = if payload.starts_with(b"Q\0") {
-        String::from_utf8_lossy(payload.get(5..payload.len().min(SEARCHED))?).to_ascii_uppercase()
+        String::from_utf8_lossy(payload.get(5..payload.len().min(VERB_SEARCH_BYTES))?).to_ascii_uppercase()
     } else {
         text
     };

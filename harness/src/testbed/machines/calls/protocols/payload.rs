@@ -1,4 +1,5 @@
-//! What a payload of JSON, XML or a form shows: its shape, and the operation of GraphQL or JSON-RPC.
+//! Reads a payload of JSON, XML or a form: hashes its structure (its shape), and finds the operation of GraphQL or
+//! JSON-RPC.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +13,17 @@ use crate::host::pattern::template;
 /// The keys whose values choose an operation, and so belong to the shape.
 const SELECTORS: [&str; 9] =
     ["method", "methodName", "op", "operation", "operationName", "action", "command", "cmd", "type"];
-/// The keys of a request of GraphQL, and the name of one that is only a selection, which any text in braces would pass for.
-const OF_GRAPHQL: [&str; 5] = ["query", "variables", "operationName", "extensions", "id"];
+/// The keys of a request of GraphQL, and the name of one that is only a selection, which any text in braces would pass
+/// for.
+const GRAPHQL_KEYS: [&str; 5] = ["query", "variables", "operationName", "extensions", "id"];
 const ANONYMOUS: &str = "anonymous query";
 /// Deeper keys are mostly those of the user's data.
 const DEPTH_MAX: usize = 3;
 /// The longest name of an operation, and the most that one call lists.
 const NAME_MAX: usize = 100;
 const LISTED_MAX: usize = 6;
-/// So many bytes are compared to tell whether two calls with one shape are alike.
-const COMPARED: usize = 512;
+/// How many bytes are compared to decide whether two calls with one shape are alike.
+const COMPARED_BYTES: usize = 512;
 
 /// Reads a whole payload. The name is empty unless it has one.
 pub(super) fn read(payload: &[u8]) -> Operation {
@@ -67,10 +69,10 @@ fn part(key: &str, value: &str) -> String {
     if selects { format!("{key}={}", template(value)) } else { template(key) }
 }
 
-/// `mutation Charge`, or the method of JSON-RPC.
+/// The operation of a request: one of GraphQL, such as `mutation Charge`, or the method of JSON-RPC.
 fn operation_in(request: &Value) -> Option<String> {
     let name = |key| request[key].as_str().filter(|name| is_identifier(name));
-    let is_graphql = request.as_object()?.keys().all(|key| OF_GRAPHQL.contains(&key.as_str()));
+    let is_graphql = request.as_object()?.keys().all(|key| GRAPHQL_KEYS.contains(&key.as_str()));
     match request["query"].as_str().filter(|_| is_graphql) {
         Some(document) => of_graphql(document, name("operationName")),
         None if request["jsonrpc"].is_string() => name("method").map(str::to_owned),
@@ -82,7 +84,9 @@ fn operation_in(request: &Value) -> Option<String> {
 /// The type and the name of the chosen operation in a document. One without a name gets that of its first field.
 pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String> {
     let tokens = graphql_tokens(document);
-    let (mut braces, mut parentheses, mut begin) = (0_u32, 0_u32, 0);
+    let mut braces = 0_u32;
+    let mut parentheses = 0_u32;
+    let mut begin = 0;
     for (at, token) in tokens.iter().enumerate() {
         match *token {
             "(" => parentheses += 1,
@@ -111,7 +115,7 @@ pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String>
     None
 }
 
-/// Its names and signs. A string is a single quote, and comments are left out.
+/// Splits a GraphQL document into names and punctuation. A string is a single quote, and comments are left out.
 fn graphql_tokens(mut rest: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     while let Some(first) = rest.chars().next() {
@@ -157,13 +161,14 @@ pub(super) fn hash_of_set(parts: &BTreeSet<String>) -> u32 {
     parts.iter().fold(0, |hash, part| mix(hash, &[of_bytes(part.as_bytes())])) as u32
 }
 
-/// A hash that is the same for calls that look alike. It is too fine to be the same in every run, so it only sets their order.
+/// A hash that is the same for calls that look alike. It is too fine to be the same in every run, so it only sets their
+/// order.
 pub(in crate::testbed::machines::calls) fn likeness(content: &[u8]) -> u64 {
-    let begin = &content[..content.len().min(COMPARED)];
+    let begin = &content[..content.len().min(COMPARED_BYTES)];
     let words = begin.split(|byte| !byte.is_ascii_graphic()).filter(|word| word.len() >= 4);
     let text = Vec::from_iter(words.map(String::from_utf8_lossy)).join(" ");
     match content {
-        // Of a record of TLS, only the length says anything.
+        // Of a record of TLS, only the length is meaningful.
         [0x14..=0x17, 3, ..] => content.len() as u64 / 8,
         _ => mix(of_bytes(template(&text).as_bytes()), &[content.len().max(1).ilog2().into()]),
     }

@@ -1,19 +1,19 @@
 //! What a PostgreSQL server still owes its client, by the types of the messages of both (manual, "Message Flow").
 
-use super::turns::Progress;
+use super::progress::Progress;
 
 /// A message begins with its type and its length.
 const HEADER: usize = 5;
 /// The server answers none of Parse, Bind, Describe, Execute and Close before a Sync or a Flush.
 const DEFERRED: &[u8] = b"PBDEC";
 /// CopyData, CopyDone and CopyFail.
-const OF_COPY: &[u8] = b"dcf";
+const COPY_MESSAGES: &[u8] = b"dcf";
 
 #[derive(Debug, Default)]
 pub(super) struct Flow {
-    /// How often the server has yet to say that it is ready.
+    /// How often the server has yet to send ReadyForQuery.
     owed: usize,
-    /// Whether it waits for the rows of a COPY, and whether the client has ended them before it was asked.
+    /// Whether the server waits for the rows of a COPY, and whether the client has ended them before it was asked.
     pub is_copying: bool,
     has_ended_copy_early: bool,
     /// Whether the client's latest message ended a COPY.
@@ -32,29 +32,32 @@ impl Flow {
         self.owed > 0 || self.is_copying
     }
 
-    /// Takes the beginning of a message of the client. Returns what it means for the turn.
+    /// Parses the beginning of a message of the client. Returns what it means for the turn.
     pub fn request(&mut self, message: &[u8]) -> Progress {
         let kind = message[0];
         self.negotiates = matches!(message, [0, 0, 0, 8, 4, 0xD2, 0x16, _]);
         // After an error, the server drops the rest of a COPY.
-        if OF_COPY.contains(&kind) && !self.owes_reply() && !self.is_unsynced {
+        if COPY_MESSAGES.contains(&kind) && !self.owes_reply() && !self.is_unsynced {
             return Progress::Unanswered;
         }
-        let ends_copy = kind != b'd' && OF_COPY.contains(&kind);
+        let ends_copy = kind != b'd' && COPY_MESSAGES.contains(&kind);
         let follows_copy = std::mem::replace(&mut self.follows_copy, ends_copy && self.is_copying);
         match kind {
             _ if ends_copy && !self.is_copying => self.has_ended_copy_early = true,
-            _ if ends_copy => (self.is_copying, self.owed) = (false, self.owed + 1),
+            _ if ends_copy => {
+                self.is_copying = false;
+                self.owed += 1;
+            }
             // It shares the reply of the CopyDone, and is ignored during a COPY.
             b'S' if follows_copy && self.owed > 0 || self.is_copying => {}
             b'Q' | b'S' => self.owed += 1,
             _ => {}
         }
         self.is_unsynced = DEFERRED.contains(&kind) || self.is_unsynced && !b"QS".contains(&kind);
-        if DEFERRED.contains(&kind) { Progress::WithinPipeline } else { Progress::Whole }
+        if DEFERRED.contains(&kind) { Progress::WithinPipeline } else { Progress::Complete }
     }
 
-    /// Takes bytes of the server. Returns whether it has begun to wait for rows.
+    /// Parses bytes of the server. Returns whether it has begun to wait for rows.
     pub fn reply(&mut self, mut bytes: &[u8]) -> bool {
         if std::mem::take(&mut self.negotiates) && bytes.len() == 1 {
             return false;
@@ -63,10 +66,18 @@ impl Flow {
         while let Some(kind) = self.next_type(&mut bytes) {
             match kind {
                 b'G' if !std::mem::take(&mut self.has_ended_copy_early) => {
-                    (waits, self.is_copying, self.owed) = (true, true, 0)
+                    waits = true;
+                    self.is_copying = true;
+                    self.owed = 0;
                 }
-                b'E' => (waits, self.is_copying) = (false, false),
-                b'Z' => (self.owed, self.has_ended_copy_early) = (self.owed.saturating_sub(1), false),
+                b'E' => {
+                    waits = false;
+                    self.is_copying = false;
+                }
+                b'Z' => {
+                    self.owed = self.owed.saturating_sub(1);
+                    self.has_ended_copy_early = false;
+                }
                 _ => {}
             }
         }
@@ -75,7 +86,8 @@ impl Flow {
 
     fn next_type(&mut self, bytes: &mut &[u8]) -> Option<u8> {
         let count = self.skipped.min(bytes.len());
-        (self.skipped, *bytes) = (self.skipped - count, &bytes[count..]);
+        self.skipped -= count;
+        *bytes = &bytes[count..];
         let (taken, rest) = bytes.split_at((HEADER - self.header.len()).min(bytes.len()));
         self.header.extend(taken);
         *bytes = rest;

@@ -6,7 +6,7 @@ use temblor_workloads::draw::items::Access;
 
 use super::identity::{Operation, access_of};
 use super::payload::{hash_of_set, listed};
-use super::turns::Progress;
+use super::progress::Progress;
 
 /// The longest command, and the most different ones that are remembered of a call or a transaction.
 const NAME_MAX: usize = 40;
@@ -15,7 +15,7 @@ const COMMANDS_MAX: usize = 50;
 const READS: &str =
     "AUTH WATCH UNWATCH QUIT COMMAND TTL PTTL TYPE KEYS LLEN SCARD ZCARD ZSCORE ZRANGE HMGET SISMEMBER JSON.GET";
 
-/// One connection.
+/// The parser of one connection to Redis.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Redis {
     /// The commands since MULTI.
@@ -32,13 +32,14 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Takes all bytes of the turn so far. A client that sends a command along with MULTI usually sends EXEC too before it reads.
+    /// Parses all bytes of the turn so far. A client that sends a command along with MULTI usually sends EXEC too
+    /// before it reads.
     pub fn progress(&mut self, turn: &[u8]) -> Progress {
         while self.length < turn.len() {
             let mut rest = &turn[self.length..];
             let Some(name) = whole_command(&mut rest) else {
                 let is_cut = turn[self.length] == b'*' && !rest.contains(&b'\n');
-                return if is_cut { Progress::WithinMessage } else { Progress::Whole };
+                return if is_cut { Progress::WithinMessage } else { Progress::Complete };
             };
             self.length = turn.len() - rest.len();
             self.queued = match &*name.to_ascii_uppercase() {
@@ -47,11 +48,11 @@ impl Pipeline {
                 _ => self.queued.map(|count| count + 1),
             };
         }
-        if self.queued > Some(0) { Progress::WithinPipeline } else { Progress::Whole }
+        if self.queued > Some(0) { Progress::WithinPipeline } else { Progress::Complete }
     }
 }
 
-/// Takes a command, and returns its name.
+/// Consumes a command, and returns its name.
 fn whole_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let count = number(b'*', bytes)?;
     let name = string(bytes)?;
@@ -59,9 +60,10 @@ fn whole_command<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
 }
 
 impl Redis {
-    /// Takes bytes of the client; `None` if they don't begin with a command.
+    /// Parses bytes of the client; `None` if they don't begin with a command.
     pub fn request(&mut self, mut bytes: &[u8]) -> Option<Operation> {
-        let (mut names, mut scripts) = (Vec::new(), BTreeSet::new());
+        let mut names = Vec::new();
+        let mut scripts = BTreeSet::new();
         let mut is_whole = false;
         while let Some(count) = number(b'*', &mut bytes) {
             let Some(name) = string(&mut bytes).and_then(command) else { break };
@@ -78,6 +80,7 @@ impl Redis {
                 (_, None) => {}
             }
         }
+
         let reads = |name: &String| access_of(name) == Access::Reads || READS.split(' ').any(|read| read == name);
         let access = if is_whole && names.iter().all(reads) { Access::Reads } else { Access::Writes };
         let (first, others) = names.split_first()?;
@@ -98,7 +101,7 @@ fn command(word: &[u8]) -> Option<String> {
     (is_name && (1..=NAME_MAX).contains(&word.len())).then(|| String::from_utf8_lossy(word).to_ascii_uppercase())
 }
 
-/// Takes a line such as `*3` or `$5`.
+/// Consumes a line such as `*3` or `$5`.
 fn number(sign: u8, bytes: &mut &[u8]) -> Option<usize> {
     let rest = bytes.strip_prefix(&[sign])?;
     let (digits, rest) = rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count());
@@ -106,7 +109,7 @@ fn number(sign: u8, bytes: &mut &[u8]) -> Option<usize> {
     str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// Takes a bulk string. If it is incomplete, nothing is left.
+/// Consumes a bulk string. If it is incomplete, nothing is left.
 fn string<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let length = number(b'$', bytes)?;
     let (string, rest) = std::mem::take(bytes).split_at_checked(length)?;

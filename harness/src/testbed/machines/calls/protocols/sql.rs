@@ -1,13 +1,11 @@
-//! Classifies the SQL statements on one connection to a database, so that a fault can be aimed at a single *call*
-//! (one request with its reply).
+//! Classifies the SQL statements on one connection to a database, so that a fault can be aimed at a single call.
 //!
-//! Each call gets an [`Operation`]: a name such as `COMMIT (INSERT, UPDATE)`, whether it may write, and two hashes. The
-//! *shape* ignores values, and so finds the same call in another run. The *fingerprint* includes them, and so
+//! Each call gets an [`Operation`]: a name such as `COMMIT (INSERT, UPDATE)`, whether it may write, and two hashes. Its
+//! `shape` ignores values, and so finds the same call in another run. Its `fingerprint` includes them, and so
 //! recognizes a retry. This is no SQL parser: what is not known to only read counts as a write.
 //!
 //! The parsers of the database protocols pass each query's text to `Statement::all_in`, and each call's statements to
-//! `Transaction::run`. `of_bytes` hashes bytes, `mix` combines hashes, and `listed` joins the first few distinct names
-//! with commas. `Access` is ordered: `Reads`, `Stages`, `Writes`.
+//! `Transaction::run`.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +15,7 @@ use temblor_workloads::draw::items::Access;
 use super::identity::Operation;
 use super::payload::{hash_of_set, listed, quoted_length};
 
-/// The next three lists have the *kinds* of statements. Only these words get into names.
+/// The next three lists have the kinds of statements. Only these words get into names.
 const CHANGES: &str = "INSERT UPDATE DELETE MERGE UPSERT";
 const OTHER_WRITES: &str =
     "COMMIT REPLACE CREATE DROP ALTER TRUNCATE COPY LOAD CALL DO EXECUTE NOTIFY GRANT REVOKE REFRESH";

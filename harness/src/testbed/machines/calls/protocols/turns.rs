@@ -1,15 +1,16 @@
-//! A connection that is no HTTP/1.1. One call, a turn, is all that the caller sends until the server responds.
+//! Parses a connection that is not HTTP/1.1 into turns, and detects its protocol to name them.
 
 use temblor_workloads::draw::items::Access;
 
 use super::databases::Database;
 use super::http2::Http2;
 use super::identity::{Identity, Operation, access_of};
+use super::progress::Progress;
 use super::redis::{Pipeline, Redis};
-use super::{CALLER, Head, Piece, SERVER, Sink, names, payload};
+use super::{CALLER, Event, Head, SERVER, Sink, names, payload};
 use crate::host::text::counted;
 
-/// Later turns share one name.
+/// The highest number in the name of a turn. Later turns share that name.
 const TURNS_MAX: u32 = 8;
 /// The longest payload of an unknown protocol that is read for its shape.
 const SHAPED_MAX: usize = 4_096;
@@ -20,45 +21,33 @@ const ROWS: &str = "COPY (rows)";
 
 #[derive(Debug, Default)]
 pub(in crate::testbed::machines::calls) struct Turns {
-    /// What their names begin with.
+    /// The prefix of the turns' names.
     prefix: &'static str,
     protocol: Protocol,
-    /// The number of the latest one within its operation, and that operation.
+    /// The number of the latest turn within its operation, and the number of that operation.
     turn: (u32, u64),
     /// The calls without a reply.
     open: usize,
-    has_spoken: bool,
+    has_caller_sent: bool,
     /// A server of HTTP/2 may send its settings before the caller has shown the protocol.
     greeting: Vec<u8>,
-    unnamed: Option<Unnamed>,
-    /// Whether a message did not end in time. The connection may be compressed or encrypted, so nothing waits until one does.
+    held_request: Option<HeldRequest>,
+    /// Whether a message did not end in time. The connection may be compressed or encrypted, so nothing waits until one
+    /// does.
     is_unreadable: bool,
     /// Whether the caller has waited for replies within a MULTI.
     is_interactive: bool,
 }
 
-/// How far a protocol has read the request of a turn.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Progress {
-    /// The server will not answer its messages, so they are no call.
-    #[default]
-    Unanswered,
-    /// Its messages are whole, but the client will send more before it expects a reply.
-    WithinPipeline,
-    WithinMessage,
-    /// It has all that names the call.
-    Whole,
-}
-
 /// A turn whose call has not begun.
 #[derive(Debug)]
-struct Unnamed {
-    /// What its first bytes show.
+struct HeldRequest {
+    /// The identity that the turn's first bytes show.
     first: Identity,
     held: Vec<u8>,
     progress: Progress,
     pipeline: Pipeline,
-    is_of_rows: bool,
+    is_copy_rows: bool,
 }
 
 #[derive(Debug, Default)]
@@ -72,7 +61,7 @@ enum Protocol {
 }
 
 impl Turns {
-    /// Takes over from HTTP/1.1, with so many of its calls unanswered.
+    /// Takes over from HTTP/1.1, with `open` of its calls unanswered.
     pub fn new(open: usize) -> Self {
         Self { open, ..Self::default() }
     }
@@ -84,15 +73,17 @@ impl Turns {
 
     /// Whether bytes of the caller wait for the name of their call.
     pub fn holds_request(&self) -> bool {
-        self.unnamed.as_ref().is_some_and(|unnamed| !unnamed.held.is_empty())
+        self.held_request.as_ref().is_some_and(|held_request| !held_request.held.is_empty())
     }
 
     /// Waits no longer for the rest of a request.
     pub(super) fn flush(&mut self, sink: &mut Sink<'_>) {
-        let Some(unnamed) = self.unnamed.take_if(|unnamed| !unnamed.held.is_empty()) else { return };
-        self.is_unreadable |= unnamed.progress == Progress::WithinMessage && self.is_of_database();
-        self.is_interactive |= unnamed.progress == Progress::WithinPipeline;
-        self.begin_call(unnamed, sink);
+        let Some(held_request) = self.held_request.take_if(|held_request| !held_request.held.is_empty()) else {
+            return;
+        };
+        self.is_unreadable |= held_request.progress == Progress::WithinMessage && self.is_database();
+        self.is_interactive |= held_request.progress == Progress::WithinPipeline;
+        self.begin_call(held_request, sink);
     }
 
     /// Whether its protocol shows that more of the reply is to come.
@@ -105,11 +96,11 @@ impl Turns {
         matches!(self.protocol, Protocol::Database(_) | Protocol::Redis(_))
     }
 
-    pub fn is_of_redis(&self) -> bool {
+    pub fn is_redis(&self) -> bool {
         matches!(self.protocol, Protocol::Redis(_))
     }
 
-    fn is_of_database(&self) -> bool {
+    fn is_database(&self) -> bool {
         matches!(self.protocol, Protocol::Database(_))
     }
 
@@ -117,66 +108,71 @@ impl Turns {
         if let Protocol::Http2(http2) = &self.protocol { http2.window_update(stream, bytes) } else { None }
     }
 
-    /// Takes bytes of the caller, during the operation with this number.
+    /// Parses bytes of the caller, during the operation with this number.
     pub(super) fn request(&mut self, bytes: &[u8], operation: u64, sink: &mut Sink<'_>) {
-        if self.open == 0 && !self.holds_request() || !self.has_spoken {
+        if self.open == 0 && !self.holds_request() || !self.has_caller_sent {
             self.detect(bytes);
         }
+
         if self.open > 0 {
             if let Protocol::Database(database) = &mut self.protocol {
                 database.request(bytes);
             }
             if self.take_operation(bytes).is_some_and(|more| more.access == Access::Writes) {
-                sink(Piece::Writes);
+                sink(Event::Writes);
             }
             return self.pass_request(bytes, sink);
         }
-        let is_of_rows = matches!(&self.protocol, Protocol::Database(database) if database.is_copying());
+
+        let is_copy_rows = matches!(&self.protocol, Protocol::Database(database) if database.is_copying());
         let progress = if let Protocol::Database(database) = &mut self.protocol {
             database.request(bytes)
         } else {
-            Progress::Whole
+            Progress::Complete
         };
-        let mut unnamed = self.unnamed.take().unwrap_or_else(|| self.begin_turn(bytes, operation, is_of_rows));
-        unnamed.held.extend_from_slice(bytes);
-        self.is_unreadable &= progress != Progress::Whole;
-        unnamed.progress = match self.protocol {
-            _ if self.is_unreadable || unnamed.held.len() > HELD_MAX => Progress::Whole,
-            Protocol::Redis(_) => match unnamed.pipeline.progress(&unnamed.held) {
-                Progress::WithinPipeline if self.is_interactive => Progress::Whole,
+        let mut held_request =
+            self.held_request.take().unwrap_or_else(|| self.begin_turn(bytes, operation, is_copy_rows));
+        held_request.held.extend_from_slice(bytes);
+
+        self.is_unreadable &= progress != Progress::Complete;
+        held_request.progress = match self.protocol {
+            _ if self.is_unreadable || held_request.held.len() > HELD_MAX => Progress::Complete,
+            Protocol::Redis(_) => match held_request.pipeline.progress(&held_request.held) {
+                Progress::WithinPipeline if self.is_interactive => Progress::Complete,
                 progress => progress,
             },
             _ => progress,
         };
-        match unnamed.progress {
-            Progress::Whole => return self.begin_call(unnamed, sink),
-            Progress::Unanswered => sink(Piece::Request(&std::mem::take(&mut unnamed.held))),
+
+        match held_request.progress {
+            Progress::Complete => return self.begin_call(held_request, sink),
+            Progress::Unanswered => sink(Event::Request(&std::mem::take(&mut held_request.held))),
             Progress::WithinMessage | Progress::WithinPipeline => {}
         }
-        self.unnamed = Some(unnamed);
+        self.held_request = Some(held_request);
     }
 
-    /// Takes bytes of the server.
+    /// Parses bytes of the server.
     pub(super) fn reply(&mut self, bytes: &[u8], sink: &mut Sink<'_>) {
-        let mut goes_on = false;
+        let mut continues = false;
         if let Protocol::Database(database) = &mut self.protocol {
-            goes_on = database.reply(bytes);
-        } else if !self.has_spoken {
+            continues = database.reply(bytes);
+        } else if !self.has_caller_sent {
             self.greeting.extend(bytes.iter().take(SHAPED_MAX - self.greeting.len()));
         }
-        if goes_on {
-            sink(Piece::GoesOn);
+        if continues {
+            sink(Event::ContinuesInNextTurn);
         }
-        let mut pieces = Vec::new();
-        let rest = self.read_streams(SERVER, bytes, &mut pieces);
-        pieces.push(Piece::Reply(rest));
+        let mut events = Vec::new();
+        let rest = self.read_streams(SERVER, bytes, &mut events);
+        events.push(Event::Reply(rest));
         for _ in 0..std::mem::take(&mut self.open) {
-            pieces.extend([Piece::Answer(counted(bytes.len(), "byte", "bytes")), Piece::ReplyEnd]);
+            events.extend([Event::Answer(counted(bytes.len(), "byte", "bytes")), Event::ReplyEnd]);
         }
-        pieces.into_iter().for_each(sink);
+        events.into_iter().for_each(sink);
     }
 
-    fn begin_turn(&mut self, bytes: &[u8], operation: u64, is_of_rows: bool) -> Unnamed {
+    fn begin_turn(&mut self, bytes: &[u8], operation: u64, is_copy_rows: bool) -> HeldRequest {
         self.turn = (if self.turn.1 == operation { (self.turn.0 + 1).min(TURNS_MAX) } else { 1 }, operation);
         let read = match &self.protocol {
             Protocol::Database(database) => database.peek_operation(),
@@ -184,22 +180,28 @@ impl Turns {
             _ => None,
         };
         let first = self.head(bytes, read).identity;
-        Unnamed { first, held: Vec::new(), progress: Progress::Whole, pipeline: Pipeline::default(), is_of_rows }
+        HeldRequest {
+            first,
+            held: Vec::new(),
+            progress: Progress::Complete,
+            pipeline: Pipeline::default(),
+            is_copy_rows,
+        }
     }
 
-    fn begin_call(&mut self, Unnamed { first, held, is_of_rows, .. }: Unnamed, sink: &mut Sink<'_>) {
+    fn begin_call(&mut self, HeldRequest { first, held, is_copy_rows, .. }: HeldRequest, sink: &mut Sink<'_>) {
         self.open = 1;
         let mut read = self.take_operation(&held);
-        if is_of_rows {
+        if is_copy_rows {
             read = Some(Operation { name: ROWS.to_owned(), access: Access::Writes, ..Operation::default() });
         }
         let mut head = self.head(&held, read);
         head.identity.by_first_bytes = (first != head.identity).then(|| Box::new(first));
-        sink(Piece::Call(head));
+        sink(Event::Call(head));
         self.pass_request(&held, sink);
     }
 
-    /// What these bytes do. A database has read them already.
+    /// The operation in these bytes. A database's parser has read them already.
     fn take_operation(&mut self, bytes: &[u8]) -> Option<Operation> {
         match &mut self.protocol {
             Protocol::Database(database) => database.take_operation(),
@@ -209,14 +211,14 @@ impl Turns {
     }
 
     fn pass_request(&mut self, bytes: &[u8], sink: &mut Sink<'_>) {
-        let mut pieces = vec![Piece::Payload(bytes)];
-        let rest = self.read_streams(CALLER, bytes, &mut pieces);
-        pieces.push(Piece::Request(rest));
-        pieces.into_iter().for_each(sink);
+        let mut events = vec![Event::Payload(bytes)];
+        let rest = self.read_streams(CALLER, bytes, &mut events);
+        events.push(Event::Request(rest));
+        events.into_iter().for_each(sink);
     }
 
     fn detect(&mut self, bytes: &[u8]) {
-        let is_first = !std::mem::replace(&mut self.has_spoken, true);
+        let is_first = !std::mem::replace(&mut self.has_caller_sent, true);
         let greeting = std::mem::take(&mut self.greeting);
         match bytes {
             _ if is_first && matches!(self.protocol, Protocol::Http2(_)) => {}
@@ -228,7 +230,8 @@ impl Turns {
                 }
             }
             _ if bytes.starts_with(b"PRI * HTTP/2") => {
-                (self.prefix, self.protocol) = ("HTTP/2 ", Protocol::Http2(Box::new(Http2::new())));
+                self.prefix = "HTTP/2 ";
+                self.protocol = Protocol::Http2(Box::new(Http2::new()));
                 self.read_streams(SERVER, &greeting, &mut Vec::new());
             }
             // MySQL's request for TLS, which the handshake follows at once.
@@ -252,9 +255,9 @@ impl Turns {
     }
 
     /// Passes on the frames of HTTP/2 with the events of their streams. Returns the bytes that are none.
-    fn read_streams<'b>(&mut self, side: usize, mut bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> &'b [u8] {
+    fn read_streams<'b>(&mut self, side: usize, mut bytes: &'b [u8], events: &mut Vec<Event<'b>>) -> &'b [u8] {
         while let (Protocol::Http2(http2), false) = (&mut self.protocol, bytes.is_empty()) {
-            match http2.feed(side, bytes, pieces) {
+            match http2.feed(side, bytes, events) {
                 Some(count) => bytes = &bytes[count..],
                 None => self.protocol = Protocol::Unknown,
             }
@@ -263,7 +266,7 @@ impl Turns {
     }
 }
 
-/// What can be said about a turn of an unknown protocol.
+/// Guesses the operation of a turn in an unknown protocol.
 fn guess(name: &str, bytes: &[u8]) -> Operation {
     // A word further in may be a value, and a second line another command.
     let is_command = bytes.get(..name.len()).is_some_and(|first| first.eq_ignore_ascii_case(name.as_bytes()))

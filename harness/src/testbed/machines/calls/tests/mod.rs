@@ -69,7 +69,7 @@ fn traffic_passes_byte_for_byte_however_it_is_split() {
         let (mut relay, mut registry) = (Relay::new(ROUTE), Registry::default());
         registry.records = true;
         for (side, text) in exchanges.iter().flat_map(|(request, reply)| [(CALLER, request), (SERVER, reply)]) {
-            text.as_bytes().chunks(size).for_each(|piece| send(&mut relay, side, piece, &mut registry));
+            text.as_bytes().chunks(size).for_each(|chunk| send(&mut relay, side, chunk, &mut registry));
             assert_eq!(output(&mut relay, 1 - side), *text);
         }
         assert_eq!(
@@ -141,7 +141,7 @@ fn other_protocols_go_by_turns_and_get_no_status() {
         ("\x16\x03\x01 SET", "TLS turn 1"),
         ("PRI * HTTP/2.0\r\n\r\n", "HTTP/2 turn 1"),
     ] {
-        for (caller, passed, said) in
+        for (caller, passed, expected) in
             [(json!("close"), "", "2 bytes"), (json!({ "status": 500 }), "ok", "no statuses yet")]
         {
             let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({ "name": name, "caller": caller })));
@@ -149,7 +149,7 @@ fn other_protocols_go_by_turns_and_get_no_status() {
             send(&mut relay, SERVER, "ok", &mut registry);
             wait(&mut relay, 200, &mut registry);
             assert_eq!([SERVER, CALLER].map(|side| output(&mut relay, side)), [text, passed]);
-            assert!(evidence(&mut registry).to_string().contains(said), "{name}");
+            assert!(evidence(&mut registry).to_string().contains(expected), "{name}");
         }
     }
 }

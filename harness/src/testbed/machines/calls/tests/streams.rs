@@ -47,9 +47,9 @@ fn frames_pass_at_once_however_they_are_split() {
         send(&mut relay, CALLER, &requests()[0], &mut registry);
         relay.output = Default::default();
         for (side, bytes) in [(CALLER, requests()[1..].concat()), (SERVER, reply(3, 9, "0").concat())] {
-            for piece in bytes.chunks(size) {
-                send(&mut relay, side, piece, &mut registry);
-                assert_eq!(std::mem::take(&mut relay.output[1 - side]), piece);
+            for chunk in bytes.chunks(size) {
+                send(&mut relay, side, chunk, &mut registry);
+                assert_eq!(std::mem::take(&mut relay.output[1 - side]), chunk);
             }
         }
         assert_eq!(
@@ -75,9 +75,9 @@ fn a_fault_waits_for_the_trailers_of_its_own_stream_and_keeps_them_from_the_call
         }
         assert_eq!((&relay.output[SERVER], relay.end_for(CALLER)), (&sent.concat(), Some(End::Close)));
 
-        let mut again = Relay::new(ROUTE);
-        send(&mut again, CALLER, requests().concat(), &mut registry);
-        send(&mut again, SERVER, [reply(1, 0, "0").concat(), reply(3, 0, "6").concat()].concat(), &mut registry);
+        let mut retry = Relay::new(ROUTE);
+        send(&mut retry, CALLER, requests().concat(), &mut registry);
+        send(&mut retry, SERVER, [reply(1, 0, "0").concat(), reply(3, 0, "6").concat()].concat(), &mut registry);
         let hit = evidence(&mut registry);
         assert_eq!(
             [&hit["name"], &hit["reply"], &hit["retry"]["reply"]],

@@ -1,4 +1,5 @@
-//! A disk that has borrowed the data folder of a suite's server (`testbed/launcher/suite/loans.rs`).
+//! Serves the data folder of a suite's server: copies its files to a disk, and back afterwards
+//! (`testbed/launcher/suite/disk_mounts.rs`).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -29,7 +30,7 @@ pub(crate) struct LentFolder {
     imported: u64,
 }
 
-/// Tells the calls of a server from those of its suite.
+/// Distinguishes the calls of a server from those of its suite.
 pub(super) struct Callers {
     /// The /proc of the suite's machine, whose pids FUSE reports.
     processes: OwnedFd,
@@ -38,8 +39,8 @@ pub(super) struct Callers {
 }
 
 impl Callers {
-    /// The kernel's own calls have no thread, and count as the server's.
-    pub fn is_of_suite(&self, thread: u32) -> bool {
+    /// Whether a call comes from the suite. The kernel's own calls have no thread, and count as the server's.
+    pub fn is_from_suite(&self, thread: u32) -> bool {
         let network = fstatat(&self.processes, &*format!("{thread}/ns/net"), AtFlags::empty());
         network.is_ok_and(|network| network.st_ino != self.network)
     }
@@ -52,12 +53,12 @@ impl LentFolder {
 }
 
 impl ServedDisk {
-    /// Replaces its files with copies of those in a folder, which are durable.
+    /// Replaces the disk's files with copies of those in a folder, which are durable.
     pub fn borrow(&self, folder: OwnedFd) -> io::Result<LentFolder> {
         let mut lent = LentFolder { folder, files: BTreeMap::new(), imported: 0 };
         let root = lent.path();
-        let found = entries(&root)?;
-        if found.iter().map(|(_, facts)| facts.len()).sum::<u64>() > self.settings.limit {
+        let host_entries = entries(&root)?;
+        if host_entries.iter().map(|(_, metadata)| metadata.len()).sum::<u64>() > self.settings.limit {
             let limit = shown(self.settings.limit);
             return Err(io::Error::other(format!("it has more than {limit}; raise `limit` under [disk]")));
         }
@@ -66,12 +67,12 @@ impl ServedDisk {
         state.has_synced = false;
         let volume = &mut state.volume;
         volume.clear();
-        files::copy_in(&root, &found, volume)?;
+        files::copy_in(&root, &host_entries, volume)?;
         volume.touch(ROOT)?.mode = root.metadata()?.mode();
         lent.files = volume.walk();
-        for (path, facts) in &found {
+        for (path, metadata) in &host_entries {
             if let Some(ino) = path.strip_prefix(&root).ok().and_then(|path| lent.files.get(path)) {
-                volume.touch(*ino)?.modified = facts.modified()?;
+                volume.touch(*ino)?.modified = metadata.modified()?;
             }
         }
         volume.sync_all();
@@ -82,11 +83,12 @@ impl ServedDisk {
     /// Serves the mount with this device, for the server in this network namespace.
     pub fn serve_loan(&self, device: OwnedFd, network: &OwnedFd, processes: OwnedFd) -> io::Result<()> {
         let callers = Callers { processes, network: fstat(network)?.st_ino };
-        let mount = Mount::new(Arc::clone(&self.server), self.server.lock().begin_life(), self.settings.revalidates);
+        let mount =
+            Mount::new(Arc::clone(&self.server), self.server.lock().begin_incarnation(), self.settings.revalidates);
         spawn_session(mount.shared_with(callers), || Some(device)).map(drop)
     }
 
-    /// Whether a program has synced anything since the loan began.
+    /// Whether a program has synced anything since the folder was copied to the disk.
     pub fn has_synced(&self) -> bool {
         self.server.lock().has_synced
     }
@@ -95,7 +97,7 @@ impl ServedDisk {
         !self.server.lock().volume.is_clean()
     }
 
-    /// `sync(2)`.
+    /// Makes everything durable, as `sync(2)` does.
     pub fn sync(&self) {
         let state = &mut *self.server.lock();
         state.volume.sync_all();
@@ -118,18 +120,18 @@ impl ServedDisk {
         evidence
     }
 
-    /// Writes what has changed back to the folder. After `is_damaged`, any file may have.
+    /// Writes what has changed back to the folder. With `is_damaged`, any file may have changed.
     pub fn give_back(&self, lent: &mut LentFolder, is_damaged: bool) -> io::Result<()> {
         let volume = &self.server.lock().volume;
         let root = lent.path();
-        let now = volume.walk();
-        let before = std::mem::replace(&mut lent.files, now.clone());
-        for (path, _) in before.iter().rev().filter(|(path, ino)| now.get(*path) != Some(ino)) {
+        let current = volume.walk();
+        let before = std::mem::replace(&mut lent.files, current.clone());
+        for (path, _) in before.iter().rev().filter(|(path, ino)| current.get(*path) != Some(ino)) {
             remove(&root.join(path))?;
         }
 
         let mut written: BTreeMap<Ino, PathBuf> = BTreeMap::new();
-        for (path, ino) in &now {
+        for (path, ino) in &current {
             let is_new = before.get(path) != Some(ino);
             if is_new || is_damaged || volume.has_changed_since(*ino, lent.imported) {
                 let path = root.join(path);
@@ -144,7 +146,7 @@ impl ServedDisk {
     }
 }
 
-/// Sockets and pipes are left out: they have ended with their server.
+/// Writes a file, folder or link to the host. Sockets and pipes are left out: they have ended with their server.
 fn write_entry(volume: &Volume, ino: Ino, path: &Path, is_new: bool) -> io::Result<()> {
     let inode = volume.get(ino)?;
     if inode.is_directory() {

@@ -53,14 +53,14 @@ const WAITING_CALLS: &[c_long] = &[
     libc::SYS_pause,
 ];
 
-/// Processes that have got SIGSTOP.
-pub(crate) struct Standstill {
+/// Processes that were stopped with SIGSTOP, to count their busy threads.
+pub(crate) struct StoppedProcesses {
     pub busy_threads: u64,
-    /// Those that were not stopped already.
+    /// The processes that were not stopped already, and so need SIGCONT.
     stopped: Vec<Pid>,
 }
 
-impl Standstill {
+impl StoppedProcesses {
     /// Stops these processes.
     pub fn of(processes: &[ProcEntry]) -> Self {
         let mut busy = BTreeSet::new();
@@ -86,7 +86,7 @@ impl Standstill {
         Self { busy_threads: busy.len() as u64, stopped }
     }
 
-    /// Lets the processes go on, children first.
+    /// Resumes the processes, children first.
     pub fn end(self) {
         for pid in self.stopped.into_iter().rev() {
             // A process that has died since needs no signal.
@@ -105,7 +105,7 @@ fn state(thread: &Path) -> Option<u8> {
     ProcStat::read(thread).map(|stat| stat.state)
 }
 
-/// Whether a thread is in a call that waits. Without the permission to see that, it is not known to be.
+/// Whether a thread is in a call that waits. Returns `false` without the permission to read its current call.
 fn is_waiting(thread: &Path) -> bool {
     let call = fs::read_to_string(thread.join("syscall")).unwrap_or_default();
     let number = call.split(' ').next().and_then(|number| number.parse().ok());
@@ -119,7 +119,7 @@ mod tests {
 
     use nix::unistd::Pid;
 
-    use super::{POLL_INTERVAL, ProcEntry, Standstill, sleep, state, threads};
+    use super::{POLL_INTERVAL, ProcEntry, StoppedProcesses, sleep, state, threads};
 
     /// The busy threads of a shell that runs this script, once it has begun and is in this state.
     fn busy_threads(script: &str, expected_state: u8) -> u64 {
@@ -133,7 +133,7 @@ mod tests {
         while threads(&process).any(|thread| state(&thread) != Some(expected_state)) {
             sleep(POLL_INTERVAL);
         }
-        let count = Standstill::of(&[process]).busy_threads;
+        let count = StoppedProcesses::of(&[process]).busy_threads;
         child.kill().unwrap();
         child.wait().unwrap();
         count

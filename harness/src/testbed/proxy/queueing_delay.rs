@@ -1,15 +1,15 @@
-//! Measures *residence*: how long a *frame* (a message) stayed in the proxy, from the read that completed it to the
-//! write that forwarded it.
+//! Measures the queueing delay: how long a frame stayed in the proxy, from the read that completed it to the write that
+//! forwarded it.
 //!
-//! This distinguishes a slow harness from a slow node. The histogram has a bucket for each power of two: quantiles are
+//! This distinguishes a slow proxy from a slow node. The histogram has a bucket for each power of two: quantiles are
 //! exact to a factor of two, the maximum is exact, and adding is cheap.
 
 use serde::Serialize;
 
-/// A histogram of how long frames stayed in the proxy.
+/// A histogram of queueing delays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Residence {
-    /// `buckets[k]` counts stays from 2^(k-1) to 2^k ns.
+    /// `buckets[k]` counts the delays from 2^(k-1) to 2^k ns.
     buckets: [u64; 65],
     max_ns: u64,
 }
@@ -23,7 +23,7 @@ pub struct ResidenceSummary {
     pub p50_ns: u64,
     /// The 99th percentile, in ns, exact to a factor of two.
     pub p99_ns: u64,
-    /// The longest stay, in ns.
+    /// The longest delay, in ns.
     pub max_ns: u64,
 }
 
@@ -34,11 +34,11 @@ impl Default for Residence {
 }
 
 impl Residence {
-    /// Counts `frames` that stayed for `stay_ns`.
-    pub fn add(&mut self, stay_ns: u64, frames: u64) {
-        self.buckets[(u64::BITS - stay_ns.leading_zeros()) as usize] += frames;
+    /// Counts `frames` with this queueing delay.
+    pub fn add(&mut self, queueing_delay_ns: u64, frames: u64) {
+        self.buckets[(u64::BITS - queueing_delay_ns.leading_zeros()) as usize] += frames;
         if frames > 0 {
-            self.max_ns = self.max_ns.max(stay_ns);
+            self.max_ns = self.max_ns.max(queueing_delay_ns);
         }
     }
 

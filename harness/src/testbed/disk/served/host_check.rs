@@ -15,13 +15,14 @@ use crate::testbed::machines::MachineSpec;
 /// The command that opens the device to all users, as most distributions do.
 pub(crate) const REMEDY: &str = "sudo modprobe fuse && sudo chmod 666 /dev/fuse";
 
-/// Lets a machine write to a disk, and cuts its power. This takes some ten milliseconds, once. This program must be temblor.
+/// Lets a machine write to a disk, and cuts its power. This takes some ten milliseconds, once. This program must be
+/// temblor.
 ///
 /// # Errors
 /// Why that is impossible, in words.
 pub(crate) fn examine() -> Result<(), String> {
-    static FOUND: OnceLock<Result<(), String>> = OnceLock::new();
-    let found = FOUND.get_or_init(|| {
+    static RESULT: OnceLock<Result<(), String>> = OnceLock::new();
+    let result = RESULT.get_or_init(|| {
         if let Err(error) = File::options().read(true).write(true).open(DEVICE) {
             let why = if error.kind() == ErrorKind::NotFound {
                 "does not exist".to_owned()
@@ -30,19 +31,21 @@ pub(crate) fn examine() -> Result<(), String> {
             };
             return Err(format!("{DEVICE} {why}; a container needs --device {DEVICE}"));
         }
-        try_one().map_err(|error| format!("failed to serve a FUSE disk: {error}"))
+        serve_trial_disk().map_err(|error| format!("failed to serve a FUSE disk: {error}"))
     });
-    found.clone()
+    result.clone()
 }
 
-fn try_one() -> io::Result<()> {
+fn serve_trial_disk() -> io::Result<()> {
     let folder = tempfile::tempdir()?;
-    let (data, file) = (folder.path().canonicalize()?.join("data"), folder.path().join("machine.json"));
+    let data = folder.path().canonicalize()?.join("data");
+    let file = folder.path().join("machine.json");
     fs::create_dir(&data)?;
     let mut machine_spec = MachineSpec { data: data.clone(), ..MachineSpec::of_nothing() };
     let script = r#"cd "$0" && echo > kept && sync && echo > lost"#;
     machine_spec.adapter.command = ["/bin/sh", "-c", script, &data.to_string_lossy()].map(str::to_owned).into();
     fs::write(&file, serde_json::to_vec(&machine_spec)?)?;
+
     let settings =
         DiskSettings { profile: Profile::Ext4, sync: Duration::ZERO, limit: LIMIT, seed: 0, revalidates: false };
     let disk = ServedDisk::new(settings, || {})?;
@@ -55,6 +58,7 @@ fn try_one() -> io::Result<()> {
     if !output.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: ")));
     }
+
     let lost = disk.damage(0, &Kind::PowerFailure { nodes: Vec::new(), keep_ppm: 0, wait_us: 0 }, None);
     match lost.iter().any(|lost| lost["file"] == "kept") {
         true => Err(io::Error::other("a `sync` call did not reach it")),

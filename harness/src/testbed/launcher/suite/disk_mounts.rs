@@ -1,5 +1,6 @@
-//! *Lends* a server's data folder to its node's disk: the controller copies the files there, and the disk is mounted on the
-//! folder for the suite too. When the server has ended, the files go back, and the suite stands still meanwhile.
+//! Puts a server's data folder on its node's disk: the controller copies the files there, and the disk is mounted on
+//! the folder, for the suite too. When the server has ended, the files are copied back, and the suite is stopped
+//! meanwhile.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -14,34 +15,37 @@ use nix::libc::O_PATH;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use super::channel::Channel;
-use super::faults::interrupt;
 use super::status::descriptors_of;
+use super::stops::interrupt;
 use super::tracer::Tracer;
 use super::{Reply, Report, ServerId};
 use crate::testbed::disk::mount::mount_and_send;
 use crate::testbed::images::remove;
 
-/// How long the suite may keep a file of the disk open after the server has ended. After that, its calls on that file fail.
-const RETURN_WAIT: Duration = Duration::from_secs(1);
+/// How long the suite may keep a file of the disk open after the server has ended. After that, its calls on that file
+/// fail.
+const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time in which a thread that is entering a system call gets as far as its path.
-const SETTLE: Duration = Duration::from_micros(500);
+const PATH_LOOKUP_TIME: Duration = Duration::from_micros(500);
 
-pub(super) struct Loan {
+/// A node's served disk, mounted on a server's data folder.
+pub(super) struct DiskMount {
     /// The server whose node has the disk.
     pub owner: ServerId,
     folder: PathBuf,
     /// The running servers that use the folder.
     users: BTreeSet<ServerId>,
-    /// When the last of them ended.
-    due_since: Option<Instant>,
+    /// When the last of the `users` ended.
+    unused_since: Option<Instant>,
     /// Whether the suite has killed the owner, and nobody else has used the folder.
     is_killed: bool,
+    /// Whether a server other than the owner has used the folder.
     is_shared: bool,
-    /// Whether the folder was created for the loan.
+    /// Whether the folder was created for this mount.
     is_new: bool,
-    /// Whether the suite has removed it while its server was running.
+    /// Whether the suite has removed the folder while its server was running.
     is_removed: bool,
-    /// The files that were open before the loan, such as the server's stdout. They stay the host's.
+    /// The files that were open before the mount, such as the server's stdout. They stay the host's.
     open_files: Vec<(PathBuf, File)>,
 }
 
@@ -50,9 +54,9 @@ pub(super) fn overlap(one: &Path, other: &Path) -> bool {
     one.starts_with(other) || other.starts_with(one)
 }
 
-impl Loan {
-    pub fn is_due(&self) -> bool {
-        self.due_since.is_some()
+impl DiskMount {
+    pub fn is_unused(&self) -> bool {
+        self.unused_since.is_some()
     }
 
     /// Mounts the disk, and sends the controller what it needs to serve it.
@@ -62,7 +66,7 @@ impl Loan {
         Ok(channel.send(File::open("/proc")?)?)
     }
 
-    /// Shows the open files in the mounted disk, which has to be served by now.
+    /// Bind-mounts the open files into the mounted disk, which has to be served by now.
     pub fn keep_open_files(&mut self) {
         self.open_files.retain(|(path, file)| {
             let source = format!("/proc/self/fd/{}", file.as_raw_fd());
@@ -70,7 +74,7 @@ impl Loan {
         });
     }
 
-    /// Returns `false` if the suite still uses the disk, and may go on with that.
+    /// Unmounts the disk. Returns `false` if the suite still uses it, and the timeout has not passed.
     fn unmount(&mut self) -> bool {
         if self.is_removed {
             return true;
@@ -79,7 +83,7 @@ impl Loan {
             let _ = umount2(path, MntFlags::MNT_DETACH);
         }
         match umount2(&self.folder, MntFlags::empty()) {
-            Err(Errno::EBUSY) if self.due_since.is_some_and(|since| since.elapsed() < RETURN_WAIT) => {
+            Err(Errno::EBUSY) if self.unused_since.is_some_and(|since| since.elapsed() < UNMOUNT_TIMEOUT) => {
                 self.keep_open_files();
                 return false;
             }
@@ -92,23 +96,25 @@ impl Loan {
 }
 
 impl Tracer {
-    /// The position of the loan that has this folder, or a part of it.
-    pub(super) fn loan_around(&self, folder: &Path) -> Option<usize> {
-        self.loans.iter().position(|loan| !loan.is_removed && overlap(&loan.folder, folder))
+    /// The index of the mount that covers this folder, or a part of it.
+    pub(super) fn overlapping_mount(&self, folder: &Path) -> Option<usize> {
+        self.disk_mounts.iter().position(|disk| !disk.is_removed && overlap(&disk.folder, folder))
     }
 
-    /// Has the data folder of a server copied to its disk. Returns the loan, which has yet to be mounted.
-    pub(super) fn lend(&mut self, id: ServerId) -> Result<Option<Loan>> {
+    /// Has the data folder of a server copied to its disk. Returns the mount to make, if the folder needs one.
+    pub(super) fn copy_to_disk(&mut self, id: ServerId) -> Result<Option<DiskMount>> {
         let Some(folder) = self.servers[&id].folder.clone() else { return Ok(None) };
-        if let Some(at) = self.loan_around(&folder) {
-            let loan = &mut self.loans[at];
-            loan.users.insert(id);
-            (loan.due_since, loan.is_killed, loan.is_shared) = (None, false, true);
-            return self.report(&Report::Shared(self.loans[at].owner)).map(|()| None);
+        if let Some(at) = self.overlapping_mount(&folder) {
+            let disk = &mut self.disk_mounts[at];
+            disk.users.insert(id);
+            disk.unused_since = None;
+            disk.is_killed = false;
+            disk.is_shared = true;
+            return self.report(&Report::Shared(self.disk_mounts[at].owner)).map(|()| None);
         }
 
         let is_new = !folder.exists() && DirBuilder::new().recursive(true).mode(0o700).create(&folder).is_ok();
-        // The server will say what is wrong with its folder.
+        // The server will report what is wrong with its folder.
         let Some(opened) = File::open(&folder).ok().filter(|_| folder.is_dir()) else { return Ok(None) };
         self.channel.as_ref().expect("only the controller has disks").send(opened)?;
         if let Reply::Refused = self.ask(&Report::Lend(id))? {
@@ -117,11 +123,11 @@ impl Tracer {
 
         let open_files = self.open_files_in(&folder);
         let users = BTreeSet::from([id]);
-        Ok(Some(Loan {
+        Ok(Some(DiskMount {
             owner: id,
             folder,
             users,
-            due_since: None,
+            unused_since: None,
             is_killed: false,
             is_shared: false,
             is_new,
@@ -132,9 +138,9 @@ impl Tracer {
 
     fn open_files_in(&self, folder: &Path) -> Vec<(PathBuf, File)> {
         let processes = BTreeSet::from_iter(self.threads.values().map(|thread| thread.process));
-        let links = processes
-            .into_iter()
-            .flat_map(|pid| descriptors_of(pid).into_iter().map(move |it| format!("/proc/{pid}/fd/{it}")));
+        let links = processes.into_iter().flat_map(|pid| {
+            descriptors_of(pid).into_iter().map(move |descriptor| format!("/proc/{pid}/fd/{descriptor}"))
+        });
         let paths =
             links.filter_map(|link| fs::read_link(link).ok()).filter(|path| path.starts_with(folder) && path.is_file());
         let open =
@@ -143,40 +149,42 @@ impl Tracer {
     }
 
     /// Unmounts a data folder that a thread is about to remove, because a mount point can't be removed.
-    pub(super) fn give_way(&mut self, path: impl FnOnce() -> Option<PathBuf>) {
-        let Some(path) = (!self.loans.is_empty()).then(path).flatten() else { return };
-        let Some(loan) = self.loans.iter_mut().find(|loan| !loan.is_removed && loan.folder == path) else { return };
+    pub(super) fn unmount_before_rmdir(&mut self, path: impl FnOnce() -> Option<PathBuf>) {
+        let Some(path) = (!self.disk_mounts.is_empty()).then(path).flatten() else { return };
+        let Some(disk) = self.disk_mounts.iter_mut().find(|disk| !disk.is_removed && disk.folder == path) else {
+            return;
+        };
         let is_empty = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
         if is_empty && umount2(&path, MntFlags::MNT_DETACH).is_ok() {
-            loan.is_removed = true;
-            // The files from before the loan are still there.
+            disk.is_removed = true;
+            // The files from before the mount are still there.
             fs::read_dir(&path).into_iter().flatten().flatten().for_each(|entry| _ = remove(&entry.path()));
         }
     }
 
-    /// Notes that a server no longer uses its folder.
-    pub(super) fn leave_loan(&mut self, id: ServerId, is_killed: bool) {
-        for loan in &mut self.loans {
-            if loan.users.remove(&id) && loan.users.is_empty() {
-                loan.due_since = Some(Instant::now());
-                loan.is_killed = is_killed && !loan.is_shared;
+    /// Records that a server no longer uses its folder.
+    pub(super) fn release_mount(&mut self, id: ServerId, is_killed: bool) {
+        for disk in &mut self.disk_mounts {
+            if disk.users.remove(&id) && disk.users.is_empty() {
+                disk.unused_since = Some(Instant::now());
+                disk.is_killed = is_killed && !disk.is_shared;
             }
         }
     }
 
-    /// Returns the folders that no server uses any more.
-    pub(super) fn return_loans(&mut self) -> Result<()> {
-        if !self.loans.iter().any(Loan::is_due) {
+    /// Unmounts the disks that no server uses any more, and has their files copied back.
+    pub(super) fn unmount_unused(&mut self) -> Result<()> {
+        if !self.disk_mounts.iter().any(DiskMount::is_unused) {
             return Ok(());
         }
         // The threads stay stopped until the tracer handles their stops.
         interrupt(&self.threads_of(None));
-        std::thread::sleep(SETTLE);
-        for loan in Vec::from_iter(self.loans.extract_if(.., |loan| loan.is_due() && loan.unmount())) {
-            self.report(&Report::Returned { server: loan.owner, is_killed: loan.is_killed && !loan.is_removed })?;
-            if loan.is_new && !loan.is_removed && !self.servers.contains_key(&loan.owner) {
+        std::thread::sleep(PATH_LOOKUP_TIME);
+        for disk in Vec::from_iter(self.disk_mounts.extract_if(.., |disk| disk.is_unused() && disk.unmount())) {
+            self.report(&Report::Returned { server: disk.owner, is_killed: disk.is_killed && !disk.is_removed })?;
+            if disk.is_new && !disk.is_removed && !self.servers.contains_key(&disk.owner) {
                 // This only succeeds if the server has never used it.
-                let _ = fs::remove_dir(&loan.folder);
+                let _ = fs::remove_dir(&disk.folder);
             }
         }
         Ok(())
