@@ -1,4 +1,5 @@
-//! A failure as a bug report in Markdown. Whatever comes from the run stands in blocks of code, so it stays text.
+//! Formats a failure as a bug report in Markdown. Everything that comes from the run is put into code blocks, so it is
+//! never rendered as markup.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ pub(crate) fn markdown(
 ) -> Result<String> {
     let plan = read_within(folder, "plan.json").ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
     let plan = plan.unwrap_or_default();
-    let record = RunFile::read(folder);
+    let run_file = RunFile::read(folder);
     let name = &violation.0.property;
     let definition = history.definition(name);
     let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
@@ -38,34 +39,37 @@ pub(crate) fn markdown(
     section(&mut text, "Expected behaviour", &wrap(&promise, 0));
     section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
     let figures = summary::figures(&summary::with_named_faults(verdict, &history.effects()));
-    let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
+    let lines = settings(&run_file, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
-    let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&record, Replays::read(folder)));
+    let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&run_file, Replays::read(folder)));
     section(&mut text, "Steps to reproduce", commands);
     Ok(text)
 }
 
-/// A heading, and a block whose fence is longer than any in its text.
+/// Appends a heading, and a code block whose fence is longer than any in its text.
 fn section(text: &mut String, heading: &str, body: &str) {
     let longest = body.split(|c| c != '`').map(str::len).max().unwrap_or(0);
-    let (fence, lines) = ("`".repeat(longest.max(2) + 1), Vec::from_iter(body.trim_end().lines().map(harmless)));
+    let fence = "`".repeat(longest.max(2) + 1);
+    let lines = Vec::from_iter(body.trim_end().lines().map(harmless));
     let _ = write!(text, "\n## {heading}\n{fence}text\n{}\n{fence}\n", lines.join("\n"));
 }
 
-fn settings(record: &RunFile, plan: &Value) -> Vec<String> {
+/// The lines of the section on versions and settings.
+fn settings(run_file: &RunFile, plan: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     let images = |system: &SystemIdentity| {
         let all = Vec::from_iter(system.image_hashes().map(|(name, hash)| format!("{name} {hash}")));
         (!all.is_empty()).then(|| all.join(", "))
     };
-    let upgrade = record.upgrade.clone().unwrap_or_default();
-    let (old, new) = (&record.system, &upgrade.system);
+    let upgrade = run_file.upgrade.clone().unwrap_or_default();
+    let old = &run_file.system;
+    let new = &upgrade.system;
     let facts = [
         ("system", text(&plan["algorithm"])),
         ("variant", text(&plan["over"])),
-        ("planted bug", record.bug.clone()),
-        ("program", path(&record.bin)),
+        ("planted bug", run_file.bug.clone()),
+        ("program", path(&run_file.bin)),
         ("version", old.version().map(str::to_owned)),
         ("images", images(old)),
         ("upgraded to", new.version().map(str::to_owned).or_else(|| path(&upgrade.bin))),
@@ -73,15 +77,16 @@ fn settings(record: &RunFile, plan: &Value) -> Vec<String> {
         ("nodes", plan["nodes"].as_array().map(|nodes| listed(nodes.iter().filter_map(Value::as_str)))),
         ("workload", text(&plan["workload"]).filter(|name| !name.is_empty())),
         ("seed", plan["seed"].as_u64().map(|seed| seed.to_string())),
-        ("executor", record.executor.clone()),
-        ("temblor", record.temblor.clone()),
-        ("machine", (!record.machine.is_null()).then(|| info::in_words(&record.machine))),
+        ("executor", run_file.executor.clone()),
+        ("temblor", run_file.temblor.clone()),
+        ("machine", (!run_file.machine.is_null()).then(|| info::in_words(&run_file.machine))),
     ];
     facts.into_iter().filter_map(|(name, value)| Some(wrap(&format!("{name}: {}", value?), 2))).collect()
 }
 
-fn frequency(record: &RunFile, replays: Option<Replays>) -> String {
-    if let Some("sim" | "lockstep") = record.executor.as_deref() {
+/// A sentence on how often the violation reproduces.
+fn frequency(run_file: &RunFile, replays: Option<Replays>) -> String {
+    if let Some("sim" | "lockstep") = run_file.executor.as_deref() {
         return "Always: it ran in virtual time, which is deterministic.".to_owned();
     }
     let Some(Replays { count, is_part, control }) = replays else {

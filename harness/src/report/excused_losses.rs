@@ -1,13 +1,13 @@
-//! Runs that pass only because a loss was excused, or because a delivery was never demanded.
+//! Wording for runs that pass only because a loss was excused, or because a delivery was never demanded.
 
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 
 use crate::host::text::{counted, listed};
 
 /// Where this property holds, it has a reason only if dequeues without a reply may have taken missing elements.
-const OF_QUEUES: &str = "acknowledged-survives";
+const QUEUE_PROPERTY: &str = "acknowledged-survives";
 
-/// The sentence that qualifies such a run's OK; `None` for any other run.
+/// The sentence that qualifies the OK of a run with an unproven promise; `None` for any other run.
 pub(crate) fn of_run(verdict: &Verdict) -> Option<String> {
     if verdict.outcome != Outcome::Clean {
         return None;
@@ -21,13 +21,13 @@ pub(crate) fn of_run(verdict: &Verdict) -> Option<String> {
 }
 
 fn excuse(property: &PropertyVerdict) -> Option<&str> {
-    if property.property == OF_QUEUES && property.judgement == Judgement::Valid {
+    if property.property == QUEUE_PROPERTY && property.judgement == Judgement::Valid {
         return property.reason.as_deref();
     }
     property.unproven()
 }
 
-/// The line for a summary with so many such runs, if there are any.
+/// The line for a summary in which this many runs have an unproven promise, if any have.
 pub(crate) fn of_runs(runs: u64) -> Option<String> {
     (runs > 0).then(|| {
         format!(

@@ -1,8 +1,8 @@
 //! Formats the explanation of one violation for the terminal, at most 80 columns wide: a headline, the likely cause,
 //! the space-time diagram with its panels, and a table of the steps.
 //!
-//! The *witness* is the checker's proof: a sentence, and numbered *steps*, each an op with the *fact* that it shows. It
-//! may have *bars* (clients' operations as intervals), or be a dependency cycle of transactions.
+//! Below the diagram, each step of the witness is listed with what it shows. A witness may also have clients'
+//! operations, which are drawn as intervals, or be a dependency cycle of transactions.
 
 use temblor_checkers::verdict::{Bar, Step, Witness};
 

@@ -1,5 +1,5 @@
-//! Reads what the nodes of a run logged around a violation, and puts the lines on the run's time axis. `selection`
-//! then keeps the few that say most about the *witness*: the ops, called *steps*, that prove the violation.
+//! Reads what the nodes of a run logged around a violation, and puts the lines on the run's time axis. `selection` then
+//! keeps the few that are most relevant to the witness.
 //!
 //! Each system has its own format, so temblor only looks for a time of day in each line; `run.json` says when the run
 //! began. During a run, temblor also samples the length of each log. In a log without times, a line gets the time at
@@ -15,7 +15,7 @@ use serde_json::Value;
 use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::Witness;
 
-use self::selection::{Selection, Weight};
+use self::selection::{Importance, Selection};
 use crate::host::files::open_within;
 use crate::host::sort::SortCold;
 use crate::store::event_logs::reader::without_colours;
@@ -25,8 +25,8 @@ use crate::store::record::facts::RunFile;
 
 /// Only the beginning of a longer log is read, in bytes.
 const LOG_MAX: u64 = 256 << 20;
-/// A time of day is looked for at the beginning of a line, in bytes.
-const HEAD: usize = 120;
+/// A time of day is looked for within this many bytes of a line's beginning.
+const TIME_SEARCH_BYTES: usize = 120;
 /// Time zones differ by quarters of an hour.
 const ZONE_MS: i64 = 900_000;
 const DAY_MS: i64 = 86_400_000;
@@ -121,20 +121,20 @@ pub(crate) fn around_typed(
             // The file that describes the system under test may list texts that make a line worth showing.
             let notable = system.notable(rest.trim_end_matches(".log"));
             read(&folder, name, clock, |time_ms, text, line| {
-                let weight = if logs::is_error(line) {
-                    Weight::Error
+                let importance = if logs::is_error(line) {
+                    Importance::Error
                 } else if notable.iter().any(|text| line.contains(text)) {
-                    Weight::Notable
+                    Importance::Notable
                 } else {
-                    Weight::Plain
+                    Importance::Plain
                 };
-                selection.take(Logged { time_ms, node: node.clone(), text }, weight);
+                selection.add(Logged { time_ms, node: node.clone(), text }, importance);
             });
         }
         all.extend(selection.into_lines());
     }
 
-    // `sort_cold_by_key` is a stable sort, so lines with equal times keep their order.
+    // The sort is stable, so lines with equal times keep their order.
     all.sort_cold_by_key(|line| line.time_ms);
     all
 }
@@ -155,7 +155,7 @@ fn read(folder: &Path, name: &str, mut clock: Clock, mut visit: impl FnMut(i64, 
         let grown_ms = sample.map(|(ms, _)| (ms - SAMPLING_MS).max(0));
 
         // Lines without a time only count until the log has shown that it has times.
-        if let Some((time_of_day_ms, text)) = timed(&line) {
+        if let Some((time_of_day_ms, text)) = split_time_of_day(&line) {
             visit(clock.run_time_ms(time_of_day_ms, grown_ms), text, &line);
         } else if let Some(grown_ms) = grown_ms
             && clock.zone_ms.is_none()
@@ -169,9 +169,9 @@ fn read(folder: &Path, name: &str, mut clock: Clock, mut visit: impl FnMut(i64, 
 }
 
 /// The time of day in a line, in ms, and the rest of the line.
-fn timed(line: &str) -> Option<(i64, String)> {
+fn split_time_of_day(line: &str) -> Option<(i64, String)> {
     let bytes = line.as_bytes();
-    let at = (0..bytes.len().min(HEAD)).find(|at| is_time(&bytes[*at..]))?;
+    let at = (0..bytes.len().min(TIME_SEARCH_BYTES)).find(|at| is_time(&bytes[*at..]))?;
     let number = |from: usize| i64::from(bytes[at + from] - b'0') * 10 + i64::from(bytes[at + from + 1] - b'0');
     let seconds = (number(0) * 60 + number(3)) * 60 + number(6);
     // A fraction of any length may follow the 8 bytes of `HH:MM:SS`.
@@ -188,7 +188,7 @@ fn is_time(text: &[u8]) -> bool {
     text.len() >= 8 && (0..8).all(|at| if at % 3 == 2 { text[at] == b':' } else { text[at].is_ascii_digit() })
 }
 
-/// What a line in JSON says: its message, and the error.
+/// The message and the error in a line of JSON.
 fn message(line: &str) -> Option<String> {
     let fields: Value = serde_json::from_str(line).ok()?;
     let text = ["msg", "message"].iter().find_map(|key| fields[key].as_str())?;
@@ -246,7 +246,8 @@ mod tests {
         std::fs::write(run.path().join("nodes/n1.store.log"), log).unwrap();
         let step = json!({ "index": 1, "time": 20_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });
         let witness = json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" });
-        let (nodes, witness) = (["n1".to_owned()], serde_json::from_value(witness).unwrap());
+        let nodes = ["n1".to_owned()];
+        let witness = serde_json::from_value(witness).unwrap();
         let found = around_typed(
             run.path(),
             &nodes,

@@ -1,4 +1,5 @@
-//! The lines of a summary about messages: the groups that a history has, and what its gaps amount to.
+//! Formats the lines of a summary about messages: the groups that a history has, and how many messages its receivers
+//! skipped.
 
 use temblor_checkers::messaging::GroupCount;
 use temblor_checkers::steps::TypedVerdict;
@@ -6,8 +7,9 @@ use temblor_checkers::verdict::Standing;
 
 use crate::host::text::{clipped, counted, wrap};
 
-/// The most groups to name, and the most characters of a name.
+/// The most groups to name.
 const GROUPS_MAX: usize = 8;
+/// The most characters of a group's name.
 const NAME_WIDTH: usize = 40;
 
 /// The lines, each with its newline. Empty for a history without groups and gaps.

@@ -1,4 +1,4 @@
-//! The outages of a real system in words.
+//! Formats the outages of a real system: the times in which its clients got no service.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use temblor_checkers::outage::Outage;
 use super::summary::ms;
 use crate::host::text::wrap;
 
-/// The longest one with its cause, in a few words. The list begins with it.
+/// The longest outage with its cause, in a few words. `outages` is sorted with the longest first.
 pub(crate) fn longest(outages: &[Outage]) -> String {
     let Some(outage) = outages.first() else { return "longest outage: under 50 ms, as clients saw it".to_owned() };
     let cause = outage.cause.as_ref().map_or("not attributed to a fault".to_owned(), |cause| format!("after {cause}"));
@@ -15,7 +15,7 @@ pub(crate) fn longest(outages: &[Outage]) -> String {
     format!("longest outage: {} {cause}{end}", ms(outage.length_us))
 }
 
-/// That line, and the longest one of each kind of fault.
+/// The lines for a summary: the longest outage for each kind of fault, and the longest of all.
 pub(super) fn figures(outages: &[Outage]) -> Vec<String> {
     let mut by_fault = BTreeMap::new();
     for outage in outages {
@@ -26,6 +26,7 @@ pub(super) fn figures(outages: &[Outage]) -> Vec<String> {
         false => format!("{fault} never"),
     });
     let each = Vec::from_iter(each);
-    let back = (!each.is_empty()).then(|| format!("back in service after: {} (longest per fault)", each.join(", ")));
-    back.into_iter().chain([longest(outages)]).map(|line| wrap(&line, 0)).collect()
+    let by_fault_line =
+        (!each.is_empty()).then(|| format!("back in service after: {} (longest per fault)", each.join(", ")));
+    by_fault_line.into_iter().chain([longest(outages)]).map(|line| wrap(&line, 0)).collect()
 }

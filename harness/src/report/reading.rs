@@ -1,4 +1,5 @@
-//! What a verdict on a history of another tool rests on: the model, what was assumed, and what was skipped.
+//! Reports how temblor read a history of another tool, or log files: the model, what was assumed, and what was skipped.
+//! The verdict rests on these.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use crate::report::verdict_json;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 
-/// The sentences for people; none for a history in temblor's format.
+/// The sentences on how a history was read; none for a history in temblor's format.
 pub(crate) fn sentences(history: &History) -> Vec<String> {
     if let Some(sentences) = history.log_reading() {
         return sentences.iter().map(|sentence| harmless(sentence)).collect();
@@ -22,17 +23,18 @@ pub(crate) fn sentences(history: &History) -> Vec<String> {
         .into_iter()
         .chain(assumed)
         .chain(skipped)
-        .chain(history.dissent())
+        .chain(history.differing_jepsen_verdict())
         .map(|sentence| harmless(&sentence))
         .collect()
 }
 
-/// The same as lines for a terminal.
+/// The [`sentences`] as lines for a terminal.
 pub(crate) fn text(history: &History) -> String {
     sentences(history).iter().map(|sentence| wrap(sentence, 2) + "\n").collect()
 }
 
-/// The log lines behind the first witness of a verdict, for a terminal. They show whether the patterns mean what the user thinks.
+/// The log lines behind the first witness of a verdict, for a terminal. They show whether the patterns mean what the
+/// user thinks.
 pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
     let quotes = violations(verdict).first().map(|(_, witness)| history.quotes(witness)).unwrap_or_default();
     let mut lines = Vec::new();
@@ -45,8 +47,8 @@ pub(crate) fn quoted_lines(history: &History, verdict: &Verdict) -> String {
     if lines.is_empty() { String::new() } else { format!("the lines behind the first violation:\n{}", lines.concat()) }
 }
 
-/// A verdict as JSON. For a converted history, the indices of its witnesses are the lines of the file, counted from 0, and the key
-/// `reading` has the model, what was assumed, and what was skipped.
+/// A verdict as JSON. For a converted history, the indices of its witnesses are the lines of the file, counted from 0,
+/// and the key `reading` has the model, what was assumed, and what was skipped.
 pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     let reading =
         history.reading().map(|reading| json!(reading)).or_else(|| Some(json!({ "logs": history.log_reading()? })));
@@ -68,7 +70,7 @@ pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     }
 
     value["reading"] = reading;
-    if let Some(dissent) = history.dissent() {
+    if let Some(dissent) = history.differing_jepsen_verdict() {
         value["reading"]["dissent"] = dissent.into();
     }
     Ok(value.to_string())

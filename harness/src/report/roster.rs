@@ -1,4 +1,4 @@
-//! The nodes of a run in words: their roles, when they were no members, and which version each ran when.
+//! Formats the [`Roster`] of a run: the nodes' roles, when they were not members, and which version each ran when.
 
 use anyhow::Result;
 
@@ -18,20 +18,23 @@ pub(crate) fn text(history: &History) -> Result<String> {
     let versions = ["old", "new"].into_iter().filter_map(|name| Some((name, roster.versions.get(name)?)));
     let mut lines =
         Vec::from_iter(versions.map(|(name, text)| format!("{name} version: {}", clipped(text, VERSION_MAX))));
+
     let nodes = roster.by_role();
-    let (kept, upgraded): (Vec<&RosterEntry>, Vec<_>) =
+    let (not_upgraded, upgraded): (Vec<&RosterEntry>, Vec<_>) =
         nodes.iter().filter(|node| !node.versions.is_empty()).partition(|node| node.periods_of("new").is_empty());
-    let ran = |node: &&RosterEntry| format!("{} ran the new version {}", node.name, during(&node.periods_of("new")));
-    lines.extend(upgraded.iter().map(ran));
-    if !kept.is_empty() {
-        lines.push(format!("{} ran only the old version", listed(kept.iter().map(|node| node.name.as_str()))));
+    for node in upgraded {
+        lines.push(format!("{} ran the new version {}", node.name, during(&node.periods_of("new"))));
     }
+    if !not_upgraded.is_empty() {
+        lines.push(format!("{} ran only the old version", listed(not_upgraded.iter().map(|node| node.name.as_str()))));
+    }
+
     let absent = nodes.iter().filter(|node| !node.absences.is_empty());
     lines.extend(absent.map(|node| format!("{} was not a member {}", node.name, during(&node.absences))));
     Ok(lines.iter().map(|line| wrap(&harmless(line).replace('\n', " "), 2) + "\n").collect())
 }
 
-/// The same with the roles, as a table without empty columns; `None` if all nodes were alike.
+/// A table of roles, membership and versions, without empty columns; `None` if all nodes were alike.
 pub(crate) fn table(roster: &Roster) -> Option<Table> {
     type Column = (&'static str, fn(&RosterEntry) -> String);
     let columns: [Column; 5] = [
@@ -41,10 +44,12 @@ pub(crate) fn table(roster: &Roster) -> Option<Table> {
         ("ran the old version", |node| during(&node.periods_of("old"))),
         ("ran the new version", |node| during(&node.periods_of("new"))),
     ];
+
     let nodes = roster.by_role();
     let columns = Vec::from_iter(columns.iter().filter(|(_, cell)| nodes.iter().any(|node| !cell(node).is_empty())));
     let cells = |node: &RosterEntry| columns.iter().map(|(_, cell)| cell(node)).collect();
     let rows = nodes.iter().map(|node| TableRow { cells: cells(node), ..TableRow::default() }).collect();
+
     let version =
         |name: &str| Some(format!("The {name} version is {}.", clipped(roster.versions.get(name)?, VERSION_MAX)));
     let title = Vec::from_iter(["old", "new"].into_iter().filter_map(version)).join(" ");
@@ -57,7 +62,7 @@ pub(crate) fn moment(ns: u64) -> String {
     format!("{}.{} s", ns / 1_000_000_000, ns / 100_000_000 % 10)
 }
 
-/// `from 7.2 s to 9.0 s, and from 12.5 s`; empty without any period.
+/// Periods in words: `from 7.2 s to 9.0 s, and from 12.5 s`; empty without any period.
 fn during(periods: &[Period]) -> String {
     let period = |period: &Period| match (period.from, period.to) {
         (0, None) => "during the whole run".to_owned(),
@@ -65,6 +70,7 @@ fn during(periods: &[Period]) -> String {
         (from, None) => format!("from {}", moment(from)),
         (from, Some(to)) => format!("from {} to {}", moment(from), moment(to)),
     };
+
     let mut parts = Vec::from_iter(periods.iter().take(PERIODS_MAX).map(period));
     if periods.len() > PERIODS_MAX {
         parts.push(counted(periods.len() - PERIODS_MAX, "more time", "more times"));

@@ -1,10 +1,8 @@
 //! Formats a verdict for the terminal, in 80 columns: the run in figures, one line per property, the violations, and a
 //! closing line.
 //!
-//! Each property has a *judgement* (valid, invalid or unknown) and a *standing*: the system promises it, doesn't, or
-//! its promise is *not in force* in this run. Only a broken promise is a violation, and a *witness* is its proof. A
-//! property is *exercised* each time that it could have failed; an OK says so if one never was. `counts.bites` has the
-//! faults that took effect.
+//! A property that did not hold is only a violation if the system promises it in this run. An OK names the promises
+//! that were not exercised.
 
 mod properties;
 mod witnesses;

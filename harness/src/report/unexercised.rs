@@ -1,4 +1,4 @@
-//! The promises that held only because nothing could have violated them.
+//! Tracks the promises that were not exercised: they held only because nothing could have violated them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::host::exit::Exit;
 use crate::host::terminal::note;
 use crate::host::text::wrap;
 
-/// What every system promises without saying so.
+/// The properties that every system promises without listing them.
 pub(crate) const IMPLIED: [&str; 2] = ["survives", "recovers"];
 
 /// Whether each promise was checked, in one run or in several.
@@ -28,7 +28,7 @@ impl Promises {
         }
     }
 
-    /// Adds so many checks of a promise.
+    /// Records that a promise was exercised `checks` times.
     pub fn add(&mut self, property: &str, checks: u64) {
         if !IMPLIED.contains(&property) {
             *self.0.entry(property.to_owned()).or_default() |= checks > 0;

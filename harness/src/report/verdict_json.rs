@@ -1,4 +1,5 @@
-//! A verdict as JSON, for `verdict.json` and `--json`. It has fields that the closed type `Verdict` can't get.
+//! Formats a verdict as JSON, for `verdict.json` and `--json`. It adds keys that [`Verdict`] lacks, because that is a
+//! public type that can't get new fields.
 
 use anyhow::Result;
 use serde_json::Value;

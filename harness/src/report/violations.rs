@@ -1,11 +1,9 @@
 //! Gathers from a run's files everything that explains a violation: its diagram, its likely cause, and the nodes' logs.
 //!
-//! A violation is a property with a *witness*: the few ops, called *steps*, that prove it. Its diagram also needs the
-//! *evidence* (related ops and faults from the history), and the *frames* (network messages) from the *trace*. A
-//! *diagnosis* ranks the faults as suspects. The property `survives` says that no node crashes by itself.
+//! The verdict has only the witness. Its diagram also needs related ops and faults from the history, and the frames
+//! from the trace. A diagnosis ranks the suspects, using the result of shrinking if there is one.
 //!
-//! *Shrinking* reruns a failure with fewer faults, to find those that it needs. A *real system* consists of third-party
-//! server processes (*daemons*). Untrusted text is escaped (`harmless`), cut (`clipped`) and wrapped (`folded`).
+//! Text from a run is untrusted, so it is escaped and cut to a maximum length.
 
 use std::fs::File;
 use std::io::{self, BufReader};
@@ -24,7 +22,7 @@ use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
-use crate::report::diagram::{self, Diagram, Material, calls, messages_of, served};
+use crate::report::diagram::{self, Diagram, DiagramInputs, calls, messages_of, served};
 use crate::report::log_excerpt::{Focus, Logged};
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
@@ -67,13 +65,13 @@ pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>
 
     let logs = match property.property.as_str() {
         // The daemons of a real system have logs of their own, which show what led up to the crash.
-        "survives" if is_described(run) => {
+        "survives" if is_real_system(run) => {
             log_tail(run, witness, style) + &format_logged(&selected_lines(run, history, witness, &diagram)?, style)
         }
         "survives" => command(run, style) + &log_tail(run, witness, style),
         _ => format_logged(&selected_lines(run, history, witness, &diagram)?, style),
     };
-    let error = own_error(run, (property, witness))
+    let error = crash_error_sentence(run, (property, witness))
         .map_or(String::new(), |error| format!("\n{}", explanation::lines(&harmless(&error), "", style, Paint::Plain)));
     Ok(explanation::in_full(&property.property, witness, &diagram, style) + &error + &logs)
 }
@@ -85,13 +83,13 @@ pub(crate) fn selected_lines(
     witness: &Witness,
     diagram: &Diagram,
 ) -> Result<Vec<Logged>> {
-    // These are *typed* steps: the meaning of each as data, where the witness has only a sentence.
+    // The meaning of each step as data, where the witness has only a sentence.
     let steps = history.steps_of(witness)?;
     // Don't search the logs for temblor's numbers of messages if the system has ids of its own for them.
     let has_numbers = steps.message_ids().is_empty();
     let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
-    // `opening` is the diagnosis with which the explanation begins. It has the interval of the likeliest fault.
-    let fault_ns = diagram.cluster.opening.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
+    // The diagnosis has the interval of the likeliest fault.
+    let fault_ns = diagram.cluster.diagnosis_text.as_ref().and_then(|diagnosis| diagnosis.fault_ns);
     let focus = Focus { begin_ns: diagram.begin_ns(), fault_ns };
     Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, focus))
 }
@@ -113,7 +111,7 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
 }
 
 /// A sentence with the error of a node that has crashed, if the witness lacks it.
-pub(crate) fn own_error(run: &Path, violation: Violation<'_>) -> Option<String> {
+pub(crate) fn crash_error_sentence(run: &Path, violation: Violation<'_>) -> Option<String> {
     let (_, witness) = violation;
     let crash = crash_behind(violation, run, || events::read(&History::open(run).ok()?).ok())?;
     let error = crash.error_beyond(&witness.sentence)?;
@@ -133,8 +131,8 @@ pub(crate) fn notes_of(run: &Path) -> String {
     notes.map(|note| wrap(&clipped(&harmless(note), 3 * WIDTH), 2) + "\n").collect()
 }
 
-/// Whether the run's nodes were daemons from a description file, as those of a real system are.
-fn is_described(run: &Path) -> bool {
+/// Whether the run tested a real system.
+fn is_real_system(run: &Path) -> bool {
     !RunFile::read(run).system.0.is_null()
 }
 
@@ -186,23 +184,23 @@ fn format_logged(lines: &[Logged], style: Style) -> String {
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
     // Diagnose first, with what shrinking has found, so that the drawing shows the faults that the text blames.
-    let mut sources = Sources::read(history, (property, witness))?;
-    let diagnosis = sources.diagnose(history, history.shrunk(witness))?;
-    if let Some(traffic) = &mut sources.traffic {
+    let mut data = ViolationData::read(history, (property, witness))?;
+    let diagnosis = data.diagnose(history, history.shrunk(witness))?;
+    if let Some(traffic) = &mut data.traffic {
         // The `followed` suspects are those that shrinking has left, or else the likeliest one.
         traffic.blame(diagnosis.followed().iter().map(|suspect| suspect.id).collect());
     }
 
-    let mut diagram = diagram::compose_with(sources.material(), &diagnosis);
+    let mut diagram = diagram::compose_with(data.inputs(), &diagnosis);
     // Add what only the history knows: which node served each request, the steps' lines in the user's file, the
     // system's own ids for messages, and the definition of the property.
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
-    diagram.use_ids(sources.ids);
+    diagram.use_ids(data.ids);
     diagram.cluster.guarantee = history.definition(&property.property);
     if !history.has_times() {
         diagram.cluster.times = diagram::Times::OrderOnly;
-        diagram.cluster.opening = None;
+        diagram.cluster.diagnosis_text = None;
     }
     // If the history was made from log files, quote the line behind each step.
     for (index, quote) in history.quotes(witness) {
@@ -215,17 +213,17 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
 
 /// The suspects of a violation by its run alone, whatever shrinking has found since.
 pub(crate) fn diagnosis(history: &History, violation: Violation<'_>) -> Result<Diagnosis> {
-    Sources::read(history, violation)?.diagnose(history, None)
+    ViolationData::read(history, violation)?.diagnose(history, None)
 }
 
 /// The diagnosis that the explanation of a violation opens with, as JSON.
 pub(crate) fn diagnosis_json(history: &History, (property, witness): Violation<'_>) -> Result<serde_json::Value> {
-    let sources = Sources::read(history, (property, witness))?;
-    Ok(sources.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &sources.evidence))
+    let data = ViolationData::read(history, (property, witness))?;
+    Ok(data.diagnose(history, history.shrunk(witness))?.to_json(&property.property, &data.evidence))
 }
 
 /// What the files of a run say about one violation.
-struct Sources<'a> {
+struct ViolationData<'a> {
     violation: Violation<'a>,
     /// The roles of the nodes, and when they were members.
     roster: &'a Roster,
@@ -235,7 +233,7 @@ struct Sources<'a> {
     traffic: Option<Traffic>,
 }
 
-impl<'a> Sources<'a> {
+impl<'a> ViolationData<'a> {
     fn read(history: &'a History, violation: Violation<'a>) -> Result<Self> {
         let (property, witness) = violation;
         let steps = history.steps_of(witness)?;
@@ -249,9 +247,9 @@ impl<'a> Sources<'a> {
         Ok(Self { violation, roster: history.roster()?, evidence, ids, frames, traffic })
     }
 
-    fn material(&self) -> Material<'_> {
+    fn inputs(&self) -> DiagramInputs<'_> {
         let Self { violation: (property, witness), roster, evidence, frames, traffic, .. } = self;
-        Material { property: &property.property, witness, evidence, frames, traffic: traffic.as_ref(), roster }
+        DiagramInputs { property: &property.property, witness, evidence, frames, traffic: traffic.as_ref(), roster }
     }
 
     fn diagnose(&self, history: &History, shrunk: Option<Shrunk>) -> Result<Diagnosis> {
@@ -261,7 +259,7 @@ impl<'a> Sources<'a> {
         }
 
         let observations = Observations::read(history.bytes()?, self.violation.1).with_context(|| history.failed())?;
-        Ok(Diagnosis::new(self.material(), &observations, shrunk).with_control(control(history, self.violation.1)))
+        Ok(Diagnosis::new(self.inputs(), &observations, shrunk).with_control(control(history, self.violation.1)))
     }
 }
 
@@ -321,10 +319,10 @@ fn read_frames(trace: &Path, sought: &Sought, evidence: &Evidence) -> io::Result
         && let Some(from) = evidence.first(&sought.messages)
     {
         let at = frames::begin(&file, from)?;
-        let found = frames::read(FromStart { file: &file, at }, &evidence.nodes, sought)?;
+        let from_offset = frames::read(FromStart { file: &file, at }, &evidence.nodes, sought)?;
         // If the last arrival before an unexplained step is missing, it may be in the skipped part.
-        if at == 0 || found.last_before.iter().all(Option::is_some) {
-            return Ok(found);
+        if at == 0 || from_offset.last_before.iter().all(Option::is_some) {
+            return Ok(from_offset);
         }
     }
     frames::read(unpacked(&file)?, &evidence.nodes, sought)

@@ -3,7 +3,8 @@
 /// Parts of the names of the frames that deliver a signal. Those above them are the handler's own.
 const TRAMPOLINES: [&str; 4] = ["__sigaction", "__restore_rt", "sigreturn", "<signal handler called>"];
 
-/// The function below the signal handler in the first backtrace of a log, whose frames look like `#3 0x597d80 in wake+0`.
+/// The function below the signal handler in the first backtrace of a log, whose frames look like
+/// `#3 0x597d80 in wake+0`.
 pub(super) fn crashed_function(log: &str) -> Option<&str> {
     let lines = log.lines().map(str::trim_start).skip_while(|line| !line.starts_with("#0 "));
     let mut frames = lines.take_while(|line| line.starts_with('#'));
@@ -11,10 +12,10 @@ pub(super) fn crashed_function(log: &str) -> Option<&str> {
     frames.next()?.split_once(" in ")?.1.split(['+', ' ', '(']).next().filter(|name| !name.is_empty())
 }
 
-/// Where a crash with this message happened, if the runtime has the same message for every such bug: the program's first own
-/// function, or for Rust its file and position.
+/// Where a crash with this message happened, if the runtime has the same message for every such bug: the program's
+/// first own function, or for Rust its file and position.
 pub(super) fn place_of<'l>(message: &str, log: &'l str) -> Option<&'l str> {
-    const OF_RUST: [&str; 8] = [
+    const RUST_MESSAGES: [&str; 8] = [
         "called `",
         "index out of bounds",
         "attempt to ",
@@ -24,19 +25,20 @@ pub(super) fn place_of<'l>(message: &str, log: &'l str) -> Option<&'l str> {
         "no entry found",
         "internal error: entered unreachable code",
     ];
-    const OF_GO: [&str; 5] =
+    const GO_MESSAGES: [&str; 5] =
         ["runtime error: ", "concurrent map ", "in nil map", " closed channel", "interface conversion: "];
 
     let lines = Vec::from_iter(log.lines());
     let at = lines.iter().position(|line| line.contains(message))?;
     let (before, after) = lines.split_at(at);
-    // The title of a double free ends with a colon, so its message is the first frame. Saved regressions have it that way.
+    // The title of a double free ends with a colon, so its message is the first frame. Saved regressions have it that
+    // way.
     let title = if message.starts_with("#0 ") { *before.last()? } else { message };
     if title.contains("ERROR: AddressSanitizer") {
         sanitizer_function(after)
-    } else if OF_GO.iter().any(|part| message.contains(part)) {
+    } else if GO_MESSAGES.iter().any(|part| message.contains(part)) {
         go_function(after)
-    } else if OF_RUST.iter().any(|start| message.starts_with(start)) {
+    } else if RUST_MESSAGES.iter().any(|start| message.starts_with(start)) {
         before.last()?.split_once(" panicked at ")?.1.strip_suffix(':')?.rsplit('/').next()
     } else {
         None
@@ -51,9 +53,9 @@ fn go_function<'l>(lines: &[&'l str]) -> Option<&'l str> {
     // The frames above the last `panic` are those of deferred handlers.
     let first = stack.iter().rposition(|line| line.starts_with("panic(")).map_or(0, |at| at + 1);
     let mut calls = stack[first..].iter().filter(|line| !line.starts_with('\t'));
-    let own =
+    let program_frame =
         calls.find(|call| !["runtime.", "internal/", "sync.", "sync/"].iter().any(|start| call.starts_with(start)))?;
-    own.rsplit_once('(')?.0.rsplit('/').next()
+    program_frame.rsplit_once('(')?.0.rsplit('/').next()
 }
 
 /// The first frame like `#1 0x55d0 in flush_batch store.c:9` that is not in the sanitizer or the C library.
@@ -62,10 +64,10 @@ fn sanitizer_function<'l>(lines: &[&'l str]) -> Option<&'l str> {
         ["libsanitizer", "libasan", "compiler-rt", "libc.so", " in __", " in operator ", " in free ", " in memcpy "];
 
     let frames = lines.iter().map(|line| line.trim_start()).skip_while(|line| !line.starts_with("#0 "));
-    let own = frames
+    let program_frame = frames
         .take_while(|line| line.starts_with('#'))
         .find(|frame| !FOREIGN.iter().any(|part| frame.contains(part)))?;
-    own.split_once(" in ")?.1.split([' ', '(']).next().filter(|name| !name.is_empty())
+    program_frame.split_once(" in ")?.1.split([' ', '(']).next().filter(|name| !name.is_empty())
 }
 
 /// The exceptions of the Python or Node.js stack trace with which a log ends.

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::event_logs::reader::without_colours;
 use super::test_output::TEXT_MAX;
 
-/// The longest part of a line that is looked at, in bytes, and how many lines before a failure are kept.
+/// The longest part of a line that is looked at, in bytes.
 const LINE_MAX: usize = 2_000;
+/// How many lines before a failure are kept.
 const LINES_KEPT: usize = 40;
 
 /// The line of each runner, with the groups `name` and `end`.
@@ -47,14 +48,16 @@ pub(crate) struct CaseLine {
     pub error: Option<String>,
 }
 
+/// The result that a line reports for its case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LineEnd {
     Passed,
     Skipped,
-    /// With the last lines since the case before it.
+    /// The case failed. The text has the last lines since the case before it.
     Failed(String),
 }
 
+/// Finds the ends of cases in a suite's growing output.
 #[derive(Debug, Default)]
 pub(crate) struct CaseLines {
     unfinished: Vec<u8>,
@@ -64,7 +67,7 @@ pub(crate) struct CaseLines {
 }
 
 impl CaseLines {
-    /// Takes the next bytes of the output.
+    /// Reads the next bytes of the output. Returns the cases that ended in them.
     pub fn feed(&mut self, bytes: &[u8]) -> Vec<CaseLine> {
         let mut cases = Vec::new();
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -97,12 +100,12 @@ impl CaseLines {
     fn end_of_file(&mut self, line: &str) -> Option<(String, String)> {
         let (_, file, end) = &*REGEXES;
         let mut rest = line;
-        if let Some(found) = line.contains(" ..").then(|| file.captures(line)).flatten() {
-            self.file = Some(found[1].to_owned());
-            rest = found.get(2)?.as_str();
+        if let Some(captures) = line.contains(" ..").then(|| file.captures(line)).flatten() {
+            self.file = Some(captures[1].to_owned());
+            rest = captures.get(2)?.as_str();
         }
-        let found = self.file.as_ref().and_then(|_| end.captures(rest))?;
-        Some((self.file.take()?, found.name("end").map_or("FAIL", |word| word.as_str()).to_owned()))
+        let captures = self.file.as_ref().and_then(|_| end.captures(rest))?;
+        Some((self.file.take()?, captures.name("end").map_or("FAIL", |word| word.as_str()).to_owned()))
     }
 }
 
@@ -110,10 +113,10 @@ fn end_of_case(line: &str) -> Option<(String, String)> {
     // Most lines are of no runner, and a search for words is much faster than the expressions.
     let words = ["ok", "PASS", "FAIL", "ERROR", "SKIP", "skip", "[err]", "ignore", "expected failure"];
     let line = words.iter().any(|word| line.contains(word)).then_some(line)?;
-    let found = REGEXES.0.iter().find_map(|format| format.captures(line))?;
-    let directive = found.name("directive").map(|it| it.as_str().trim_start_matches(['#', ' ']).to_uppercase());
+    let captures = REGEXES.0.iter().find_map(|format| format.captures(line))?;
+    let directive = captures.name("directive").map(|it| it.as_str().trim_start_matches(['#', ' ']).to_uppercase());
     let is_excused = directive.is_some_and(|it| it.starts_with("TODO") || it.starts_with("SKIP"));
-    Some((found["name"].to_owned(), if is_excused { "skip" } else { &found["end"] }.to_owned()))
+    Some((captures["name"].to_owned(), if is_excused { "skip" } else { &captures["end"] }.to_owned()))
 }
 
 #[cfg(test)]

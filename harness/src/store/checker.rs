@@ -1,7 +1,9 @@
-//! The checker program that a history names: its files, whether it may start, and its answer.
+//! Runs the custom checker program that a history names: finds its files, decides whether it may start, and gets its
+//! answer.
 //!
-//! The history may come from a stranger. So the program starts only if the user has allowed exactly this command with exactly
-//! these files ([`crate::systems::trust`]). Whatever goes wrong with it, its property is unknown, and the reason says why.
+//! The history may come from a stranger. So the program starts only if the user has allowed exactly this command with
+//! exactly these files ([`crate::systems::trust`]). Whatever goes wrong with it, its property is unknown, and the
+//! reason says why.
 
 mod process;
 
@@ -25,9 +27,9 @@ use crate::host::text::hex;
 use crate::host::text::{abridged, harmless, quoted, quoted_path};
 use crate::host::trusted;
 
-/// The word for the folder of the description.
+/// The placeholder in a checker's command for the folder of the description.
 pub(crate) const HERE: &str = "{here}";
-/// The word for the file with the history.
+/// The placeholder for the file with the history.
 pub(crate) const HISTORY: &str = "{history}";
 /// The variable with the folder of the logs.
 const LOGS: &str = "TEMBLOR_LOGS";
@@ -43,14 +45,16 @@ pub(crate) struct Program<'a> {
 }
 
 impl<'a> Program<'a> {
-    /// The program in its recorded folder. If that is gone, the project may have moved: then the last parts of the folder's path
-    /// lead from the current folder to its files.
+    /// The program in its recorded folder. If that is gone, the project may have moved: then the last parts of the
+    /// folder's path lead from the current folder to its files.
     pub(crate) fn of(checker: &'a OwnChecker) -> Self {
         let recorded = Path::new(&checker.folder);
-        let (parts, here) = (Vec::from_iter(recorded.iter()), std::env::current_dir().unwrap_or_default());
+        let parts = Vec::from_iter(recorded.iter());
+        let current_folder = std::env::current_dir().unwrap_or_default();
+
         let moved = (1..=parts.len())
             .take(64)
-            .map(|first| Self { checker, folder: here.join(PathBuf::from_iter(&parts[first..])) });
+            .map(|first| Self { checker, folder: current_folder.join(PathBuf::from_iter(&parts[first..])) });
         let has_files =
             |program: &Self| program.folder.is_dir() && checker.hashes.keys().all(|name| program.file(name).is_some());
         moved
@@ -59,12 +63,13 @@ impl<'a> Program<'a> {
             .unwrap_or(Self { checker, folder: recorded.to_owned() })
     }
 
-    /// The hashes of the program and of the files among its arguments, as they are now. The error says why it can't start.
+    /// The hashes of the program and of the files among its arguments, as they are now. The error says why it can't
+    /// start.
     pub(crate) fn hashes(&self) -> Result<BTreeMap<String, String>, String> {
         let (program, arguments) = self.checker.command.split_first().ok_or("its command is empty")?;
         let absent = if program.contains('/') { "does not exist" } else { "is not in PATH" };
         let file = self.file(program).ok_or_else(|| format!("{} {absent}", self.filled(program)))?;
-        if file.metadata().is_ok_and(|facts| facts.permissions().mode() & 0o111 == 0) {
+        if file.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
             return Err(format!("{0} is not executable; try chmod +x {0}", quoted_path(&file)));
         }
         if let Some(script) = arguments
@@ -79,22 +84,23 @@ impl<'a> Program<'a> {
         files.chain([program.as_str()]).map(|name| Ok((name.to_owned(), self.hash(name)?))).collect()
     }
 
-    /// Whether the user has allowed it.
+    /// Whether the user has allowed the program.
     pub(crate) fn is_trusted(&self) -> bool {
         trusted::contains(&self.identity())
     }
 
-    /// Whether it is allowed, and its files are those of the run.
+    /// Whether the program is allowed, and its files are those of the run.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_trusted() && self.checker.hashes.iter().all(|(name, then)| self.hash(name).as_ref() == Ok(then))
+        self.is_trusted()
+            && self.checker.hashes.iter().all(|(name, recorded_hash)| self.hash(name).as_ref() == Ok(recorded_hash))
     }
 
-    /// Remembers that the user allows it.
+    /// Remembers that the user allows the program.
     pub(crate) fn trust(&self) {
         trusted::insert(&self.identity());
     }
 
-    /// Its answer about the first `ops` lines of a history, which may have a folder of logs.
+    /// Runs the program on the first `ops` lines of a history, which may have a folder of logs.
     pub(crate) fn ask<R: Read>(&self, history: impl FnOnce() -> Result<R>, ops: u64, logs: Option<&Path>) -> Answer {
         self.answer(history, ops, logs).unwrap_or_else(Answer::failed)
     }
@@ -172,7 +178,7 @@ pub(crate) fn sha256(path: &Path) -> io::Result<String> {
     Ok(hex(&hash.finalize()))
 }
 
-/// The program gets a copy: unpacked, without a torn last line, and without a way to damage the run.
+/// Copies a history for the program: unpacked, without a torn last line, and without a way to damage the run.
 fn copy(history: impl Read, ops: u64) -> io::Result<NamedTempFile> {
     let file = tempfile::Builder::new().prefix("temblor-history-").suffix(".jsonl").tempfile()?;
     let mut out = BufWriter::new(file.as_file());

@@ -16,9 +16,9 @@ pub(crate) struct CrashText {
     pub text: String,
     pub position: Position,
     pub meaning: Meaning,
-    /// Whether it shows an invalid access to memory, or a dereference of null. That is never a deliberate stop.
+    /// Whether the text shows an invalid access to memory, or a dereference of null. That is never a deliberate stop.
     pub is_memory_error: bool,
-    /// Whether its line is the runtime's own message, and so says why the program ended.
+    /// Whether the text's line is the runtime's own message, and so says why the program ended.
     pub is_message: bool,
     /// Whether the value of a panic follows, which may be the error of a socket.
     pub is_panic: bool,
@@ -28,6 +28,7 @@ pub(crate) struct CrashText {
     pub first_frame: Option<&'static str>,
 }
 
+/// What a text in a log shows about its program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Meaning {
     /// A process or a thread has crashed.
@@ -148,7 +149,8 @@ fn sanitizers() -> Vec<CrashText> {
         text("WARNING: DATA RACE", Anywhere, Crash),
     ];
 
-    // It also reports an abort, a failed read of a mapped file and a lack of memory, which an I/O error may cause.
+    // AddressSanitizer also reports an abort, a failed read of a mapped file and a lack of memory, which an I/O error
+    // may cause.
     let accesses = [
         "SEGV",
         "heap-",

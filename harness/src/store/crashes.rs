@@ -1,14 +1,11 @@
 //! Finds the error that a node logged when it crashed or did not come back.
 //!
-//! The checker reads only the history. So a violation's *witness*, the ops (*steps*) that prove it, seldom has the
-//! error. Reports need it, and use it to tell bugs apart. A witness's *shape* is the kind of violation.
+//! The checker reads only the history, so a witness seldom has the error. Reports need it, and use it to distinguish
+//! bugs.
 //!
-//! A *life* of a program lasts from a start to its exit. Each daemon logs to `nodes/NODE.DAEMON.log`, and the
-//! *adapter*, the program that answers temblor's requests, to `nodes/NODE.stderr`. A *forbidden line* is one whose text
-//! the user has declared a failure.
-//!
-//! A *daemon* is a server process of a node. An `Event` is an op of the history, such as a start or an exit. The
-//! `Severity` of a log line rises from `Info` over `Plain` (no level), `Mention`, `Error` and `Fatal` to `Panic`.
+//! Each daemon logs to `nodes/NODE.DAEMON.log`, and the adapter to `nodes/NODE.stderr`. The history's starts and exits
+//! ([`Event`]) delimit the part of a log that one incarnation wrote, in which the line with the highest [`Severity`]
+//! wins. If the description forbids a line that the node logged, that line is the error.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,12 +26,12 @@ use crate::host::text::clipped;
 /// The shape of a failure before the first start was complete.
 pub(crate) const FIRST_START: &str = "first-start";
 /// The shapes of the properties `survives` and `recovers` in which one node has crashed or stays down.
-const SHAPES: [&str; 7] =
+const CRASH_SHAPES: [&str; 7] =
     ["exit", "crash", "forbidden-line", FIRST_START, "never-ready", "never-opens", "keeps-exiting"];
-/// Takes the place of the error of a program that had no chance to log one.
+/// The error to report for a program that had no chance to log one.
 const OUT_OF_MEMORY: &str = "out of memory: killed by the kernel";
-/// A line without a level that one life has written so often is no reason for its end.
-const ROUTINE: usize = 3;
+/// A line without a level that one incarnation has written so often is no reason for its end.
+const ROUTINE_COUNT: usize = 3;
 
 /// How long a program may take to log its backtrace, in ns.
 const BACKTRACE_NS: u64 = 2_000_000_000;
@@ -48,7 +45,7 @@ pub(crate) struct ExitError {
     pub is_crash: bool,
     /// The line in the program's log. This is untrusted text.
     pub line: Option<String>,
-    /// That line without its time and level.
+    /// The same line without its time and level.
     pub message: Option<String>,
 }
 
@@ -70,7 +67,7 @@ pub(crate) struct Crash {
 
 /// Whether violations of this kind are told apart by the node's error.
 pub(crate) fn is_crash(property: &str, shape: &str) -> bool {
-    ["survives", "recovers"].contains(&property) && SHAPES.contains(&shape)
+    ["survives", "recovers"].contains(&property) && CRASH_SHAPES.contains(&shape)
 }
 
 /// Whether a program with this exit status was killed, during a run in which the kernel killed some process for lack of
@@ -100,7 +97,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         _ => None,
     }));
 
-    // The life ends with the witness's last step if that is an event of the node, and else with its latest exit.
+    // The incarnation ends with the witness's last step if that is an event of the node, and else with its latest exit.
     let at_step = past.last().copied().filter(|event| event.index == step.index);
     let end = at_step.or_else(|| last_exit(&past, &witness.shape));
     let daemon = end.and_then(|end| end.daemon.as_deref());
@@ -121,7 +118,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
         };
         let logs = logs_between(run, &prefix, start_ns, time_ns);
         match most_severe(&logs, status.as_deref()) {
-            Some(found) => Some(found.message),
+            Some(candidate) => Some(candidate.message),
             None if property.property == "recovers" => refusal(events, node, &logs),
             None => None,
         }
@@ -154,11 +151,11 @@ pub(super) fn error_at_exit(
     run: &Path,
     node: &str,
     daemon: Option<&str>,
-    life_ns: &Range<u64>,
+    incarnation_ns: &Range<u64>,
     status: Option<&str>,
 ) -> Option<ErrorLine> {
     let prefix = daemon.map_or(format!("{node}.stderr"), |daemon| format!("{node}.{daemon}.log"));
-    most_severe(&logs_between(run, &prefix, life_ns.start, life_ns.end), status)
+    most_severe(&logs_between(run, &prefix, incarnation_ns.start, incarnation_ns.end), status)
 }
 
 /// Whether a program with this status and error ended in a panic, a failed assertion or a fatal signal.
@@ -178,7 +175,7 @@ pub(crate) fn errors_at_exits(run: &Path, events: &[Event]) -> Vec<ExitError> {
     for event in events {
         let Event::Node(NodeEvent { node, change, daemon, status, time_ns, .. }) = event else { continue };
         if *change == Change::Start {
-            // The first life also has the lines from before its recorded start.
+            // The first incarnation also has the lines from before its recorded start.
             let is_restart = starts_ns.contains_key(node);
             starts_ns.insert(node, if is_restart { *time_ns } else { 0 });
         }
@@ -212,10 +209,10 @@ pub(crate) fn logged_panic(run: &Path) -> Option<ExitError> {
 }
 
 fn most_severe(logs: &[String], status: Option<&str>) -> Option<ErrorLine> {
-    logs.iter().filter_map(|log| reason(log, status)).max_by_key(|found| found.severity)
+    logs.iter().filter_map(|log| explaining_line(log, status)).max_by_key(|candidate| candidate.severity)
 }
 
-/// The exit that ended the current life of a node with these events.
+/// The exit that ended the current incarnation of a node with these events.
 fn last_exit<'e>(past: &[&'e NodeEvent], shape: &str) -> Option<&'e NodeEvent> {
     let exit = past.iter().rfind(|event| matches!(event.change, Change::Exit | Change::DaemonExit))?;
     let started = past.iter().rfind(|event| event.change == Change::Start).map_or(0, |start| start.index);
@@ -265,24 +262,24 @@ fn log_between(folder: &Path, name: &str, begin_ns: u64, end_ns: u64) -> String 
 }
 
 /// The line of a log that explains why its program ended with this status.
-fn reason(log: &str, status: Option<&str>) -> Option<ErrorLine> {
+fn explaining_line(log: &str, status: Option<&str>) -> Option<ErrorLine> {
     // If a program exits or aborts by itself, even a line without a level (`Plain`) may be the reason. Other signals
     // can come at any moment, so then only a fatal error counts.
-    let least = match status.map(ProcessStatus::parse).map(|status| (status, status.crash_signal())) {
+    let severity_min = match status.map(ProcessStatus::parse).map(|status| (status, status.crash_signal())) {
         Some((ProcessStatus::Code(_), None) | (_, Some("SIGABRT"))) => Severity::Plain,
         _ => Severity::Fatal,
     };
-    let found = error_line::last(log).filter(|found| found.severity >= least)?;
-    if found.severity == Severity::Plain && is_routine(&found.line, log) {
+    let candidate = error_line::last(log).filter(|candidate| candidate.severity >= severity_min)?;
+    if candidate.severity == Severity::Plain && is_routine(&candidate.line, log) {
         return None;
     }
-    Some(found)
+    Some(candidate)
 }
 
-/// Whether a log has this line [`ROUTINE`] times, apart from numbers and ids.
+/// Whether a log has this line [`ROUTINE_COUNT`] times, apart from numbers and ids.
 fn is_routine(line: &str, log: &str) -> bool {
     let masked = template(line);
-    log.lines().filter(|other| template(other) == masked).nth(ROUTINE - 1).is_some()
+    log.lines().filter(|other| template(other) == masked).nth(ROUTINE_COUNT - 1).is_some()
 }
 
 impl Crash {
@@ -322,10 +319,10 @@ mod tests {
     fn an_error_from_before_a_kill_does_not_explain_a_later_exit() {
         let run = tempfile::tempdir().unwrap();
         let nodes = run.path().join("nodes");
-        let first_life = "ERROR peer unreachable\n";
+        let first_incarnation = "ERROR peer unreachable\n";
         fs::create_dir(&nodes).unwrap();
-        fs::write(nodes.join("n1.stderr"), format!("{first_life}bad checksum\n")).unwrap();
-        fs::write(nodes.join(logs::TIMES), format!("250 {} n1.stderr\n", first_life.len())).unwrap();
+        fs::write(nodes.join("n1.stderr"), format!("{first_incarnation}bad checksum\n")).unwrap();
+        fs::write(nodes.join(logs::TIMES), format!("250 {} n1.stderr\n", first_incarnation.len())).unwrap();
 
         let events = [
             event(100, Change::Start, None),

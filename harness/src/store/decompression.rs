@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::host::exit::usage;
 use crate::host::files::open_regular;
 
-/// The first bytes of a frame.
+/// The first bytes of a zstd frame.
 pub const MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
 /// The first bytes of an archive.
 const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
@@ -74,7 +74,7 @@ impl Read for FromStart<'_> {
 /// Unpacks an archive of a run into a temporary folder; `None` for anything else.
 ///
 /// # Errors
-/// It is an archive of something else, or it is damaged.
+/// The file is an archive of something else, or it is damaged.
 pub fn unzipped(path: &Path) -> Result<Option<TempDir>> {
     unzipped_in(path, &std::env::temp_dir())
 }

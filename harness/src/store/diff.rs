@@ -1,4 +1,4 @@
-//! The first difference between two histories, to show why a replay was not identical.
+//! Finds the first difference between two histories, to show why a replay was not identical.
 
 use std::fmt;
 
@@ -23,7 +23,8 @@ impl Difference {
         }
         let text =
             |line: Option<&[u8]>| line.map_or("(the end)".to_owned(), |l| String::from_utf8_lossy(l).into_owned());
-        let (mut first, mut second) = (recorded.split(|byte| *byte == b'\n'), now.split(|byte| *byte == b'\n'));
+        let mut first = recorded.split(|byte| *byte == b'\n');
+        let mut second = now.split(|byte| *byte == b'\n');
         let pairs = (1..).map(|line| (line, first.next(), second.next()));
         let (line, a, b) = pairs
             .take_while(|(_, a, b)| a.is_some() || b.is_some())
@@ -41,7 +42,8 @@ fn op(line: Option<&[u8]>, f: &str) -> Option<Value> {
     serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == f)
 }
 
-/// Earlier versions did not say how many faults a plan had if none took effect.
+/// Whether two `heal` ops are the same, apart from `planned_faults`. Earlier versions did not write that if no fault
+/// took effect.
 fn is_same_heal(recorded: Option<&[u8]>, now: Option<&[u8]>) -> bool {
     let (Some(recorded), Some(mut now)) = (op(recorded, "heal"), op(now, "heal")) else { return false };
     now["value"].as_object_mut().map(|value| value.shift_remove("planned_faults"));
@@ -54,7 +56,8 @@ fn is_same_header(first: Option<&[u8]>, second: Option<&[u8]>) -> bool {
     first == second
 }
 
-/// Removes the keys that earlier versions did not write from the first ops of two histories, unless both have a value to compare.
+/// Removes the keys that earlier versions did not write from the first ops of two histories, unless both have a value
+/// to compare.
 pub(crate) fn align_headers(first: &mut Value, second: &mut Value) {
     let is_lacking = |key: &&str| [&*first, &*second].iter().any(|op| op["value"].get(key).is_none());
     let lacking: Vec<&str> = ["settle_us", temblor_checkers::guarantees::KEY].into_iter().filter(is_lacking).collect();

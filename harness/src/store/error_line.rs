@@ -8,11 +8,11 @@ use serde_json::Value;
 use super::crash_texts::{CRASH_TEXTS, Position};
 
 /// How many lines at the end of a log are searched, not counting stack traces.
-const LINES: usize = 60;
+const SEARCHED_LINES: usize = 60;
 /// A line that only mentions an error must be among this many last lines.
-const LAST: usize = 3;
+const MENTION_LINES: usize = 3;
 /// The longest message, in characters.
-const WIDTH: usize = 1_000;
+const MESSAGE_MAX: usize = 1_000;
 
 /// The first line of a signal handler's report, which says nothing about the cause.
 pub(crate) const SEGFAULT: &str = "Segmentation fault";
@@ -20,7 +20,7 @@ pub(crate) const SEGFAULT: &str = "Segmentation fault";
 const SECONDARY: [&str; 5] =
     ["PoisonError", "Any { .. }", "JoinError::Panic", "cannot unwind", "panic in a destructor"];
 /// The beginnings of lines of stack traces that are not indented.
-const TRACES: [&str; 11] = [
+const TRACE_STARTS: [&str; 11] = [
     "goroutine ",
     "created by ",
     "stack backtrace:",
@@ -34,12 +34,12 @@ const TRACES: [&str; 11] = [
     "Node.js v",
 ];
 /// A message of these words alone only says that the program ends.
-const ENDING: &str = "a abnormally abort aborted aborting above an and application because bye code complete core \
+const EXIT_WORDS: &str = "a abnormally abort aborted aborting above an and application because bye code complete core \
     critical daemon down due dumped error errors exception exit exited exiting fatal giving goodbye is jvm now of \
     previous process program see server service shut shutdown shutting status stopped stopping terminated \
     terminating the to unexpected unrecoverable up will with";
 
-/// How surely a line is the reason.
+/// How likely a line is to be the reason why its program ended, from least to most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Severity {
     /// The line has a level below that of errors.
@@ -53,7 +53,7 @@ pub(crate) enum Severity {
     Panic,
 }
 
-/// A line that may be the reason.
+/// A line that may be the reason why its program ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ErrorLine {
     pub severity: Severity,
@@ -66,13 +66,14 @@ pub(crate) struct ErrorLine {
 /// The last of the most severe lines near the end of a log.
 pub(crate) fn last(log: &str) -> Option<ErrorLine> {
     let lines = Vec::from_iter(log.lines());
-    let all = (0..lines.len()).rev().filter(|at| !is_trace(&lines, *at)).take(LINES).map(|at| read(&lines, at));
+    let all =
+        (0..lines.len()).rev().filter(|at| !is_trace(&lines, *at)).take(SEARCHED_LINES).map(|at| read(&lines, at));
     let newest_first = all.filter(|line| !only_announces_exit(line)).enumerate();
 
     // The less severe a line is, the closer to the end it must be.
     let candidates = newest_first.filter(|(age, line)| match line.severity {
         Severity::Info | Severity::Plain => *age == 0,
-        Severity::Mention => *age < LAST,
+        Severity::Mention => *age < MENTION_LINES,
         _ => true,
     });
     candidates.map(|(_, line)| line).min_by_key(|line| std::cmp::Reverse(line.severity))
@@ -97,7 +98,7 @@ pub(crate) fn read(lines: &[&str], at: usize) -> ErrorLine {
         let message = message.to_owned() + &root_cause(&lines[at + 1..]);
         return ErrorLine::new(severity_of_exception(lines, at), line, &message);
     }
-    if let Some((severity, message)) = levelled(line) {
+    if let Some((severity, message)) = split_level(line) {
         return ErrorLine::new(severity, line, message);
     }
     if is_after_traceback(lines, at) {
@@ -116,7 +117,7 @@ impl ErrorLine {
 }
 
 fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_MAX).collect()
 }
 
 /// Removes the beginning of another line that a crash message has interrupted, as in `compactipanic: ...`.
@@ -146,13 +147,13 @@ fn is_trace(lines: &[&str], at: usize) -> bool {
 
     // C++ indents the message of an uncaught exception, and some loggers pad their level.
     let is_indented =
-        line.starts_with('\t') || line.starts_with(' ') && !text.starts_with("what():") && levelled(text).is_none();
+        line.starts_with('\t') || line.starts_with(' ') && !text.starts_with("what():") && split_level(text).is_none();
     // Go writes each function without indentation, and its source position below it.
     let is_go_call = lines.get(at + 1).is_some_and(|next| next.starts_with('\t') && next.contains(".go:"))
         && !line.split('(').next().unwrap_or(line).contains(' ');
     let is_address = text.split_whitespace().nth(1).is_some_and(|word| word.starts_with("0x")) && !text.contains(": ")
         || text.ends_with(']') && text.contains("[0x");
-    let is_title = text == "Caused by:" || TRACES.iter().any(|begin| line.starts_with(begin));
+    let is_title = text == "Caused by:" || TRACE_STARTS.iter().any(|begin| line.starts_with(begin));
     text.is_empty() || is_indented || is_go_call || is_address || is_title
 }
 
@@ -161,7 +162,7 @@ fn only_announces_exit(line: &ErrorLine) -> bool {
     let text = line.message.to_lowercase();
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.contains(char::is_numeric));
     line.severity != Severity::Panic
-        && words.filter(|word| !word.is_empty()).all(|word| ENDING.split(' ').any(|known| known == word))
+        && words.filter(|word| !word.is_empty()).all(|word| EXIT_WORDS.split(' ').any(|known| known == word))
 }
 
 /// The severity of a log level. The numbers are those of pino and bunyan.
@@ -220,7 +221,7 @@ fn logfmt_field(line: &str, key: &str) -> Option<String> {
 }
 
 /// The level among the first words of a line, and the message behind it.
-fn levelled(line: &str) -> Option<(Severity, &str)> {
+fn split_level(line: &str) -> Option<(Severity, &str)> {
     // glog: `F0102 15:04:05.000 7 file.cc:12] message`
     if line.get(1..5).is_some_and(|date| date.bytes().all(|byte| byte.is_ascii_digit()))
         && let Some((severity, (_, message))) = level(&line[..1]).zip(line.split_once("] "))
@@ -273,7 +274,7 @@ fn severity_of_exception(lines: &[&str], at: usize) -> Severity {
         return Severity::Fatal;
     }
 
-    let report = (0..first).rev().find(begins_record).and_then(|at| levelled(lines[at]));
+    let report = (0..first).rev().find(begins_record).and_then(|at| split_level(lines[at]));
     match report.map(|(severity, _)| severity) {
         Some(Severity::Info) => Severity::Mention,
         severity => severity.unwrap_or(Severity::Error),

@@ -1,4 +1,5 @@
-//! The exits and crashes that a fault has excused. They are no violations, but one of them may be a bug in an error path.
+//! Lists the exits and crashes that a fault has excused. They are not violations, but one of them may be a bug in an
+//! error path.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,13 +17,13 @@ use crate::host::text::{clipped, counted, harmless, wrap};
 /// The line above the list.
 pub(crate) const HEADING: &str = "Exits that a fault excused (no violation, but check the crashes):";
 /// How many different crashes are listed, and how many different other exits.
-const KEPT: usize = 20;
+const LISTED_MAX: usize = 20;
 /// The most different exits for which a run is kept. An error with random words is new each time.
 pub(crate) const KEPT_EXITS_MAX: usize = 100;
 /// How much of an error is kept, in columns.
 const ERROR_MAX: usize = 300;
 
-/// One such end of a program, as the conductor has seen it.
+/// An excused exit or crash as the conductor has seen it, before its error is looked up in the logs.
 #[derive(Clone, Debug)]
 pub(crate) struct Stop {
     pub node: String,
@@ -30,7 +31,7 @@ pub(crate) struct Stop {
     pub daemon: Option<String>,
     /// The name of the fault that excuses it.
     pub fault: &'static str,
-    /// The program's life, in ns.
+    /// The time from the program's start to this end, in ns.
     pub life_ns: Range<u64>,
     /// `None` if only its log shows a crash, as when a server restarts a child.
     pub status: Option<String>,
@@ -38,14 +39,15 @@ pub(crate) struct Stop {
     pub crash_lines: Vec<String>,
 }
 
-/// Those of one run or of many, by their errors. Crashes come first.
+/// The excused exits of one run or of many, grouped by their errors. Crashes come first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExcusedExits(Vec<ExcusedExit>);
 
+/// All excused exits with the same error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct ExcusedExit {
-    /// Whether it was a panic, a failed assertion or a fatal signal.
+    /// Whether the exit was a panic, a failed assertion or a fatal signal.
     is_crash: bool,
     /// The entry that counts all those for which there is no room has neither a status nor an error.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,13 +56,13 @@ struct ExcusedExit {
     error: Option<String>,
     faults: BTreeSet<String>,
     count: u64,
-    /// The folder of a kept run that has it.
+    /// The folder of a kept run that has this exit.
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<String>,
 }
 
 impl ExcusedExit {
-    /// What tells it apart from others: its error without numbers, or else its status.
+    /// What distinguishes the exit from others: its error without numbers, or else its status.
     fn key(&self) -> String {
         let error = self.error.as_deref().map(template);
         format!("{} {:?}", self.is_crash, error.as_ref().or(self.status.as_ref()))
@@ -113,7 +115,7 @@ impl ExcusedExits {
         self.0.iter().map(ExcusedExit::key)
     }
 
-    /// Notes that the run with these exits is kept in this folder.
+    /// Records that the run with these exits is kept in this folder.
     pub fn set_run(&mut self, folder: &str) {
         self.0.iter_mut().for_each(|exit| exit.run = Some(folder.to_owned()));
     }
@@ -123,7 +125,8 @@ impl ExcusedExits {
     }
 
     fn add(&mut self, new: ExcusedExit) {
-        let (key, known) = (new.key(), self.0.iter().filter(|exit| exit.is_crash == new.is_crash).count());
+        let key = new.key();
+        let listed_count = self.0.iter().filter(|exit| exit.is_crash == new.is_crash).count();
         match self.0.iter_mut().find(|exit| exit.key() == key) {
             Some(same) => {
                 same.count = same.count.saturating_add(new.count);
@@ -131,7 +134,7 @@ impl ExcusedExits {
                 same.status = same.status.take().or(new.status);
                 same.run = same.run.take().or(new.run);
             }
-            None if known < KEPT || new.is_overflow() => {
+            None if listed_count < LISTED_MAX || new.is_overflow() => {
                 self.0.push(new);
                 self.0.sort_cold_by_key(|exit| (!exit.is_crash, exit.is_overflow()));
             }
@@ -139,7 +142,7 @@ impl ExcusedExits {
         }
     }
 
-    /// Each in words, with the folder of its run. A relative folder is below `base`.
+    /// Each exit in words, with the folder of its run. A relative folder is below `base`.
     pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
         self.0.iter().map(|exit| (exit.in_words(), exit.run.as_ref().map(folder))).collect()
@@ -165,10 +168,12 @@ pub(crate) fn list_with_runs(heading: &str, items: Vec<(String, Option<String>)>
 mod tests {
     use std::path::Path;
 
-    use super::{ExcusedExits, KEPT, Stop};
+    use super::{ExcusedExits, LISTED_MAX, Stop};
 
     fn stop(status: &str, line: Option<String>) -> Stop {
-        let (node, status, crash_lines) = ("n1".to_owned(), Some(status.to_owned()), Vec::from_iter(line));
+        let node = "n1".to_owned();
+        let status = Some(status.to_owned());
+        let crash_lines = Vec::from_iter(line);
         Stop { node, daemon: None, fault: "fsync-error", life_ns: 0..1, status, crash_lines }
     }
 
@@ -190,10 +195,10 @@ mod tests {
 
     #[test]
     fn many_different_exits_leave_room_for_a_crash() {
-        let mut stops = Vec::from_iter((0..KEPT + 5).map(|code| stop(&format!("code {code}"), None)));
+        let mut stops = Vec::from_iter((0..LISTED_MAX + 5).map(|code| stop(&format!("code {code}"), None)));
         stops.push(stop("signal 6", None));
         let listed = ExcusedExits::of(&stops, Path::new("none")).listed(Path::new(""));
         assert!(listed[0].0.starts_with("1 crash (signal 6, SIGABRT)"), "{listed:?}");
-        assert_eq!((listed.len(), &*listed[KEPT + 1].0), (KEPT + 2, "5 exits with other errors"));
+        assert_eq!((listed.len(), &*listed[LISTED_MAX + 1].0), (LISTED_MAX + 2, "5 exits with other errors"));
     }
 }

@@ -1,4 +1,5 @@
-//! Tells a failed assertion from a broken connection: by the type of the exception, then by its status, then by its text.
+//! Distinguishes a failed assertion from a broken connection in a test's failure: by the type of the exception, then by
+//! its status, then by its text.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,8 @@ const CONNECTION_TYPES: &str = "ReadTimeout WriteTimeout ConnectTimeout PoolTime
     NetworkTimeout BusyLoadingError StreamLostError StreamTerminatedError NoBrokersAvailable NoServersError ConnectionLoss SSLEOFError \
     SocketError MaxRetriesPerRequestError MongoNetworkError NoHttpResponseException ClosedChannelException CommunicationsException \
     TruncatedChunkException PrematureCloseException";
-/// The same for those whose short names other libraries use for other errors, or only with this text.
+/// The beginnings of connection errors whose short type names other libraries use for other errors, or that only count
+/// with this text.
 const CONNECTION_STARTS: [&str; 14] = [
     "httpx.ReadError",
     "httpx.WriteError",
@@ -30,8 +32,8 @@ const CONNECTION_STARTS: [&str; 14] = [
 /// The types that are about data, whatever their text quotes.
 const DATA_TYPES: &str = "KeyError IndexError AttributeError NameError ZeroDivisionError IntegrityError DataError UniqueViolation \
     UniqueViolationError CheckViolation ForeignKeyViolation NotNullViolation DuplicateKeyError";
-/// What clients say of a server that is away, in lower case and without spaces.
-const OF_CONNECTIONS: &str = "connectionrefused connectionreset connectionaborted connectionclosed connectionisclosed connectionerror \
+/// The words in clients' errors about an unreachable server, in lower case and without spaces.
+const CONNECTION_WORDS: &str = "connectionrefused connectionreset connectionaborted connectionclosed connectionisclosed connectionerror \
     connectionexception connectionlost connectionterminated connecterror connectexception socketexception closedtheconnection \
     lostconnection couldnotconnect cannotconnect can'tconnect failedtoconnect unabletoconnect notconnected disconnected brokenpipe \
     econnrefused econnreset etimedout ehostunreach enetunreach writeepipe sockethangup socketclosed fetchfailed noroutetohost \
@@ -39,12 +41,12 @@ const OF_CONNECTIONS: &str = "connectionrefused connectionreset connectionaborte
     unexpectedendoffile emptyreply isloadingthedataset systemisstartingup systemisshuttingdown serverhasgoneaway \
     driver:badconnection econnaborted transferclosedwith recvfailure couldn'tconnect errorsendingrequest systemisinrecoverymode \
     useofclosednetworkconnection";
-/// The same for words that the author of a test may use too, so that they only count in an exception.
-const OF_THROWN: &str = "closedconnection connectionwasclosed connectionislost connectionisbad connectionfailed connectiontimeout \
+/// Words about a connection that the author of a test may use too, so that they only count in an exception.
+const CONNECTION_WORDS_IF_THROWN: &str = "closedconnection connectionwasclosed connectionislost connectionisbad connectionfailed connectiontimeout \
     connectionbroken connectionalreadyclosed terminatingconnection othersideclosed prematureclose streamremoved rst_stream \
     transporterror transportisclosing incompleteread incompletemessage eofoccurred eofdetected communicationslinkfailure";
-/// How runners mark a failed assertion, in the same form.
-const OF_ASSERTIONS: [&str; 6] =
+/// How runners mark a failed assertion, in lower case and without spaces.
+const ASSERTION_WORDS: [&str; 6] =
     ["assertion", "comparisonfailure", "expectationnotmet", "didnotraise", "expect(", "notequal"];
 /// What comes before the status of gRPC, in the clients for Python, Go, Rust, Java and .NET.
 const BEFORE_STATUS: [&str; 7] = [
@@ -56,15 +58,17 @@ const BEFORE_STATUS: [&str; 7] = [
     "StatusException: ",
     "StatusCode=\"",
 ];
-/// The statuses of a failed connection, those that may be, and those that only a server sends. They have no underscores here.
+/// The gRPC statuses of a failed connection. Statuses have no underscores here.
 const CONNECTION_STATUSES: &str = "unavailable deadlineexceeded";
-const OPEN_STATUSES: &str = "unknown internal cancelled canceled";
+/// The gRPC statuses that may or may not be due to the connection.
+const AMBIGUOUS_STATUSES: &str = "unknown internal cancelled canceled";
+/// The gRPC statuses that only a server sends.
 const SERVER_STATUSES: &str = "invalidargument notfound alreadyexists permissiondenied resourceexhausted failedprecondition aborted \
     outofrange unimplemented dataloss unauthenticated";
-/// So many lines of an error of gRPC have its status and its details.
+/// The number of lines of a gRPC error that have its status and its details.
 const STATUS_LINES: usize = 3;
-/// So many characters of a line are searched.
-const SEARCHED: usize = 2_000;
+/// The most characters of a line that are searched.
+const SEARCHED_MAX: usize = 2_000;
 
 /// What kind of failure a message shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -77,21 +81,22 @@ pub(crate) enum FailureKind {
 }
 
 impl FailureKind {
-    /// The kind for a message and its type. Without a sign of another, what a runner calls a failure is one of an assertion.
+    /// The kind for a message and its type. Without a sign of another, what a runner calls a failure is one of an
+    /// assertion.
     pub fn of(message: &str, type_name: &str, is_failure: bool) -> Self {
-        // That is how pytest reports a fixture.
+        // pytest reports the failure of a fixture as `failed on setup with "..."`.
         let wrapped = message.strip_prefix("failed on ").and_then(|rest| rest.split_once(" with \""));
         let message = wrapped.map_or(message, |(_, inner)| inner.trim_end_matches('"'));
-        let lines = message.lines().take(STATUS_LINES).map(|line| String::from_iter(line.chars().take(SEARCHED)));
+        let lines = message.lines().take(STATUS_LINES).map(|line| String::from_iter(line.chars().take(SEARCHED_MAX)));
         let lines = Vec::from_iter(lines);
         let first = lines.first().map_or("", |line| line.trim());
         let types = Vec::from_iter([first, type_name].into_iter().filter_map(exception_type));
-        let has_type = |names| types.iter().any(|name| has(names, name));
-        let text = squeezed(&format!("{first}{type_name}"));
-        // The second is pytest.fail.
+        let has_type = |names| types.iter().any(|name| has_word(names, name));
+        let text = normalized(&format!("{first}{type_name}"));
+        // `Failed: ` comes from pytest.fail.
         if text.starts_with("assert")
             || first.starts_with("Failed: ")
-            || OF_ASSERTIONS.iter().any(|sign| text.contains(sign))
+            || ASSERTION_WORDS.iter().any(|sign| text.contains(sign))
         {
             return Self::Assertion;
         }
@@ -111,12 +116,14 @@ impl FailureKind {
         let details = if first.ends_with(':') { lines.join("\n") } else { first.to_owned() };
         let status = grpc_status(&format!("{type_name}: {details}"));
         let is_thrown = !types.is_empty() || ["::unwrap()", "panic:", "Err("].iter().any(|sign| first.contains(sign));
-        let text = if is_thrown { squeezed(&details) + &text } else { text };
+        let text = if is_thrown { normalized(&details) + &text } else { text };
         match status {
-            Some(status) if has(CONNECTION_STATUSES, &status) => Self::Connection,
-            Some(status) if has(SERVER_STATUSES, &status) => Self::Error,
-            _ if OF_CONNECTIONS.split(' ').any(|sign| text.contains(sign)) => Self::Connection,
-            _ if (is_thrown || status.is_some()) && OF_THROWN.split(' ').any(|sign| text.contains(sign)) => {
+            Some(status) if has_word(CONNECTION_STATUSES, &status) => Self::Connection,
+            Some(status) if has_word(SERVER_STATUSES, &status) => Self::Error,
+            _ if CONNECTION_WORDS.split(' ').any(|sign| text.contains(sign)) => Self::Connection,
+            _ if (is_thrown || status.is_some())
+                && CONNECTION_WORDS_IF_THROWN.split(' ').any(|sign| text.contains(sign)) =>
+            {
                 Self::Connection
             }
             // Go's client of HTTP.
@@ -135,7 +142,7 @@ pub(super) fn exception_type(line: &str) -> Option<&str> {
     let is_named = ["Error", "Exception", "Rendezvous"].iter().any(|end| name.ends_with(end))
         || path.contains("exceptions.")
         || path.contains("errors.")
-        || has(CONNECTION_TYPES, name);
+        || has_word(CONNECTION_TYPES, name);
     (is_named && (rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ["))).then_some(name)
 }
 
@@ -151,17 +158,18 @@ fn grpc_status(text: &str) -> Option<String> {
     let status = |at: usize| {
         let word = text[at..].split(|c: char| !c.is_ascii_alphabetic() && c != '_').next()?;
         let status = word.to_lowercase().replace('_', "");
-        let is_known = [CONNECTION_STATUSES, OPEN_STATUSES, SERVER_STATUSES].iter().any(|all| has(all, &status));
+        let is_known =
+            [CONNECTION_STATUSES, AMBIGUOUS_STATUSES, SERVER_STATUSES].iter().any(|all| has_word(all, &status));
         (is_known && word.starts_with(char::is_uppercase)).then_some((at, status))
     };
     marked.chain(numbered).filter_map(status).min().map(|(_, status)| status)
 }
 
-fn has(words: &str, word: &str) -> bool {
+fn has_word(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known == word)
 }
 
-fn squeezed(text: &str) -> String {
+fn normalized(text: &str) -> String {
     text.to_lowercase().replace(' ', "")
 }
 
@@ -169,7 +177,8 @@ fn squeezed(text: &str) -> String {
 mod tests {
     use super::FailureKind::{self, Assertion, Connection, Error};
 
-    // The file has what pytest reported for real clients, against a server that refuses, hangs, resets, closes or cuts its reply.
+    // The file has what pytest reported for real clients, against a server that refuses, hangs, resets, closes or cuts
+    // its reply.
     #[test]
     fn real_connection_errors_are_recognised_unless_an_assertion_quotes_them() {
         for message in

@@ -36,10 +36,10 @@ impl RunFolder {
         Self { path: path.to_owned() }
     }
 
-    /// Creates a new folder in `results`, with the time, the system and the seed in its name. The name is unique, even for runs
-    /// that start at the same moment.
+    /// Creates a new folder in `results`, with the time, the system and the seed in its name. The name is unique, even
+    /// for runs that start at the same moment.
     pub fn create(results: &Path, system: &str, seed: u64) -> Result<Self> {
-        Self::provision(create(results, &named(system, seed))?)
+        Self::provision(create(results, &run_name(system, seed))?)
     }
 
     /// Creates a folder with exactly this path, which must not exist.
@@ -48,7 +48,7 @@ impl RunFolder {
         Self::provision(path)
     }
 
-    /// The same in a folder that exists, and that may have been one before.
+    /// Prepares a folder that exists, and that may have been a run's folder before.
     pub(crate) fn again(path: PathBuf) -> Result<Self> {
         if path.join("nodes").is_dir() { Ok(Self { path }) } else { Self::provision(path) }
     }
@@ -104,7 +104,8 @@ impl RunFolder {
         Ok(())
     }
 
-    /// Makes the `latest` link beside this folder point to it. The link is replaced in one step, so readers always find one.
+    /// Makes the `latest` link beside this folder point to it. The link is replaced in one step, so readers always find
+    /// one.
     pub fn make_latest(&self) -> Result<()> {
         point_latest(self.path.parent().unwrap_or(Path::new(".")), &self.path)
     }
@@ -125,21 +126,21 @@ pub(crate) fn move_run(from: &Path, to: &Path) -> Result<()> {
 
 /// Creates a new folder in `results` for several runs, with a name like that of a single run of `what`.
 pub fn create_group(results: &Path, what: &str, seed: u64) -> Result<PathBuf> {
-    create(results, &named(what, seed))
+    create(results, &run_name(what, seed))
 }
 
-/// Makes `latest` in `results` point to a run folder somewhere below it, in one step. If `latest` is not a link, it stays as it
-/// is.
+/// Makes `latest` in `results` point to a run folder somewhere below it, in one step. If `latest` is not a link, it
+/// stays as it is.
 pub fn point_latest(results: &Path, run: &Path) -> Result<()> {
     let latest = results.join("latest");
-    if latest.symlink_metadata().is_ok_and(|there| !there.is_symlink()) {
+    if latest.symlink_metadata().is_ok_and(|metadata| !metadata.is_symlink()) {
         note(&format!("{} is not a symlink, so temblor left it unchanged", latest.display()));
         return Ok(());
     }
     let below = run.strip_prefix(results).unwrap_or(run);
     let name = run.file_name().context("the run directory has no name")?;
-    let fresh = results.join(format!(".latest-{}", name.to_string_lossy()));
-    let linked = symlink(below, &fresh).and_then(|()| fs::rename(&fresh, &latest));
+    let temporary = results.join(format!(".latest-{}", name.to_string_lossy()));
+    let linked = symlink(below, &temporary).and_then(|()| fs::rename(&temporary, &latest));
     linked.with_context(|| format!("failed to point {} at this run", latest.display()))
 }
 
@@ -170,7 +171,7 @@ fn create(results: &Path, name: &str) -> Result<PathBuf> {
 }
 
 /// The name of a run that begins now.
-fn named(what: &str, seed: u64) -> String {
+fn run_name(what: &str, seed: u64) -> String {
     format!("{}-{}-{seed}", stamp(SystemTime::now()), slug(what))
 }
 
@@ -204,15 +205,18 @@ fn slug(system: &str) -> String {
 /// The moment as `20261123T081500Z` (proleptic Gregorian, UTC).
 pub fn stamp(moment: SystemTime) -> String {
     let seconds = moment.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let (year, month, day) = civil(seconds / 86_400);
-    let (hour, minute, second) = (seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
+    let (year, month, day) = civil_date(seconds / 86_400);
+    let hour = seconds / 3_600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
 /// Converts days since 1970-01-01 to year, month and day. Years begin on 1 March here, so that the leap day comes last.
-fn civil(days: u64) -> (u64, u64, u64) {
+fn civil_date(days: u64) -> (u64, u64, u64) {
     let shifted = days + 719_468;
-    let (era, of_era) = (shifted / 146_097, shifted % 146_097);
+    let era = shifted / 146_097;
+    let of_era = shifted % 146_097;
     let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let from_march = (5 * of_year + 2) / 153;

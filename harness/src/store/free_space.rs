@@ -1,4 +1,5 @@
-//! Notices when the disk of the results is full. Nobody asked for that fault, so what the system does then proves nothing.
+//! Notices when the disk of the results is full. Nobody asked for that fault, so what the system does then proves
+//! nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,7 +20,7 @@ const LOW_FILES: u64 = 1_000;
 /// How often a disk with more room is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How many of the last lines of each log are searched for the error.
-const LINES: usize = 50;
+const SEARCHED_LINES: usize = 50;
 
 /// When each device was last seen full. A run that frees its files must not hide that from the runs beside it.
 static LAST_FULL: Mutex<BTreeMap<u64, Instant>> = Mutex::new(BTreeMap::new());
@@ -80,11 +81,12 @@ impl FreeSpace {
         self.is_full |= last_full.get(&self.device).is_some_and(|full| *full >= self.begun);
     }
 
-    /// Looks for the error in the nodes' logs. A program may have asked for more than is free, or deleted its partial file.
+    /// Looks for the error in the nodes' logs. A program may have asked for more than is free, or deleted its partial
+    /// file.
     pub fn check_logs(&mut self) {
         let logs = self.run.join("nodes");
         let has_error = |name: &String| {
-            let lines = last_lines(&logs.join(name), LINES);
+            let lines = last_lines(&logs.join(name), SEARCHED_LINES);
             lines.iter().any(|line| line.to_ascii_lowercase().contains("no space left on device"))
         };
         self.is_full |= self.is_low && names(&logs).iter().any(has_error);

@@ -1,9 +1,7 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 //!
-//! A history is temblor's own, another tool's (such as Jepsen's), or made from log files. To *judge* it is to run the
-//! checkers. A verdict has a *witness* for each violation, whose *steps* are the ops that prove it. [`History`] keeps
-//! its latest verdict in a *typed* form, with data in place of sentences, from which reports take their details. A
-//! run's *trace* is the log of its network messages.
+//! A history is temblor's own, another tool's (such as Jepsen's), or made from log files. [`History`] keeps its latest
+//! verdict with data in place of sentences, from which reports take their details.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -40,8 +38,8 @@ use crate::store::record::facts::RunFile;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
 
-mod dissent;
 mod foreign;
+mod jepsen_verdict;
 mod lines;
 mod location;
 
@@ -53,7 +51,7 @@ pub use location::present;
 pub(crate) use location::{locate, refuse_campaign, unfinished_campaign};
 
 /// The usual compression ratio of a history with zstd.
-const PACKED_TO: u64 = 12;
+const COMPRESSION_RATIO: u64 = 12;
 
 /// A history that can be read repeatedly from its beginning.
 pub struct History {
@@ -75,7 +73,7 @@ pub struct History {
     judged: Mutex<Option<TypedVerdict>>,
     roster: OnceLock<Roster>,
     /// What Jepsen's own `results.edn` says, if that differs from the latest verdict.
-    dissent: Mutex<Option<String>>,
+    differing_jepsen_verdict: Mutex<Option<String>>,
 }
 
 /// Removes the figures that mean nothing in a history without times.
@@ -134,7 +132,7 @@ impl History {
             _unpacked: None,
             judged: Mutex::default(),
             roster: OnceLock::new(),
-            dissent: Mutex::default(),
+            differing_jepsen_verdict: Mutex::default(),
         }
     }
 
@@ -177,9 +175,11 @@ impl History {
             remove_durations(&mut typed.verdict);
         }
 
-        let dissent =
-            self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
-        *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
+        let difference = self
+            .converted
+            .as_ref()
+            .and_then(|converted| jepsen_verdict::if_different(&self.file, converted, options, &typed.verdict));
+        *self.differing_jepsen_verdict.lock().unwrap_or_else(PoisonError::into_inner) = difference;
         Ok(self.latest_verdict().insert(typed).clone())
     }
 
@@ -208,8 +208,8 @@ impl History {
     }
 
     /// The verdict of the Jepsen test that wrote the history, in words, if it differs from the latest one.
-    pub(crate) fn dissent(&self) -> Option<String> {
-        self.dissent.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn differing_jepsen_verdict(&self) -> Option<String> {
+        self.differing_jepsen_verdict.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The typed steps of a witness of the latest verdict; none for any other. Judges the history if necessary.
@@ -299,18 +299,18 @@ impl History {
 
         // Op i is on line i + 1, unless the file has blank lines. A history with a trace beside it is temblor's own,
         // which has none and may be long, so `last` is 0 to skip the scan.
-        let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
+        let mut numbers: Vec<u64> = indices.iter().map(|index| index + 1).collect();
         let last = if self.trace.is_some() { 0 } else { indices.iter().max().map_or(0, |last| last + 1) };
         let mut lines = Lines::new(self.text()?);
         for index in 0..last {
             let Some(line) = lines.advance().with_context(|| self.failed())? else { break };
             if line != index + 1 {
-                for (found, _) in found.iter_mut().zip(indices).filter(|(_, wanted)| **wanted == index) {
-                    *found = line;
+                for (numbers, _) in numbers.iter_mut().zip(indices).filter(|(_, wanted)| **wanted == index) {
+                    *numbers = line;
                 }
             }
         }
-        Ok(found)
+        Ok(numbers)
     }
 
     /// The options with which the run was judged, from the history's header.
@@ -407,7 +407,7 @@ impl History {
 
 /// Estimates the size of a file after decompression; 0 if it is unknown.
 fn unpacked_size(metadata: io::Result<std::fs::Metadata>, name: &str) -> u64 {
-    let ratio = if name.ends_with(".zst") || name.ends_with(".gz") { PACKED_TO } else { 1 };
+    let ratio = if name.ends_with(".zst") || name.ends_with(".gz") { COMPRESSION_RATIO } else { 1 };
     metadata.map_or(0, |metadata| metadata.len()) * ratio
 }
 

@@ -1,7 +1,8 @@
 //! Completes the requests of a finished history whose replies came after their time-outs.
 //!
-//! The time-out becomes a `client-timeout` of the nemesis, and the `late-reply` becomes the client's `ok`. So every request still has one
-//! completion, no op changes its index, and other tools can read the history. The client sent nothing in between.
+//! The time-out becomes a `client-timeout` of the nemesis, and the `late-reply` becomes the client's `ok`. So every
+//! request still has one completion, no op changes its index, and other tools can read the history. The client sent
+//! nothing in between.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::host::files::{Draft, open_regular};
 
-/// Rewrites the history in one step.
+/// Rewrites the history at `path` atomically.
 pub(crate) fn complete(path: &Path) -> io::Result<()> {
     let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
     let mut timeouts = BTreeSet::new();

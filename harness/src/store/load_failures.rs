@@ -1,4 +1,4 @@
-//! The distinct failures of load. They don't judge, but one of them may be a bug.
+//! Lists the distinct failures of load commands under faults. They are not violations, but one of them may be a bug.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,15 +6,16 @@ use super::failure_kinds::FailureKind;
 use crate::host::pattern::template;
 use crate::host::text::{clipped, harmless, wrap};
 
-/// How many of each kind are kept.
-const KEPT: usize = 50;
+/// The most distinct failures of each kind that are kept.
+const LISTED_MAX: usize = 50;
 /// How much of a message a suggested pattern has, in characters.
-const SUGGESTED: usize = 40;
+const PATTERN_MAX: usize = 40;
 
-/// Those of one run, or of many.
+/// The distinct failures of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadFailures(Vec<LoadFailure>);
 
+/// All failures of one kind and command with the same message, apart from numbers and ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadFailure {
     pub kind: FailureKind,
@@ -39,14 +40,15 @@ impl LoadFailures {
         if new.kind != FailureKind::Assertion {
             new.case.clear();
         }
-        let (words, known) = (template(&new.message), self.0.iter().filter(|of| of.kind == new.kind).count());
-        let is_same = |of: &&mut LoadFailure| {
-            (of.kind, &of.test, &of.case) == (new.kind, &new.test, &new.case)
-                && (of.message == new.message || template(&of.message) == words)
+        let words = template(&new.message);
+        let listed_count = self.0.iter().filter(|failure| failure.kind == new.kind).count();
+        let is_same = |failure: &&mut LoadFailure| {
+            (failure.kind, &failure.test, &failure.case) == (new.kind, &new.test, &new.case)
+                && (failure.message == new.message || template(&failure.message) == words)
         };
         match self.0.iter_mut().find(is_same) {
             Some(same) => same.count = same.count.saturating_add(new.count),
-            None if known < KEPT || new.test.is_empty() => self.0.push(new),
+            None if listed_count < LISTED_MAX || new.test.is_empty() => self.0.push(new),
             None => self.add(LoadFailure { kind: new.kind, count: new.count, ..LoadFailure::default() }),
         }
     }
@@ -55,7 +57,7 @@ impl LoadFailures {
         others.0.iter().cloned().for_each(|failure| self.add(failure));
     }
 
-    /// A list for each kind, with the line that would let a failed assertion judge.
+    /// A list for each kind, with the `fail-on` line that would make a failed assertion a violation.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (kind, heading) in [
@@ -63,7 +65,7 @@ impl LoadFailures {
             (FailureKind::Error, "Other failures in load tests:"),
             (FailureKind::Connection, "Connection errors in load tests:"),
         ] {
-            let lines = String::from_iter(self.0.iter().filter(|of| of.kind == kind).map(LoadFailure::text));
+            let lines = String::from_iter(self.0.iter().filter(|failure| failure.kind == kind).map(LoadFailure::text));
             text.extend((!lines.is_empty()).then(|| format!("{}\n{lines}", wrap(heading, 0))));
         }
         text
@@ -81,9 +83,9 @@ impl LoadFailure {
         let words =
             template(message.split(['[', '{', '\'', '"']).next().filter(|words| !words.is_empty()).unwrap_or(message));
         let pattern =
-            serde_json::json!(format!("{case}{}", String::from_iter(words.chars().take(SUGGESTED))).trim_end());
-        let offer =
+            serde_json::json!(format!("{case}{}", String::from_iter(words.chars().take(PATTERN_MAX))).trim_end());
+        let suggestion =
             (*kind == FailureKind::Assertion).then(|| format!("    fail-on = [{}]\n", harmless(&pattern.to_string())));
-        format!("  {line}\n{}", offer.unwrap_or_default())
+        format!("  {line}\n{}", suggestion.unwrap_or_default())
     }
 }

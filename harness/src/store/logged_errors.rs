@@ -1,4 +1,5 @@
-//! The programming errors whose stack traces are in the logs. A program may have caught them, so they are no violations.
+//! Lists the programming errors whose stack traces are in the logs. A program may have caught them, so they are not
+//! violations.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,12 +7,13 @@ use crate::host::pattern::template;
 use crate::host::text::{harmless, wrap};
 
 /// How many different errors are listed.
-const KEPT: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// The logged errors of one run, or of many.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoggedErrors(Vec<LoggedError>);
 
+/// All logged errors of one process with the same type and place.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LoggedError {
@@ -19,10 +21,10 @@ pub(crate) struct LoggedError {
     pub process: String,
     /// The line of the first such exception. This is untrusted text.
     pub error: String,
-    /// Where it was raised: `store.py:12`.
+    /// Where the exception was raised: `store.py:12`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
-    /// The entry of `forbidden` that would make it a violation.
+    /// The entry of `forbidden` that would make the error a violation.
     pub forbidden: String,
     pub count: u64,
 }
@@ -33,7 +35,7 @@ impl LoggedErrors {
     }
 
     pub fn add(&mut self, new: LoggedError) {
-        let has_room = self.0.len() < KEPT || new.process.is_empty();
+        let has_room = self.0.len() < LISTED_MAX || new.process.is_empty();
         match self.0.iter_mut().find(|known| known.is_same(&new)) {
             Some(same) => same.count = same.count.saturating_add(new.count),
             None if has_room => self.0.push(new),
@@ -79,7 +81,7 @@ impl LoggedError {
 
 #[cfg(test)]
 mod tests {
-    use super::{KEPT, LoggedError, LoggedErrors};
+    use super::{LISTED_MAX, LoggedError, LoggedErrors};
 
     fn key_error(key: &str, line: usize) -> LoggedError {
         LoggedError {
@@ -111,10 +113,10 @@ mod tests {
     #[test]
     fn errors_beyond_the_limit_are_only_counted() {
         let mut errors = LoggedErrors::default();
-        (0..KEPT + 5).for_each(|line| errors.add(key_error("term", line)));
+        (0..LISTED_MAX + 5).for_each(|line| errors.add(key_error("term", line)));
         errors.add_all(&errors.clone());
 
-        assert_eq!(errors.0.len(), KEPT + 1);
+        assert_eq!(errors.0.len(), LISTED_MAX + 1);
         assert!(errors.text().ends_with("  and 10 more\n"));
     }
 }

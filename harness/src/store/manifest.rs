@@ -1,4 +1,5 @@
-//! `manifest.json` of an archive: the files of the user's own system that it holds in `system/`, and those that it lacks.
+//! `manifest.json` of an archive: the files of the user's own system that it holds in `system/`, and those that it
+//! lacks.
 //!
 //! The run's own files name the sender's paths. Whoever opens an unpacked archive looks up here what takes their place.
 
@@ -14,13 +15,14 @@ use crate::host::files::read_within;
 use crate::host::text::first_listed;
 use crate::store::checker::{HERE, Program};
 
-/// Its name in an archive, and the folder of the files.
+/// The manifest's name in an archive.
 pub(crate) const MANIFEST: &str = "manifest.json";
+/// The folder in an archive with the files of the user's system.
 pub(crate) const SYSTEM: &str = "system";
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
 
-/// All paths but `root` count from `system/`.
+/// The content of `manifest.json`. All paths but `root` are relative to `system/`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub format: u32,
@@ -45,7 +47,7 @@ pub(crate) struct Project {
     pub folder: String,
     /// The commit that was checked out at the export.
     pub commit: Option<String>,
-    /// The first of its files that are not packed, and the number of all of them.
+    /// The first few of the project's files that are not packed; `missing_count` counts them all.
     pub missing: Vec<String>,
     pub missing_count: usize,
 }
@@ -64,7 +66,7 @@ impl Project {
 }
 
 impl Manifest {
-    /// That of an unpacked archive; `None` for any other folder.
+    /// Reads the manifest of an unpacked archive; `None` for any other folder.
     pub(crate) fn read(folder: &Path) -> Result<Option<Self>> {
         let wrong = |why: String| usage(format!("{}: {why}", folder.join(MANIFEST).display()));
         let text = match read_within(folder, MANIFEST) {
@@ -94,8 +96,8 @@ impl Manifest {
         moved.map_or_else(|| word.to_owned(), |moved| format!("{option}{}", moved.display()))
     }
 
-    /// The checker of a history, in this `system/`. The packed files have to be those of the run. An interpreter is not packed,
-    /// so the reader's own one counts.
+    /// The checker of a history, in this `system/`. The packed files have to be those of the run. An interpreter is not
+    /// packed, so the reader's own one counts.
     pub(crate) fn checker(&self, checker: &OwnChecker, system: &Path) -> Option<OwnChecker> {
         let folder = system.join(self.description.as_ref()?.parent()?);
         let mut moved = checker.clone();
@@ -109,14 +111,14 @@ impl Manifest {
             if !file.is_file() {
                 moved.command[0] = file.file_name()?.to_string_lossy().into_owned();
             }
-            let today = Program::of(&moved).hashes().unwrap_or_default();
-            moved.hashes.extend(today.into_iter().filter(|(name, _)| *name == moved.command[0]));
+            let current_hashes = Program::of(&moved).hashes().unwrap_or_default();
+            moved.hashes.extend(current_hashes.into_iter().filter(|(name, _)| *name == moved.command[0]));
         }
         Some(moved)
     }
 }
 
-/// Whether a stranger's path stays below the folder from which it counts.
+/// Whether an untrusted relative path stays below its base folder.
 pub(crate) fn stays_within(path: &Path) -> bool {
     path.components().all(|part| matches!(part, Component::Normal(_)))
 }

@@ -35,7 +35,7 @@ impl Replays {
         Self { count: Count { runs, returned }, is_part: false, control: Self::control_in(folder) }
     }
 
-    /// `None` if nothing has been measured, or the file is damaged.
+    /// Reads the file in a run's folder; `None` if nothing has been measured, or the file is damaged.
     pub fn read(folder: &Path) -> Option<Self> {
         serde_json::from_str(&read_within(folder, FILE).ok()?).ok()
     }

@@ -1,4 +1,4 @@
-//! How many faults hit each role of a system. An OK says little about a role that no fault has hit.
+//! Counts how many faults hit each role of a system. An OK says little about a role that no fault has hit.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ pub(crate) struct RoleFaults(pub BTreeMap<String, RoleCounts>);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RoleCounts {
-    /// The faults at its nodes or on their links.
+    /// The faults at the role's nodes or on their links.
     pub faults: u64,
-    /// Those of them that crashed a node or a daemon.
+    /// The faults that crashed a node or a daemon.
     pub crashes: u64,
-    /// Whether the model lets its nodes crash.
+    /// Whether the model lets the role's nodes crash.
     pub may_crash: bool,
 }
 
@@ -36,7 +36,7 @@ impl RoleFaults {
         }
     }
 
-    /// Drops a role, and with it a single other one.
+    /// Drops a role. If only one is left, that is dropped too.
     pub fn leave_out(&mut self, role: &str) {
         self.0.remove(role);
         if self.0.len() < 2 {

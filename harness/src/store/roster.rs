@@ -1,4 +1,4 @@
-//! The nodes of a history over time: the role of each, when it was no member, and which version it ran when.
+//! Reads from a history the role of each node, when it was not a member, and which version it ran when.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
@@ -20,23 +20,23 @@ pub(crate) struct Roster {
     pub(crate) versions: BTreeMap<String, String>,
 }
 
-/// One name, whichever process had it.
+/// What is known about one node. A replacement with the same name shares its entry.
 #[derive(Debug, Default)]
 pub(crate) struct RosterEntry {
     pub(crate) name: String,
-    /// Its role, and the position of that among the roles.
+    /// The position of the node's role among the roles, and its name.
     pub(crate) role: Option<(usize, String)>,
-    /// Whether its role gets no requests.
+    /// Whether the node's role gets no requests.
     pub(crate) is_backend: bool,
     /// Whether other nodes have a log pattern for deliveries, and this one has none.
     pub(crate) only_sends: bool,
-    /// When it was no member.
+    /// When the node was not a member.
     pub(crate) absences: Vec<Period>,
-    /// When it began to join, ns.
+    /// Each time at which the node began to join, in ns.
     pub(crate) joins: Vec<u64>,
-    /// Each version that it started with, if it differs from the one before, and the time in ns.
+    /// Each version that the node started with, if it differs from the one before, and the time in ns.
     pub(crate) versions: Vec<(u64, String)>,
-    /// Whether its `leave` may still fail.
+    /// Whether the node's `leave` may still fail.
     is_leaving: bool,
 }
 
@@ -52,7 +52,8 @@ impl Roster {
     /// The nodes at the beginning.
     pub(crate) fn of(header: &Header) -> Self {
         let roles = header.roles.iter().enumerate();
-        let roles = BTreeMap::from_iter(roles.flat_map(|(at, of)| of.nodes.iter().map(move |name| (name, (at, of)))));
+        let roles =
+            BTreeMap::from_iter(roles.flat_map(|(at, role)| role.nodes.iter().map(move |name| (name, (at, role)))));
         let entry = |name: &String| RosterEntry {
             name: name.clone(),
             role: roles.get(name).map(|(at, role)| (*at, role.name.clone())),
@@ -63,13 +64,15 @@ impl Roster {
         Self { nodes: header.nodes.iter().map(entry).collect(), versions: header.versions.clone() }
     }
 
-    /// The nodes of a whole history. Few lines matter, so it parses only those with a telling word.
+    /// The nodes of a whole history. Few lines matter, so it parses only those with one of two keywords.
     pub(crate) fn read(header: &Header, history: impl Read) -> io::Result<Self> {
-        let (mut roster, words) = (Self::of(header), ["\"membership\"", "\"version\""].map(Finder::new));
-        let (mut history, mut line) = (BufReader::with_capacity(1 << 18, history), Vec::new());
+        let mut roster = Self::of(header);
+        let words = ["\"membership\"", "\"version\""].map(Finder::new);
+        let mut history = BufReader::with_capacity(1 << 18, history);
+        let mut line = Vec::new();
         while history.read_until(b'\n', &mut line)? > 0 {
             if words.iter().any(|word| word.find(&line).is_some()) {
-                serde_json::from_slice(&line).iter().for_each(|op| roster.take(op));
+                serde_json::from_slice(&line).iter().for_each(|op| roster.record(op));
             }
             line.clear();
         }
@@ -108,17 +111,17 @@ impl Roster {
         (self.nodes.get(node).and_then(|entry| Some(entry.role.as_ref()?.0)), node)
     }
 
-    /// All nodes in that order.
+    /// All nodes, sorted by [`Self::rank`].
     pub(crate) fn by_role(&self) -> Vec<&RosterEntry> {
         let mut nodes = Vec::from_iter(0..self.nodes.len());
         nodes.sort_cold_by_key(|node| self.rank(*node));
         nodes.into_iter().map(|node| &self.nodes[node]).collect()
     }
 
-    fn take(&mut self, op: &Op) {
+    fn record(&mut self, op: &Op) {
         if let Some((kind, fault)) = op.fault() {
             if let Some(entry) = self.nodes.iter_mut().find(|entry| fault.node.as_ref() == Some(&entry.name)) {
-                entry.take_change(fault.kind(), kind, op.time);
+                entry.record_change(fault.kind(), kind, op.time);
             }
         } else if op.f == "start"
             && let Some(entry) = self.nodes.iter_mut().find(|entry| op.process == entry.name)
@@ -132,7 +135,7 @@ impl Roster {
 
 impl RosterEntry {
     /// Records an op of the nemesis about this node.
-    fn take_change(&mut self, change: FaultKind, kind: Kind, time: u64) {
+    fn record_change(&mut self, change: FaultKind, kind: Kind, time: u64) {
         match (change, kind, self.is_out()) {
             (FaultKind::Leave, Kind::Invoke, false) => self.absences.push(Period { from: time, to: None }),
             (FaultKind::Leave, Kind::Fail, true) if self.is_leaving => drop(self.absences.pop()),
@@ -148,25 +151,25 @@ impl RosterEntry {
         }
     }
 
-    /// Whether it is no member in the end.
+    /// Whether the node is not a member in the end.
     pub(crate) fn is_out(&self) -> bool {
         self.absences.last().is_some_and(|last| last.to.is_none())
     }
 
-    /// Whether it is no member at this time.
+    /// Whether the node is not a member at this time.
     pub(crate) fn is_out_at(&self, time: u64) -> bool {
-        self.absences.iter().any(|of| of.from <= time && of.to.is_none_or(|to| time < to))
+        self.absences.iter().any(|absence| absence.from <= time && absence.to.is_none_or(|to| time < to))
     }
 
-    /// The version of its latest start up to this time.
+    /// The version of the node's latest start up to this time.
     pub(crate) fn version_at(&self, time: u64) -> Option<&str> {
         self.versions.iter().rfind(|(since, _)| *since <= time).map(|(_, version)| version.as_str())
     }
 
-    /// When it ran this version.
+    /// When the node ran this version.
     pub(crate) fn periods_of(&self, version: &str) -> Vec<Period> {
         let ends = self.versions.iter().skip(1).map(|(time, _)| Some(*time)).chain([None]);
-        let all = self.versions.iter().zip(ends).filter(|((_, of), _)| of == version);
+        let all = self.versions.iter().zip(ends).filter(|((_, name), _)| name == version);
         all.map(|((from, _), to)| Period { from: *from, to }).collect()
     }
 }

@@ -1,4 +1,5 @@
-//! What `temblor shrink` leaves in a run's folder: the smallest plan that fails, and whether the search came to its end.
+//! What `temblor shrink` leaves in a run's folder: the smallest plan that fails, and whether the search came to its
+//! end.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,14 +11,15 @@ use temblor_workloads::plan::Plan;
 
 use crate::host::files::{read_within, replace};
 
-/// The plan, and what is known about it.
+/// The file with the smallest failing plan.
 pub(crate) const SHRUNK: &str = "shrunk.json";
+/// The file with what is known about that plan.
 pub(crate) const RESULT: &str = "shrink-result.json";
 
 /// The faults of the smallest plan.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shrunk {
-    /// The id and the name of each. Shrinking keeps the ids.
+    /// The id and the name of each fault. Shrinking keeps the ids.
     pub faults: Vec<(u64, &'static str)>,
     /// Whether the plan fails reliably, and passes without any one of its faults.
     pub is_proven: bool,
@@ -28,14 +30,15 @@ pub(crate) struct Shrunk {
     pub failed_with: FailingFaults,
 }
 
-/// The smallest sets of fault ids with which a failure has shown, however seldom. It needs no fault outside one of them.
+/// The smallest sets of fault ids with which a failure has shown, however seldom. It needs no fault outside one of
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FailingFaults(BTreeSet<BTreeSet<u32>>);
 
 /// How far shrinking has got.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
-    /// Whether it had all the time that it needed.
+    /// Whether shrinking had all the time that it needed.
     pub is_finished: bool,
     /// See [`Shrunk::is_proven`].
     pub is_proven: bool,
@@ -46,16 +49,16 @@ impl FailingFaults {
     /// Records that a plan has failed.
     pub(crate) fn add(&mut self, plan: &Plan) {
         if !self.has_fewer_than(plan) {
-            let own = BTreeSet::from_iter(ids(plan));
-            self.0.retain(|other| !own.is_subset(other));
-            self.0.insert(own);
+            let plan_ids = BTreeSet::from_iter(ids(plan));
+            self.0.retain(|other| !plan_ids.is_subset(other));
+            self.0.insert(plan_ids);
         }
     }
 
     /// Whether the failure has shown with only some of the faults of this plan.
     pub(crate) fn has_fewer_than(&self, plan: &Plan) -> bool {
-        let own = BTreeSet::from_iter(ids(plan));
-        self.0.iter().any(|other| other.is_subset(&own) && *other != own)
+        let plan_ids = BTreeSet::from_iter(ids(plan));
+        self.0.iter().any(|other| other.is_subset(&plan_ids) && *other != plan_ids)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -71,7 +74,7 @@ impl Progress {
 }
 
 impl Shrunk {
-    /// That of a run whose first violation is of this property; `None` if nobody has shrunk it.
+    /// Reads the result for a run whose first violation is of this property; `None` if nobody has shrunk it.
     pub(crate) fn read(folder: &Path, property: &str) -> Option<Self> {
         let plan = Plan::parse(&read_within(folder, SHRUNK).ok()?).ok()?;
         let result = read_within(folder, RESULT).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());

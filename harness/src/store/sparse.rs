@@ -1,4 +1,5 @@
-//! Makes kept data sparse. Databases allocate their logs in advance, so most of a short run's data is zeros.
+//! Punches holes into the data files that a run keeps. Databases allocate their logs in advance, so most of a short
+//! run's data is zeros.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -14,9 +15,9 @@ const BLOCK: usize = 256 << 10;
 pub(crate) fn punch_holes(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         match entry.metadata() {
-            Ok(facts) if facts.is_dir() => punch_holes(&entry.path()),
+            Ok(metadata) if metadata.is_dir() => punch_holes(&entry.path()),
             // A file system without holes just keeps the zeros.
-            Ok(facts) if facts.is_file() && facts.len() >= BLOCK as u64 => drop(punch_file(&entry.path())),
+            Ok(metadata) if metadata.is_file() && metadata.len() >= BLOCK as u64 => drop(punch_file(&entry.path())),
             _ => {}
         }
     }
@@ -24,19 +25,19 @@ pub(crate) fn punch_holes(folder: &Path) {
 
 fn punch_file(path: &Path) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
-    let (facts, zeros, mut block) = (file.metadata()?, vec![0; BLOCK], vec![0; BLOCK]);
+    let (metadata, zeros, mut block) = (file.metadata()?, vec![0; BLOCK], vec![0; BLOCK]);
     // A mapped database may be a hole of a terabyte, which would take too long to read.
-    if facts.blocks() * 512 < facts.len() / 2 {
+    if metadata.blocks() * 512 < metadata.len() / 2 {
         return Ok(());
     }
     let flags = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-    for offset in (0..facts.len() / BLOCK as u64).map(|nth| nth * BLOCK as u64) {
+    for offset in (0..metadata.len() / BLOCK as u64).map(|nth| nth * BLOCK as u64) {
         file.read_exact(&mut block)?;
         if block == zeros {
             fallocate(&file, flags, offset.cast_signed(), (BLOCK as u64).cast_signed())?;
         }
     }
-    file.set_modified(facts.modified()?)
+    file.set_modified(metadata.modified()?)
 }
 
 #[cfg(test)]
@@ -46,7 +47,8 @@ mod tests {
     #[test]
     fn zeros_are_freed_and_contents_stay() {
         let folder = tempfile::tempdir().unwrap();
-        let (inside, outside) = (folder.path().join("nodes/n1/wal"), folder.path().join("outside"));
+        let inside = folder.path().join("nodes/n1/wal");
+        let outside = folder.path().join("outside");
         fs::create_dir_all(inside.parent().unwrap()).unwrap();
         let mut bytes = vec![0; 40 * BLOCK + 3];
         (bytes[0], bytes[20 * BLOCK - 1], bytes[40 * BLOCK + 2]) = (1, 2, 3);

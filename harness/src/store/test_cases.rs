@@ -21,8 +21,8 @@ const BYTES_MAX: u64 = 64 << 20;
 const DEPTH_MAX: usize = 8;
 /// The most bytes of a failure's text that are searched.
 const BODY_MAX: usize = 4 << 20;
-/// So many characters show that a failure's text has the same message as its attribute.
-const COMPARED: usize = 40;
+/// The number of characters that are compared to see whether a failure's text has the same message as its attribute.
+const COMPARED_PREFIX: usize = 40;
 
 /// The content of all reports of one execution.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +34,7 @@ pub(crate) struct Junit {
     bytes: u64,
 }
 
+/// One test case of a report.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     pub name: String,
@@ -41,6 +42,7 @@ pub(crate) struct Case {
     pub end: CaseEnd,
 }
 
+/// The result of a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CaseEnd {
     Passed,
@@ -50,6 +52,7 @@ pub(crate) enum CaseEnd {
     Failed(CaseFailure),
 }
 
+/// Why a case failed.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct CaseFailure {
     /// The `message` attribute, shortened.
@@ -68,13 +71,13 @@ pub(crate) struct CaseFailure {
 
 /// The parser's state: the elements that are open in a file.
 #[derive(Default)]
-struct Open {
+struct OpenElements {
     suites: Vec<String>,
     case: Option<Case>,
     /// A `failure` or an `error`, and its text.
     failure: Option<(BytesStart<'static>, String)>,
     /// The highest number of failures or errors that a suite claims in its attributes.
-    counted: u64,
+    claimed_failures: u64,
     is_junit: bool,
 }
 
@@ -98,10 +101,10 @@ impl Junit {
                 LineEnd::Passed => CaseEnd::Passed,
                 LineEnd::Skipped => CaseEnd::Skipped,
                 LineEnd::Failed(text) => {
-                    let mut of_go =
+                    let mut go_messages =
                         text.lines().filter_map(|line| Some(line.split_once("_test.go:")?.1.split_once(": ")?.1));
-                    let own = of_go.next_back().or_else(|| summary.get(&**name).copied());
-                    let cause = first_line(own.or(error.as_deref()).unwrap_or("failed"));
+                    let case_message = go_messages.next_back().or_else(|| summary.get(&**name).copied());
+                    let cause = first_line(case_message.or(error.as_deref()).unwrap_or("failed"));
                     // Where runners print the reason varies, so `fail-on` may match any of the lines.
                     let texts = text
                         .lines()
@@ -166,7 +169,7 @@ impl Junit {
         reader.config_mut().allow_dangling_amp = true;
         reader.config_mut().expand_empty_elements = true;
         let first = self.cases.len();
-        let mut open = Open::default();
+        let mut open = OpenElements::default();
         // The number of open elements; `None` before the first one.
         let mut depth = None;
 
@@ -197,7 +200,7 @@ impl Junit {
         let is_junit = result?;
         let has_failure =
             self.cases[first..].iter().any(|case| matches!(case.end, CaseEnd::Failed(_) | CaseEnd::Expected));
-        if open.counted > 0 && !has_failure {
+        if open.claimed_failures > 0 && !has_failure {
             return Err("it counts failures, but names none".to_owned());
         }
         Ok(is_junit)
@@ -216,7 +219,7 @@ impl Junit {
     }
 }
 
-impl Open {
+impl OpenElements {
     /// Handles an opening tag.
     fn begin(&mut self, tag: &BytesStart<'_>) {
         match (tag.local_name().as_ref(), &mut self.case) {
@@ -226,7 +229,7 @@ impl Open {
                     self.suites.push(attribute(tag, "name"));
                 }
                 for key in ["failures", "errors"] {
-                    self.counted = self.counted.max(attribute(tag, key).parse().unwrap_or(0));
+                    self.claimed_failures = self.claimed_failures.max(attribute(tag, key).parse().unwrap_or(0));
                 }
             }
             ("testcase", _) => {
@@ -293,22 +296,22 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     // In the attribute, nextest gives only the place and Go's converters only a word. The body then has the message.
     let is_generic = message.contains(" panicked at ")
         || ["", "failed", "test failure", "collection failure"].contains(&&*message.to_lowercase());
-    let whole = without_frames(&whole_attribute(tag, "message"));
+    let full_message = without_frames(&whole_attribute(tag, "message"));
     // `messages` finds the failure messages in the body, without stack traces. The last one has the cause.
     let mut texts = messages(body);
     let main = if is_generic {
-        texts.last().unwrap_or(&whole)
+        texts.last().unwrap_or(&full_message)
     } else {
         // Some runners cut the attribute short, or give only its first line. Keep the body's version of it too.
-        let beginning = String::from_iter(first_line(&whole).chars().take(COMPARED));
+        let beginning = String::from_iter(first_line(&full_message).chars().take(COMPARED_PREFIX));
         texts = Vec::from_iter(texts.pop().filter(|text| text.contains(&beginning)));
-        &whole
+        &full_message
     };
 
     let cause = first_line(main);
     // Classify the failure, for example as an assertion or a connection error.
     let kind = FailureKind::of(main, &type_name, tag.local_name().as_ref() == "failure");
-    texts.push(whole);
+    texts.push(full_message);
 
     // Only a crash that the runner itself reports counts. A case may assert something about a crash of its own child.
     let is_from_runner = type_name == "test abort" || message == "test failed";

@@ -1,4 +1,5 @@
-//! Finds the message that says why a test failed.
+//! Finds the message that says why a test failed, in the output of pytest, unittest, Go, Rust, Node.js, JUnit and TAP
+//! runners.
 
 use temblor_checkers::status::ProcessStatus;
 
@@ -43,10 +44,11 @@ const AFTER_MESSAGES: [&str; 12] =
 /// What Python prints between an exception and the one that was raised from it.
 const DIRECT_CAUSE: &str = "The above exception was the direct cause";
 /// The words of a runner's summary.
-const OF_SUMMARIES: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
+const SUMMARY_WORDS: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
     deselected warning warnings total in of and done bye ok s ms time duration summary suites";
 
-/// The line of some output that says why it failed: the last exception, panic or assertion, or else the last line with a message.
+/// The line of some output that says why it failed: the last exception, panic or assertion, or else the last line with
+/// a message.
 pub(crate) fn cause(output: &str) -> Option<String> {
     messages(output).pop().map(|message| first_line(&message))
 }
@@ -61,12 +63,13 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
     let output = without_colours(output);
     let lines = Vec::from_iter(output.split(['\n', '\r']).filter(|line| !line.trim().is_empty()));
     let before = |at: usize| at.checked_sub(1).map_or("", |before| lines[before].trim());
-    let starts = Vec::from_iter((0..lines.len()).filter_map(|at| Some((at, marked(lines[at].trim(), before(at))?))));
+    let starts =
+        Vec::from_iter((0..lines.len()).filter_map(|at| Some((at, message_start(lines[at].trim(), before(at))?))));
     let mut messages = Vec::new();
     for (nth, (at, first)) in starts.iter().enumerate() {
         let end = starts.get(nth + 1).map_or(lines.len(), |(next, _)| *next);
         let is_followed = end < lines.len();
-        let is_aside = if first.contains("_test.go:") {
+        let is_mere_output = if first.contains("_test.go:") {
             // Go prints t.Log and t.Error alike, so only the last line of a test is sure to be a failure.
             !lines[at + 1..end].iter().any(|line| ["--- FAIL", "FAIL"].iter().any(|end| line.trim().starts_with(end)))
         } else {
@@ -75,7 +78,7 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
                 first.contains(" [") || [lines[*at].trim(), before(*at)].iter().any(|line| line.starts_with("error: "));
             lines[*at].starts_with(' ') && !is_of_node
         };
-        if is_followed && is_aside {
+        if is_followed && is_mere_output {
             continue;
         }
         let is_of_pytest = lines[*at].trim().starts_with("E  ");
@@ -92,7 +95,8 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
     messages
 }
 
-/// The kind of the last failure in some output, which has this kind by itself. An error may only wrap a connection error.
+/// The kind of the last failure in some output, which has this kind by itself. An error may only wrap a connection
+/// error.
 pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
     if kind != FailureKind::Error {
         return kind;
@@ -106,8 +110,9 @@ pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
     // In Java, the causes follow their exception.
     let last_trace = output.lines().rev().take_while(|line| exception_type(line).is_none());
     causes.extend(last_trace.filter_map(|line| line.strip_prefix("Caused by: ")).map(str::to_owned));
-    let telling = causes.iter().map(|cause| FailureKind::of(cause, "", false)).find(|its| *its != kind);
-    telling.filter(|its| *its == FailureKind::Connection).unwrap_or(kind)
+    let first_other_kind =
+        causes.iter().map(|cause| FailureKind::of(cause, "", false)).find(|cause_kind| *cause_kind != kind);
+    first_other_kind.filter(|cause_kind| *cause_kind == FailureKind::Connection).unwrap_or(kind)
 }
 
 /// A message without the frames of a traceback in it, which quote assertions that did not fail.
@@ -123,7 +128,7 @@ pub(crate) fn without_frames(message: &str) -> String {
 }
 
 /// The beginning of a message, if this line has one.
-fn marked<'l>(line: &'l str, before: &str) -> Option<&'l str> {
+fn message_start<'l>(line: &'l str, before: &str) -> Option<&'l str> {
     match line.strip_prefix("E  ") {
         Some(message) => (!before.starts_with("E  ") && before != "E").then_some(message),
         // In TAP, the type follows the message.
@@ -146,7 +151,8 @@ fn ends_message(line: &str) -> bool {
         || is_stack_frame(line)
 }
 
-/// The signal that ended a test. A shell or a container reports it as an exit code; Mocha's code is its number of failures.
+/// The signal that ended a test. A shell or a container reports it as an exit code; Mocha's code is its number of
+/// failures.
 pub(crate) fn signal(status: &str, output: &str) -> Option<u32> {
     match ProcessStatus::parse(status) {
         ProcessStatus::Code(code) if output.contains(&format!("{code} fail")) => None,
@@ -156,15 +162,16 @@ pub(crate) fn signal(status: &str, output: &str) -> Option<u32> {
 
 /// The name of a crash: of this signal, or of one that a runner reports for its child.
 pub(crate) fn crash(signal: Option<u32>, text: &str) -> Option<&'static str> {
-    let is_it = |(number, name): &(u32, &str)| {
+    let matches = |(number, name): &(u32, &str)| {
         let reports =
             [format!("signal {number} ({name})"), format!("(signal: {number}, {name}"), format!("signal: '{name}'")];
         signal == Some(*number) || reports.iter().any(|report| text.contains(report))
     };
-    CRASHES.into_iter().find(is_it).map(|(_, name)| name)
+    CRASHES.into_iter().find(matches).map(|(_, name)| name)
 }
 
-/// Whether a runner says in this line that a case has begun, passed or been skipped: unittest, libtest, pytest, Go or TAP.
+/// Whether a runner says in this line that a case has begun, passed or been skipped: unittest, libtest, pytest, Go or
+/// TAP.
 pub(crate) fn is_progress(line: &str) -> bool {
     let is_of_pytest = line.contains("::") && line.split(' ').take(2).any(|word| ["PASSED", "SKIPPED"].contains(&word));
     let is_of_tap = line.strip_prefix("ok ").is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
@@ -180,7 +187,7 @@ fn is_trailer(line: &str) -> bool {
     let line = line.to_lowercase();
     let mut words = line.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
     TRAILERS.iter().any(|start| line.starts_with(start))
-        || words.all(|word| OF_SUMMARIES.split_whitespace().any(|usual| usual == word))
+        || words.all(|word| SUMMARY_WORDS.split_whitespace().any(|usual| usual == word))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Reads the *trace* of a run, `messages.jsonl`. After a header, it has a line for each *frame*: one message between
-//! two nodes or, for a real system, up to a second of packets.
+//! Reads the trace of a run, `messages.jsonl`. After a header, it has a line for each frame or, for a real system, for
+//! up to a second of packets.
 //!
 //! ```json
 //! {"format":1,"f":"messages"}

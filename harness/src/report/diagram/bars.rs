@@ -1,8 +1,8 @@
-//! Operations as bars, each from its request to its reply, in one picture. Linearizability depends on which operation could
-//! have happened before which.
+//! Lays out clients' operations on one axis, as linearizability checkers draw them: each is a horizontal bar from its
+//! request to its reply. That shows which operation could have taken effect before which.
 //!
-//! The columns show the order of the beginnings and ends, not the time between them. Operations that overlap also overlap in
-//! the picture.
+//! The columns show the order of the requests and replies, not the time between them. Operations that overlap in time
+//! also overlap in the picture.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use temblor_checkers::verdict::Bar;
 
 use crate::host::sort::SortCold;
 
-/// A bar in its place.
+/// An operation with the columns in which its bar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed<'a> {
     /// The operation.
@@ -21,13 +21,13 @@ pub struct Placed<'a> {
     pub to: Option<usize>,
 }
 
-/// The bars with their positions, and the number of columns.
+/// Assigns columns to the operations. Returns them in the order of their requests, and the number of columns.
 pub fn place(bars: &[Bar]) -> (Vec<Placed<'_>>, usize) {
-    let moments: BTreeSet<u64> = bars.iter().flat_map(|bar| [Some(bar.begin_ns), bar.end_ns]).flatten().collect();
-    let moments: Vec<u64> = moments.into_iter().collect();
-    let column = |at_ns: u64| moments.partition_point(|moment| *moment < at_ns);
+    let times: BTreeSet<u64> = bars.iter().flat_map(|bar| [Some(bar.begin_ns), bar.end_ns]).flatten().collect();
+    let times: Vec<u64> = times.into_iter().collect();
+    let column = |at_ns: u64| times.partition_point(|time| *time < at_ns);
     let mut placed: Vec<Placed<'_>> =
         bars.iter().map(|bar| Placed { bar, from: column(bar.begin_ns), to: bar.end_ns.map(column) }).collect();
     placed.sort_cold_by_key(|placed| (placed.from, placed.to));
-    (placed, moments.len())
+    (placed, times.len())
 }

@@ -1,4 +1,5 @@
-//! The body of a frame that has no key. The trace has only its beginning, so it is read word by word, not as JSON.
+//! Summarizes the JSON body of a frame whose sender gave it no key. The trace has only the beginning of a body, so it
+//! is split into tokens instead of being parsed.
 
 use crate::host::text::clipped;
 
@@ -25,23 +26,24 @@ fn values(body: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Its type, such as `replicate`.
+/// The `type` field of a body, such as `replicate`.
 pub fn kind(body: &str) -> String {
     clipped(values(body).find(|(field, _)| *field == "type").map_or("message", |(_, kind)| kind), TYPE_MAX)
 }
 
-/// The numbers in it that may come from clients.
+/// The numbers in a body that may come from clients.
 pub fn data(body: &str) -> impl Iterator<Item = u64> {
-    let counts = |field: &str| field.split(['_', '-']).any(|word| COUNTERS.contains(&word.to_lowercase().as_str()));
-    values(body).filter(move |(field, _)| !counts(field)).filter_map(|(_, value)| value.parse().ok())
+    let is_counter = |field: &str| field.split(['_', '-']).any(|word| COUNTERS.contains(&word.to_lowercase().as_str()));
+    values(body).filter(move |(field, _)| !is_counter(field)).filter_map(|(_, value)| value.parse().ok())
 }
 
-/// Its content in short: `replicate seq=4 values=7,8`.
+/// A body in short: `replicate seq=4 values=7,8`.
 pub fn summary(body: &str) -> String {
-    let (mut text, mut last) = (kind(body), "");
+    let mut text = kind(body);
+    let mut previous_field = "";
     for (field, value) in values(body).filter(|(field, _)| !["type", "msg_id", "src", "dest"].contains(field)) {
-        text.push_str(&if field == last { format!(",{value}") } else { format!(" {field}={value}") });
-        last = field;
+        text.push_str(&if field == previous_field { format!(",{value}") } else { format!(" {field}={value}") });
+        previous_field = field;
     }
     clipped(&text, SUMMARY_MAX)
 }

@@ -1,20 +1,20 @@
-//! The remote call that a `call` fault has hit, as arrows and in words.
+//! Describes the remote call that a `call` fault has hit, as arrows and in sentences.
 
 use temblor_checkers::faults::{CallHit, CallerResult};
 use temblor_checkers::verdict::Witness;
 
+use super::drawn_frame::DrawnFrame;
 use super::evidence::Evidence;
 use super::faults::FaultSpan;
-use super::passage::Passage;
 use crate::host::text::{clipped, harmless};
 
 /// The greatest width of a call's name, or of another text, in columns.
 const TEXT_MAX: usize = 120;
-/// The same for the name on an arrow.
+/// The greatest width of the name on an arrow, in columns.
 const LABEL_MAX: usize = 32;
 
-/// One arrow.
-struct Leg<'a> {
+/// One arrow of a call: a request, a reply or a retry.
+struct CallArrow<'a> {
     ends: (&'a str, &'a str),
     time: u64,
     arrived: bool,
@@ -23,14 +23,14 @@ struct Leg<'a> {
 }
 
 /// A text from a history that is safe to show on one line.
-fn safe(text: &str) -> String {
+fn escaped_line(text: &str) -> String {
     clipped(&harmless(text).replace('\n', " "), TEXT_MAX)
 }
 
-/// `POST /charges from client1 to web1: web1 replied 200, but client1 got 500`, and the retry.
+/// A hit call and its retry in words: `POST /charges from client1 to web1: web1 replied 200, but client1 got 500`.
 pub(crate) fn in_words(hit: &CallHit) -> String {
-    let [from, to, name, got] = [&hit.from, &hit.to, hit.exact_name(), hit.result()].map(safe);
-    let server = match (hit.late_ns, hit.reply.as_deref().map(safe)) {
+    let [from, to, name, got] = [&hit.from, &hit.to, hit.exact_name(), hit.result()].map(escaped_line);
+    let server = match (hit.late_ns, hit.reply.as_deref().map(escaped_line)) {
         (Some(_), Some(reply)) => format!("{to} got it late and replied {reply}"),
         (Some(_), None) => format!("{to} got it late"),
         (None, Some(reply)) => format!("{to} replied {reply}"),
@@ -39,60 +39,62 @@ pub(crate) fn in_words(hit: &CallHit) -> String {
 
     let but = if hit.reply.is_some() && !got_true_reply(hit) { "but" } else { "and" };
     let retry = hit.retry.as_ref().map_or(String::new(), |retry| {
-        let reply = retry.reply.as_ref().map_or(String::new(), |reply| format!(", which replied {}", safe(reply)));
-        format!(". The retry went to {}{reply}", safe(&retry.to))
+        let reply =
+            retry.reply.as_ref().map_or(String::new(), |reply| format!(", which replied {}", escaped_line(reply)));
+        format!(". The retry went to {}{reply}", escaped_line(&retry.to))
     });
-    format!("{name} from {from} to {to}: {server}, {but} {from} got {got}{}{retry}", hold(hit))
+    format!("{name} from {from} to {to}: {server}, {but} {from} got {got}{}{retry}", held_suffix(hit))
 }
 
 fn got_true_reply(hit: &CallHit) -> bool {
     matches!(hit.got, Some(CallerResult::Reply | CallerResult::Slices))
 }
 
-fn hold(hit: &CallHit) -> String {
-    hit.held_for.as_ref().map_or(String::new(), |what| format!(", held for {}", safe(what)))
+fn held_suffix(hit: &CallHit) -> String {
+    hit.held_for.as_ref().map_or(String::new(), |what| format!(", held for {}", escaped_line(what)))
 }
 
 /// The arrows of a hit. A history has no times of true replies, so each follows its call at once.
-fn legs<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<Leg<'a>> {
-    let there = (hit.from.as_str(), hit.to.as_str());
-    let back = (hit.to.as_str(), hit.from.as_str());
-    let name = safe(hit.exact_name());
+fn arrows<'a>(hit: &'a CallHit, fault: &FaultSpan) -> Vec<CallArrow<'a>> {
+    let to_server = (hit.from.as_str(), hit.to.as_str());
+    let to_caller = (hit.to.as_str(), hit.from.as_str());
+    let name = escaped_line(hit.exact_name());
     let label = clipped(&name, LABEL_MAX);
-    let mut legs = Vec::new();
-    let mut add =
-        |ends: (&'a str, &'a str), time, arrived, label, note| legs.push(Leg { ends, time, arrived, label, note });
+    let mut arrows = Vec::new();
+    let mut add = |ends: (&'a str, &'a str), time, arrived, label, note| {
+        arrows.push(CallArrow { ends, time, arrived, label, note })
+    };
 
     let fate = match (hit.late_ns, &*fault.mode) {
         (Some(_), _) | (_, "late") => ", held back",
         (_, "never") => ", dropped",
         _ => "",
     };
-    add(there, hit.at_ns, fate.is_empty(), format!("{label}{fate}"), format!("calls {name}{fate}"));
+    add(to_server, hit.at_ns, fate.is_empty(), format!("{label}{fate}"), format!("calls {name}{fate}"));
     if let Some(late_ns) = hit.late_ns {
-        add(there, late_ns, true, format!("{label}, late"), "the first call arrives late".to_owned());
+        add(to_server, late_ns, true, format!("{label}, late"), "the first call arrives late".to_owned());
     }
 
-    let mut got = safe(hit.result());
-    match hit.reply.as_deref().map(safe) {
+    let mut got = escaped_line(hit.result());
+    match hit.reply.as_deref().map(escaped_line) {
         Some(reply) if got_true_reply(hit) => got = format!("{got} ({reply})"),
         Some(reply) => {
             let words = format!("true reply: {reply}");
-            add(back, hit.late_ns.unwrap_or(hit.at_ns), false, words.clone(), words);
+            add(to_caller, hit.late_ns.unwrap_or(hit.at_ns), false, words.clone(), words);
         }
         None => {}
     }
-    let note = format!("the caller gets {got}{}", hold(hit));
+    let note = format!("the caller gets {got}{}", held_suffix(hit));
     let has_arrived = !matches!(hit.got, Some(CallerResult::NoReply | CallerResult::Killed));
-    add(back, hit.got_ns.unwrap_or(hit.at_ns), has_arrived, got, note);
+    add(to_caller, hit.got_ns.unwrap_or(hit.at_ns), has_arrived, got, note);
 
     if let Some(retry) = &hit.retry {
         add((&hit.from, &retry.to), retry.at_ns, true, format!("{label}, again"), "retries the call".to_owned());
-        if let Some(reply) = retry.reply.as_deref().map(safe) {
+        if let Some(reply) = retry.reply.as_deref().map(escaped_line) {
             add((&retry.to, &hit.from), retry.at_ns, true, reply.clone(), format!("the retry gets {reply}"));
         }
     }
-    legs
+    arrows
 }
 
 /// The faults to draw call by call: the steps of the witness, and those at the `blamed` positions.
@@ -111,14 +113,15 @@ pub(in crate::report) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
 }
 
 /// The arrows of a fault's call.
-pub(super) fn passages(fault: &FaultSpan, nodes: &[String]) -> Vec<Passage> {
+pub(super) fn drawn_frames(fault: &FaultSpan, nodes: &[String]) -> Vec<DrawnFrame> {
     let node = |name: &str| nodes.iter().position(|node| node == name);
-    let passage = |Leg { ends, time, arrived, label, note }| {
+    let to_frame = |CallArrow { ends, time, arrived, label, note }| {
         let (from, to) = node(ends.0).zip(node(ends.1)).filter(|(from, to)| from != to)?;
         // Evidence can't be later than the line that reports it.
         let sent = time.min(fault.ended?.1);
-        let (fault, why) = (Some(fault.id), String::new());
-        Some(Passage {
+        let fault = Some(fault.id);
+        let why = String::new();
+        Some(DrawnFrame {
             message: None,
             from,
             to,
@@ -132,5 +135,5 @@ pub(super) fn passages(fault: &FaultSpan, nodes: &[String]) -> Vec<Passage> {
             why,
         })
     };
-    fault.hit.iter().flat_map(|hit| legs(hit, fault)).filter_map(passage).collect()
+    fault.hit.iter().flat_map(|hit| arrows(hit, fault)).filter_map(to_frame).collect()
 }

@@ -1,24 +1,22 @@
 //! The sentences above a diagram that say what probably caused a violation.
 //!
-//! If the run's faults have been ranked, that *diagnosis* ([`Opening`]) comes first. The rest is read off the diagram:
-//! it has a *lane* for each node, a *row* for each event with *marks* on the lanes, *arrows* for messages, and *spans*
-//! of rows during which a fault lasts. A *step* is a row that is part of the violation's proof. A diagram's *obstacles*
-//! are ready-made sentences about effects that no arrow shows, such as lost writes or dropped packets.
-//!
-//! `cluster.causes` are further ready-made sentences, about changes of members or versions and faults of one process.
+//! If the run's faults have been ranked, that diagnosis ([`DiagnosisText`]) comes first. The rest is read off the
+//! diagram's rows and arrows. Effects that no arrow shows, such as lost writes, come as finished sentences in
+//! [`Diagram::obstacles`]. Changes of members or versions, and faults of one process, come in `cluster.causes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::diagnosis::Opening;
+use super::diagnosis::DiagnosisText;
 use super::row_kind::RowKind;
-use super::{Diagram, Fate, Lasts, Sort, Span};
+use super::{Diagram, Fate, MarkKind, Span, SpanKind};
 use crate::host::text::{and_listed, capitalised};
 
 /// The most causes to name; the drawing shows the others.
-const NAMED: usize = 3;
+const CAUSES_MAX: usize = 3;
 
 impl Diagram {
-    /// The likeliest cause, such as `Partition #1 dropped m1 on its way from n3 to n1 and n2.`; `None` without faults.
+    /// The likeliest cause, such as `Partition #1 dropped m1 on its route from n3 to n1 and n2.`; `None` without
+    /// faults.
     pub fn cause(&self) -> Option<String> {
         let paragraphs = self.cause_paragraphs();
         (!paragraphs.is_empty()).then(|| paragraphs.join(" "))
@@ -31,8 +29,8 @@ impl Diagram {
             return vec![suspicion.clone()];
         }
 
-        let paragraphs = match &self.cluster.opening {
-            Some(opening) => self.diagnosed(opening),
+        let paragraphs = match &self.cluster.diagnosis_text {
+            Some(diagnosis_text) => self.diagnosed(diagnosis_text),
             None => vec![self.drawn_faults()],
         };
         paragraphs
@@ -43,17 +41,23 @@ impl Diagram {
     }
 
     /// The paragraphs of a diagnosis: when things went wrong, the cause with its effects, and the other suspects.
-    fn diagnosed(&self, opening: &Opening) -> Vec<Vec<String>> {
-        let mut cause = Vec::from_iter(opening.cause.clone());
-        if opening.has_cleared_faults {
+    fn diagnosed(&self, diagnosis_text: &DiagnosisText) -> Vec<Vec<String>> {
+        let mut cause = Vec::from_iter(diagnosis_text.cause.clone());
+        if diagnosis_text.has_cleared_faults {
             // Shrinking has ruled out some faults. Leave out the arrows' sentences, which would blame those too.
             cause.extend(self.obstacles.clone());
         } else {
             cause.extend([self.effects(), self.never_resent(), self.cluster.causes.clone()].concat());
         }
 
-        let window = opening.window.iter().map(|sentence| vec![sentence.clone()]);
-        window.chain([cause, Vec::from_iter(opening.others.clone()), Vec::from_iter(opening.control.clone())]).collect()
+        let window = diagnosis_text.window.iter().map(|sentence| vec![sentence.clone()]);
+        window
+            .chain([
+                cause,
+                Vec::from_iter(diagnosis_text.others.clone()),
+                Vec::from_iter(diagnosis_text.control.clone()),
+            ])
+            .collect()
     }
 
     /// What the drawing shows of faults, for a diagram without a diagnosis.
@@ -77,20 +81,22 @@ impl Diagram {
 
         // Messages that differ only in their receivers share a sentence. An arrow's ends begin with their lanes (`.0`),
         // and `why` says what a fault did to it. An `Inferred` arrow is a guess, made when the messages are unknown.
-        let mut causes: Vec<(Incident, Vec<usize>)> = Vec::new();
+        let mut causes: Vec<(FrameOutcome, Vec<usize>)> = Vec::new();
         let touched = self.arrows.iter().filter(|arrow| !arrow.why.is_empty() && arrow.fate != Fate::Inferred);
         for arrow in touched {
-            let incident = Incident { carries: arrow.carries.clone(), from: arrow.from.0, why: arrow.why.clone() };
-            match causes.iter_mut().find(|(other, _)| *other == incident) {
+            let outcome = FrameOutcome { carries: arrow.carries.clone(), from: arrow.from.0, why: arrow.why.clone() };
+            match causes.iter_mut().find(|(other, _)| *other == outcome) {
                 Some((_, to)) => to.push(arrow.to.0),
-                None => causes.push((incident, vec![arrow.to.0])),
+                None => causes.push((outcome, vec![arrow.to.0])),
             }
         }
         // The fault that the diagnosis blames comes first.
-        if let Some(blamed) = self.cluster.opening.as_ref().and_then(|opening| opening.fault_name.as_ref()) {
-            causes.sort_by_key(|(incident, _)| !incident.why.ends_with(blamed));
+        if let Some(blamed) =
+            self.cluster.diagnosis_text.as_ref().and_then(|diagnosis_text| diagnosis_text.fault_name.as_ref())
+        {
+            causes.sort_by_key(|(outcome, _)| !outcome.why.ends_with(blamed));
         }
-        causes.iter().take(NAMED).map(|(incident, to)| self.sentence(incident, to)).collect()
+        causes.iter().take(CAUSES_MAX).map(|(outcome, to)| self.sentence(outcome, to)).collect()
     }
 
     /// The link faults that were in force when the property broke, or else at the latest step that had any.
@@ -99,9 +105,9 @@ impl Diagram {
             let Some(step) = row.step else { continue };
             let when = if at + 1 < self.rows.len() { format!(" at step {step}") } else { String::new() };
 
-            let link_faults = self.spans.iter().filter(|span| span.lasts == Lasts::Links);
+            let link_faults = self.spans.iter().filter(|span| span.lasts == SpanKind::Links);
             let active = link_faults.filter(|span| span.from < at && span.to.is_none_or(|to| to >= at));
-            let sentences = Vec::from_iter(active.take(NAMED).map(|span| self.active_fault_sentence(span, &when)));
+            let sentences = Vec::from_iter(active.take(CAUSES_MAX).map(|span| self.active_fault_sentence(span, &when)));
             if !sentences.is_empty() {
                 return sentences;
             }
@@ -123,12 +129,12 @@ impl Diagram {
         // The latest kill first, each with its victims.
         let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
         for (at, row) in self.rows.iter().enumerate().rev() {
-            let RowKind::Kill { is_told_elsewhere } = *self.row_kind(at) else { continue };
+            let RowKind::Kill { has_separate_sentence } = *self.row_kind(at) else { continue };
             // The crashes of disk faults have sentences of their own, which say what was lost.
-            if is_told_elsewhere && !self.obstacles.is_empty() {
+            if has_separate_sentence && !self.obstacles.is_empty() {
                 continue;
             }
-            let killed = row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane);
+            let killed = row.marks.iter().filter(|mark| mark.sort == MarkKind::End).map(|mark| mark.lane);
             for lane in killed.filter(|lane| self.restarts_after(at, *lane)) {
                 match kills.iter_mut().find(|(note, _)| *note == row.note) {
                     Some((_, lanes)) => {
@@ -141,19 +147,19 @@ impl Diagram {
         // Name the latest kills, in the order of time.
         kills
             .iter()
-            .take(NAMED)
+            .take(CAUSES_MAX)
             .rev()
-            .map(|(note, lanes)| format!("{} {note}, and then started again", self.were(lanes)))
+            .map(|(note, lanes)| format!("{} {note}, and then started again", self.subject_and_verb(lanes)))
             .collect()
     }
 
     /// Whether the node of a lane starts at this row or later.
     fn restarts_after(&self, row: usize, lane: usize) -> bool {
-        self.rows[row..].iter().flat_map(|row| &row.marks).any(|mark| mark.lane == lane && mark.sort == Sort::Start)
+        self.rows[row..].iter().flat_map(|row| &row.marks).any(|mark| mark.lane == lane && mark.sort == MarkKind::Start)
     }
 
     /// The nodes of these lanes with their verb: `n1 was`, `n1 and n2 were`.
-    fn were(&self, lanes: &BTreeSet<usize>) -> String {
+    fn subject_and_verb(&self, lanes: &BTreeSet<usize>) -> String {
         let verb = if lanes.len() == 1 { "was" } else { "were" };
         format!("{} {verb}", and_listed(lanes.iter().map(|lane| self.lanes[*lane].as_str())))
     }
@@ -162,11 +168,11 @@ impl Diagram {
     fn pauses(&self) -> Option<String> {
         let first = self.rows.iter().position(|row| row.step.is_some() && !row.marks.is_empty()).unwrap_or(0);
         let paused = self.spans.iter().filter_map(|span| match span.lasts {
-            Lasts::Paused(lane) if span.to.is_none_or(|to| to > first) => Some(lane),
+            SpanKind::Paused(lane) if span.to.is_none_or(|to| to > first) => Some(lane),
             _ => None,
         });
         let paused: BTreeSet<usize> = paused.collect();
-        (!paused.is_empty()).then(|| format!("{} paused meanwhile", self.were(&paused)))
+        (!paused.is_empty()).then(|| format!("{} paused meanwhile", self.subject_and_verb(&paused)))
     }
 
     /// The operators' commands in the drawing, without their output.
@@ -193,31 +199,31 @@ impl Diagram {
                 sentences.push(format!("After the end of {fault}, no node sent {message} to {nodes} again"));
             }
         }
-        sentences.truncate(NAMED);
+        sentences.truncate(CAUSES_MAX);
         sentences
     }
 
     /// What became of a message on its way to these lanes, without the full stop.
-    fn sentence(&self, incident: &Incident, to: &[usize]) -> String {
+    fn sentence(&self, outcome: &FrameOutcome, to: &[usize]) -> String {
         let lanes: BTreeMap<usize, &str> = to.iter().map(|lane| (*lane, self.lanes[*lane].as_str())).collect();
         let to = and_listed(lanes.into_values());
-        let what = if incident.carries.is_empty() { "a message" } else { &incident.carries };
-        let way = format!("on its way from {} to {to}", self.lanes[incident.from]);
+        let what = if outcome.carries.is_empty() { "a message" } else { &outcome.carries };
+        let route = format!("on its way from {} to {to}", self.lanes[outcome.from]);
 
-        match (incident.why.split_once(" by "), incident.why.strip_prefix("lost: ")) {
+        match (outcome.why.split_once(" by "), outcome.why.strip_prefix("lost: ")) {
             (Some((did, fault)), _) => {
                 let did = if did == "doubled" { "duplicated" } else { did };
-                format!("{} {did} {what} {way}", capitalised(fault))
+                format!("{} {did} {what} {route}", capitalised(fault))
             }
-            (None, Some(why)) => format!("{} was lost {way}: {why}", capitalised(what)),
-            (None, None) => format!("{} was {} {way}", capitalised(what), incident.why),
+            (None, Some(why)) => format!("{} was lost {route}: {why}", capitalised(what)),
+            (None, None) => format!("{} was {} {route}", capitalised(what), outcome.why),
         }
     }
 }
 
 /// What happened to a message of one sender.
 #[derive(PartialEq, Eq)]
-struct Incident {
+struct FrameOutcome {
     /// The content, such as `m17`; may be empty.
     carries: String,
     /// The sender's lane.

@@ -1,10 +1,10 @@
-//! Words for the faults that change members or versions, or that hit a single process.
+//! Wording for the faults that change members or versions, or that hit a single process.
 
 use super::faults::FaultSpan;
 use crate::report::roster::moment;
 
 impl FaultSpan {
-    /// What it does, in a word or two for its mark; `None` for other faults.
+    /// The label of the fault's mark, in a word or two; `None` for other faults.
     pub(super) fn label(&self) -> Option<String> {
         match &self.process {
             Some(process) => Some(format!("{} {process}", self.f.trim_end_matches("-process"))),
@@ -12,19 +12,20 @@ impl FaultSpan {
         }
     }
 
-    /// What happens as it begins: `n2 leaves the cluster`; `None` for other faults.
+    /// The fault's beginning in words: `n2 leaves the cluster`; `None` for other faults.
     pub(super) fn effect(&self, nodes: &[String]) -> Option<String> {
-        self.words(nodes).map(|(subject, present, _)| format!("{subject} {present}"))
+        self.sentence_parts(nodes).map(|(subject, present, _)| format!("{subject} {present}"))
     }
 
-    /// The same, looking back: `n2 left the cluster at 7.2 s`.
+    /// The fault as a past cause: `n2 left the cluster at 7.2 s`; `None` for other faults.
     pub(super) fn as_cause(&self, nodes: &[String]) -> Option<String> {
         let article = if self.process.is_some() { "The process " } else { "" };
-        self.words(nodes).map(|(subject, _, past)| format!("{article}{subject} {past} at {}", moment(self.began.1)))
+        self.sentence_parts(nodes)
+            .map(|(subject, _, past)| format!("{article}{subject} {past} at {}", moment(self.began.1)))
     }
 
-    /// The subject, and the rest in the present and in the past.
-    fn words(&self, nodes: &[String]) -> Option<(String, &'static str, &'static str)> {
+    /// The subject of a sentence about the fault, and its predicate in the present and in the past tense.
+    fn sentence_parts(&self, nodes: &[String]) -> Option<(String, &'static str, &'static str)> {
         let node = &nodes[self.node?];
         let (present, past) = match self.f.as_str() {
             _ if !self.is_change && self.process.is_none() => return None,
@@ -40,7 +41,7 @@ impl FaultSpan {
         Some((subject, present, past))
     }
 
-    /// The roles that a fault of links aims at, to follow its place: `, between db and dcs`; empty without an aim.
+    /// A suffix with the roles that a link fault aims at: `, between db and dcs`; empty without an aim.
     pub(super) fn aim(&self) -> String {
         match self.on.split_once('/') {
             Some((one, other)) => format!(", between {one} and {other}"),

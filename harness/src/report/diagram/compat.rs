@@ -1,4 +1,5 @@
-//! For public functions that get a witness without typed steps, or a diagram without row kinds: they can only go by the text.
+//! Fallbacks for public functions whose arguments lack structured data: a witness without `TypedSteps`, or a diagram
+//! without [`RowKind`]s. They recover that data by parsing the text.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +11,8 @@ use super::row_kind::RowKind;
 /// The messages in a witness, and the values that its clients wrote or added, as far as its text shows them.
 #[deprecated(note = "use `temblor_checkers::check::check_typed`, and the subjects of the typed steps")]
 pub fn values_of(witness: &Witness) -> BTreeSet<u64> {
-    let writes = witness.bars.iter().filter(|bar| !bar.what.starts_with("read"));
-    let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
+    let writes = witness.bars.iter().filter(|operation| !operation.what.starts_with("read"));
+    let written = writes.filter_map(|operation| operation.what.rsplit(' ').next()?.parse().ok());
     let added = witness.steps.iter().filter_map(|step| step.what.split_once(" to add ")?.1.parse::<u64>().ok());
     witness.messages.iter().copied().chain(written).chain(added).collect()
 }
@@ -30,7 +31,7 @@ pub(super) fn message_ids(witness: &Witness) -> BTreeMap<u64, String> {
 pub(super) fn row_kind(note: &str) -> RowKind {
     if note.starts_with("killed") || note.starts_with("stopped by ") {
         let is_of_disk = note.split(' ').filter_map(faults::find).any(FaultEntry::is_of_machines);
-        return RowKind::Kill { is_told_elsewhere: is_of_disk && !note.contains(", which ") };
+        return RowKind::Kill { has_separate_sentence: is_of_disk && !note.contains(", which ") };
     }
     if let Some(rest) = note.strip_prefix("action ") {
         let (summary, result) = note.split_once(" (").unwrap_or((note, ""));

@@ -1,4 +1,4 @@
-//! The copies in a witness of `replicas-agree`, side by side.
+//! A table for a violation of `replicas-agree`: the state of each replica, side by side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,9 @@ use temblor_checkers::op::{Node, Other};
 use super::{Table, TableRow};
 use crate::host::text::clipped;
 
-/// The most fields in the table, and the width of a value, in columns.
+/// The most fields in the table.
 const FIELDS_MAX: usize = 12;
+/// The greatest width of a value, in columns.
 const VALUE_MAX: usize = 24;
 
 /// The values of the `copy` ops that are steps, by their nodes.
@@ -18,7 +19,8 @@ const VALUE_MAX: usize = 24;
 pub(super) struct Copies(BTreeMap<Node, Value>);
 
 impl Copies {
-    pub fn take(&mut self, node: Node, Other { f, value }: &Other) {
+    /// Records a step of the witness, if it is a `copy` op with a node's state.
+    pub fn record(&mut self, node: Node, Other { f, value }: &Other) {
         if f == COPY && value.get("state").is_some() {
             self.0.insert(node, value.clone());
         }
@@ -31,7 +33,7 @@ impl Copies {
             let values = Vec::from_iter(self.0.values().map(value));
             let path = path_to_show(&values);
             let cells = values.iter().map(|value| value.and_then(|value| path.follow(value)));
-            let cells = cells.map(|value| value.as_ref().map_or("-".to_owned(), shown));
+            let cells = cells.map(|value| value.as_ref().map_or("-".to_owned(), cell_text));
             let wrong = values.iter().any(|value| *value != values[0]);
             let remark = if wrong { "differs" } else { "" }.to_owned();
             TableRow {
@@ -63,14 +65,14 @@ impl Copies {
     }
 }
 
-/// The place of a field to show: the whole field, unless two different values would look the same.
+/// The path within a field to show: the whole field, unless two different values would look the same.
 fn path_to_show(values: &[Option<&Value>]) -> DifferencePath {
     let mut pairs = values.iter().flatten().flat_map(|one| values.iter().flatten().map(move |other| (one, other)));
-    let alike = pairs.find(|(one, other)| one != other && shown(one) == shown(other));
+    let alike = pairs.find(|(one, other)| one != other && cell_text(one) == cell_text(other));
     alike.map(|(one, other)| DifferencePath::between(one, other)).unwrap_or_default()
 }
 
-fn shown(value: &Value) -> String {
+fn cell_text(value: &Value) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     clipped(
         &value.as_array().map_or_else(|| text(value), |list| Vec::from_iter(list.iter().map(text)).join(",")),

@@ -1,5 +1,5 @@
-//! A cycle of transactions, for the terminal and for the page: each transaction, and below it the reason why it comes before the
-//! next one. A missed write is dashed.
+//! Draws a dependency cycle of transactions, for the terminal and for the HTML report. Below each transaction is the
+//! reason why it comes before the next one. The edge for a read that missed a write is dashed.
 
 mod html;
 mod text;
@@ -8,17 +8,17 @@ use temblor_checkers::isolation;
 use temblor_checkers::steps::Actor;
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
-/// How many transactions of a cycle are drawn. The steps of the witness have all.
+/// The most transactions of a cycle that are drawn. The witness's steps list them all.
 const DRAWN_MAX: usize = 12;
 
-/// The cycle of a witness.
+/// The dependency cycle in a witness.
 pub(crate) struct Cycle<'a> {
-    /// Its transactions, in its order.
+    /// The drawn transactions in the cycle's order, each as its step of the witness and as its client's operation.
     members: Vec<(&'a Step, &'a Bar)>,
-    /// How many more it has.
-    left_out: usize,
-    /// The other transactions that its edges rely on.
-    evidence: Vec<&'a Step>,
+    /// The number of further transactions in the cycle, which are not drawn.
+    omitted_count: usize,
+    /// The transactions outside the cycle that its edges rely on.
+    supporting_steps: Vec<&'a Step>,
 }
 
 impl<'a> Cycle<'a> {
@@ -26,31 +26,31 @@ impl<'a> Cycle<'a> {
     pub(crate) fn of(witness: &'a Witness) -> Option<Self> {
         let mut members = isolation::cycle(witness);
         let transactions = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
-        let evidence = transactions.skip(members.len()).take(DRAWN_MAX).collect();
-        let left_out = members.len().saturating_sub(DRAWN_MAX);
+        let supporting_steps = transactions.skip(members.len()).take(DRAWN_MAX).collect();
+        let omitted_count = members.len().saturating_sub(DRAWN_MAX);
         members.truncate(DRAWN_MAX);
-        (!members.is_empty()).then_some(Cycle { members, left_out, evidence })
+        (!members.is_empty()).then_some(Cycle { members, omitted_count, supporting_steps })
     }
 
-    /// Whether it is too long to be drawn whole.
+    /// Whether the cycle is too long to be drawn whole.
     pub(crate) fn is_long(&self) -> bool {
-        self.left_out > 0
+        self.omitted_count > 0
     }
 
-    /// What stands in for the transactions that are not drawn.
-    fn rest(&self) -> Option<String> {
-        self.is_long().then(|| format!("... and {} more, which `temblor explain` lists", self.left_out))
+    /// The line that replaces the transactions that are not drawn, if there are any.
+    fn omitted_line(&self) -> Option<String> {
+        self.is_long().then(|| format!("... and {} more, which `temblor explain` lists", self.omitted_count))
     }
 
-    /// Whether the drawing has the fact of this step.
+    /// Whether the drawing already gives the explanation of this step.
     pub(crate) fn explains(&self, step: &Step) -> bool {
         self.members.iter().any(|(member, _)| std::ptr::eq(*member, step))
     }
 }
 
-/// `client 5 at n1`.
-fn who(bar: &Bar) -> String {
-    format!("client {} at {}", bar.client, bar.node)
+/// The client and the node of an operation: `client 5 at n1`.
+fn client_label(operation: &Bar) -> String {
+    format!("client {} at {}", operation.client, operation.node)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The leader and the votes of each term: a table of terms and nodes.
+//! A table of the leader and the votes of each election term, with a column for each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,50 +8,50 @@ use temblor_checkers::op::{Node, Other};
 use super::{Table, TableRow};
 
 /// The most terms to remember; the oldest are dropped.
-const KEPT: usize = 256;
+const TERMS_MAX: usize = 256;
 /// The most terms to show.
-const SHOWN: usize = 8;
+const ROWS_MAX: usize = 8;
 
 /// What one node did in one term.
 #[derive(Clone, Debug, Default)]
-struct Part {
+struct Participation {
     leads: bool,
     votes: Vec<String>,
     follows: BTreeSet<String>,
 }
 
-/// Elections while a history is read.
+/// The elections in a history, collected op by op.
 #[derive(Debug, Default)]
 pub struct Elections {
-    terms: BTreeMap<u64, BTreeMap<usize, Part>>,
+    terms: BTreeMap<u64, BTreeMap<usize, Participation>>,
 }
 
 impl Elections {
     /// Records that a node claims to lead.
-    pub fn leads(&mut self, node: Node, term: u64) {
-        self.part(node, term).leads = true;
+    pub fn record_leader(&mut self, node: Node, term: u64) {
+        self.participation(node, term).leads = true;
     }
 
-    /// Records another report of a node.
-    pub fn take(&mut self, node: Node, other: &Other) {
+    /// Records a node's `vote` or `follows` op, and ignores all others.
+    pub fn record(&mut self, node: Node, other: &Other) {
         let Some(term) = other.value.get("term").and_then(Value::as_u64) else { return };
         let name = |key: &str| other.value.get(key).and_then(Value::as_str).map(str::to_owned);
         match (other.f.as_str(), name("for"), name("leader")) {
             ("vote", Some(candidate), _) => {
-                let votes = &mut self.part(node, term).votes;
+                let votes = &mut self.participation(node, term).votes;
                 if !votes.contains(&candidate) {
                     votes.push(candidate);
                 }
             }
             ("follows", _, Some(leader)) => {
-                self.part(node, term).follows.insert(leader);
+                self.participation(node, term).follows.insert(leader);
             }
             _ => {}
         }
     }
 
-    fn part(&mut self, node: Node, term: u64) -> &mut Part {
-        while self.terms.len() >= KEPT && !self.terms.contains_key(&term) {
+    fn participation(&mut self, node: Node, term: u64) -> &mut Participation {
+        while self.terms.len() >= TERMS_MAX && !self.terms.contains_key(&term) {
             self.terms.pop_first();
         }
         self.terms.entry(term).or_default().entry(node.at()).or_default()
@@ -64,8 +64,10 @@ impl Elections {
 
     /// The table of all terms; `None` if nobody was elected.
     pub fn all(&self, names: &[String]) -> Option<Table> {
-        let parts = || self.terms.values().flat_map(BTreeMap::values);
-        if parts().any(|part| part.leads) && parts().any(|part| !part.votes.is_empty()) {
+        let participations = || self.terms.values().flat_map(BTreeMap::values);
+        if participations().any(|participation| participation.leads)
+            && participations().any(|participation| !participation.votes.is_empty())
+        {
             self.table(&self.terms.keys().copied().collect(), names)
         } else {
             None
@@ -77,7 +79,7 @@ impl Elections {
         let near = |term: &u64| named.iter().any(|named| named.abs_diff(*term) <= 1);
         let mut shown: Vec<u64> = self.terms.keys().copied().filter(near).collect();
         // Named terms stay; of their neighbours, the oldest are dropped first.
-        while shown.len() > SHOWN {
+        while shown.len() > ROWS_MAX {
             let at = shown.iter().position(|term| !named.contains(term)).unwrap_or(0);
             shown.remove(at);
         }
@@ -95,30 +97,30 @@ impl Elections {
     }
 }
 
-fn row(term: u64, parts: &BTreeMap<usize, Part>, nodes: &BTreeSet<usize>) -> TableRow {
-    let leaders = parts.values().filter(|part| part.leads).count();
-    let twice = parts.values().any(|part| part.votes.len() > 1);
-    let remark = match (leaders > 1, twice) {
+fn row(term: u64, participations: &BTreeMap<usize, Participation>, nodes: &BTreeSet<usize>) -> TableRow {
+    let leaders = participations.values().filter(|participation| participation.leads).count();
+    let has_double_vote = participations.values().any(|participation| participation.votes.len() > 1);
+    let remark = match (leaders > 1, has_double_vote) {
         (true, _) => "two leaders",
         (false, true) => "voted twice",
         _ => "",
     };
-    let cell = |node: &usize| parts.get(node).map_or_else(String::new, part_text);
+    let cell = |node: &usize| participations.get(node).map_or_else(String::new, cell_text);
     let cells = std::iter::once(term.to_string()).chain(nodes.iter().map(cell)).collect();
     TableRow { cells, wrong: !remark.is_empty(), remark: remark.to_owned() }
 }
 
-fn part_text(part: &Part) -> String {
+fn cell_text(participation: &Participation) -> String {
     let mut words = Vec::new();
-    if part.leads {
+    if participation.leads {
         words.push("leads".to_owned());
     }
-    if !part.votes.is_empty() {
-        words.push(format!("votes for {}", part.votes.join(" and ")));
+    if !participation.votes.is_empty() {
+        words.push(format!("votes for {}", participation.votes.join(" and ")));
     }
-    // That a node follows the one that it voted for goes without saying.
-    if !part.leads && part.follows.iter().any(|leader| !part.votes.contains(leader)) {
-        let leaders: Vec<&str> = part.follows.iter().map(String::as_str).collect();
+    // A node usually follows the candidate that it voted for, so only another leader is named.
+    if !participation.leads && participation.follows.iter().any(|leader| !participation.votes.contains(leader)) {
+        let leaders: Vec<&str> = participation.follows.iter().map(String::as_str).collect();
         words.push(format!("follows {}", leaders.join(" and ")));
     }
     words.join(", ")

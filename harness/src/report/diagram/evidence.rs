@@ -1,47 +1,46 @@
-//! Reads a history a second time, to collect the *evidence* that the diagram of a violation needs.
+//! Reads a history a second time, to collect what the diagram of a violation needs ([`Evidence`]).
 //!
-//! The verdict has only a *witness*: the few ops, called *steps*, that prove the violation. The diagram also shows
-//! other ops with the same messages, the starts and exits of nodes, the faults, and *tracks*: the parts of a node's
-//! order of broadcasts or deliveries around those messages. temblor only reads and keeps all that if somebody asks.
+//! The verdict has only the steps of the witness. The diagram also shows other ops with the same messages, the starts
+//! and exits of nodes, the faults, and the parts of each node's order of broadcasts or deliveries around those
+//! messages. temblor only reads and keeps all that if somebody asks.
 //!
-//! The reading ends at the last step, or a little later, when the faults at that moment have ended. *Typed steps* are
-//! the steps as data, where the witness has them as text.
+//! The reading ends at the last step, or a little later, when the faults at that moment have ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod events;
+
+use std::collections::BTreeSet;
 use std::io::Read;
-use std::num::NonZeroU32;
 
 use temblor_checkers::check::check_typed;
-use temblor_checkers::messaging::Group;
-use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
+use temblor_checkers::op::{Event, Names, Node, Op, Other, Process};
 use temblor_checkers::options::Options;
 use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
-use temblor_checkers::steps::{Action, Subject, TypedSteps};
+use temblor_checkers::steps::{Subject, TypedSteps};
 use temblor_checkers::verdict::Witness;
 
+use self::events::Events;
 use super::copies::Copies;
 use super::elections::Elections;
-use super::events::Events;
+use super::empty_reads::EmptyReads;
 use super::faults::{FaultSpan, Faults, Kill};
 use super::logs::Logs;
 use super::message_ids::MessageIds;
-use super::orders::Track;
+use super::orders::{Track, TrackCollector};
 use super::payments::Payments;
-use super::silence::Silence;
 use super::{OrderOf, Table, messages_of};
 use crate::host::sort::SortCold;
 
 /// The most lines to read after the last step, to find the ends of the faults that are still in force.
-const SLACK: u64 = 100_000;
+const FAULT_LOOKAHEAD: u64 = 100_000;
 /// The number of lines to read after the last step, to find the next deliveries.
-const NEIGHBOURS: u64 = 1_000;
+const DELIVERY_LOOKAHEAD: u64 = 1_000;
 /// The most ops per node to keep that are not steps.
-const KEPT_PER_NODE: usize = 64;
+const OPS_PER_NODE_MAX: usize = 64;
 
 /// The most leaders to keep that began to lead after the first step.
 const LEADERS_AFTER: usize = 2;
 
-/// The evidence for a witness.
+/// The ops and faults of a history that give a witness its context.
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// All nodes, by the history's names.
@@ -58,7 +57,7 @@ pub struct Evidence {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// The typed steps of the witness.
+    /// The steps of the witness as data, where the witness has them as text.
     pub steps: TypedSteps,
 }
 
@@ -142,21 +141,21 @@ impl Evidence {
     /// When a message was first requested or broadcast.
     fn created_ns(&self, message: u64) -> Option<u64> {
         let creations = [OpMeaning::Broadcast(message), OpMeaning::Client(Some(message))];
-        self.seen.iter().filter(|seen| creations.contains(&seen.what)).map(|seen| seen.time).min()
+        self.seen.iter().filter(|op| creations.contains(&op.what)).map(|op| op.time).min()
     }
 
     /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or
     /// an exit. The last network message that arrived there may be the cause.
     pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
-        let broadcast = |message: u64| self.seen.iter().any(|seen| seen.what == OpMeaning::Broadcast(message));
-        let steps = self.seen.iter().filter(|seen| witness.steps.iter().any(|step| step.index == seen.index));
+        let broadcast = |message: u64| self.seen.iter().any(|op| op.what == OpMeaning::Broadcast(message));
+        let steps = self.seen.iter().filter(|op| witness.steps.iter().any(|step| step.index == op.index));
         // The `shape` is the kind of violation; `creation` is the delivery of a message that was never sent.
-        let puzzling = steps.filter(|seen| match &seen.what {
+        let without_cause = steps.filter(|op| match &op.what {
             OpMeaning::Deliver(message) => witness.shape == "creation" && !broadcast(*message),
             OpMeaning::Exits(_) => true,
             _ => false,
         });
-        puzzling.filter_map(|seen| Some((seen.node?, seen.time))).collect()
+        without_cause.filter_map(|op| Some((op.node?, op.time))).collect()
     }
 }
 
@@ -169,25 +168,16 @@ fn short_label(other: &Other) -> String {
     object.map_or_else(|| other.f.clone(), |object| format!("{} {object}", other.f))
 }
 
-/// Collects the evidence op by op. Its fields record the ops that are passed to their `take` methods.
+/// Collects the evidence op by op.
 struct Collector {
     /// The messages of the witness.
     messages: BTreeSet<u64>,
     /// The lines of the steps.
     steps: BTreeSet<u64>,
-    /// By process: the line of its last step.
-    last_steps: BTreeMap<String, u64>,
-    /// The orders that need a track and have none yet: those of the processes that deliver or broadcast in a step.
-    orders: Vec<(String, OrderOf)>,
-    tracks: Vec<Track>,
-    /// The group of messages, such as a topic, that the witness is about. Tracks leave out all others.
-    group: Option<std::sync::Arc<Group>>,
-    /// The only sender whose order matters, if there is one, and the messages of all others. Tracks leave those out.
-    sender: Option<String>,
-    of_other_senders: BTreeSet<u64>,
+    tracks: TrackCollector,
     seen: Vec<RelevantOp>,
     /// The number of ops kept for each node.
-    kept: Vec<usize>,
+    op_counts: Vec<usize>,
     faults: Faults,
     /// The named events from the nodes' logs.
     events: Events,
@@ -200,43 +190,26 @@ struct Collector {
     /// The table of replicas that were compared.
     copies: Copies,
     /// Notices if no read ever returns anything, which is a likelier cause than any fault.
-    silence: Silence,
+    empty_reads: EmptyReads,
     /// Whether the user defines the requests. Then a name such as `read` has no known meaning.
     has_own_requests: bool,
 }
 
 impl Collector {
     fn new(witness: &Witness, typed: &TypedSteps) -> Self {
-        let mut orders = Vec::new();
-        for step in &witness.steps {
-            let of = match typed.action(step.index) {
-                Action::Broadcasts(_) => OrderOf::Broadcasts,
-                Action::Delivers(_) => OrderOf::Deliveries,
-                _ => continue,
-            };
-            if !orders.contains(&(step.process.clone(), of)) {
-                orders.push((step.process.clone(), of));
-            }
-        }
-
         Self {
             messages: messages_of(witness),
             steps: witness.steps.iter().map(|step| step.index).collect(),
-            last_steps: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
-            orders,
-            tracks: Vec::new(),
-            group: typed.details().group.clone(),
-            sender: typed.details().sender.clone(),
-            of_other_senders: BTreeSet::new(),
+            tracks: TrackCollector::new(witness, typed),
             seen: Vec::new(),
-            kept: Vec::new(),
+            op_counts: Vec::new(),
             faults: Faults::default(),
             events: Events::of(witness),
             elections: Elections::default(),
             logs: Logs::default(),
             payments: Payments::default(),
             copies: Copies::default(),
-            silence: Silence::default(),
+            empty_reads: EmptyReads::default(),
             has_own_requests: false,
         }
     }
@@ -252,14 +225,12 @@ impl Collector {
         ];
         let tables = tables.into_iter().flatten().collect();
 
-        // A track is only worth showing if it has a message of the witness.
-        self.tracks.retain(|track| track.items.iter().any(|item| item.named));
         self.seen.extend(self.events.into_ops());
-        self.seen.sort_cold_by_key(|seen| seen.index);
+        self.seen.sort_cold_by_key(|op| op.index);
 
         let (faults, kills) = self.faults.into_all();
-        let suspicion = self.silence.cause();
-        Evidence { nodes, seen: self.seen, faults, kills, tracks: self.tracks, tables, suspicion, steps }
+        let suspicion = self.empty_reads.cause();
+        Evidence { nodes, seen: self.seen, faults, kills, tracks: self.tracks.finish(), tables, suspicion, steps }
     }
 
     /// Records the next op. Returns whether to continue reading.
@@ -267,19 +238,19 @@ impl Collector {
         let last = self.steps.last().copied().unwrap_or(0);
         let is_past_steps = op.index > last;
         if matches!(op.process, Process::Client(_)) && !self.has_own_requests {
-            self.silence.take(op);
+            self.empty_reads.record(op);
         }
 
         // If reads have returned nothing yet, the rest of the run shows whether they ever do.
-        if is_past_steps && !self.silence.lasts() && !self.needs_more(op.index - last) {
+        if is_past_steps && !self.empty_reads.are_all_empty() && !self.needs_more(op.index - last) {
             return false;
         }
 
         self.faults.record(op, names);
-        self.note_sender(op, names);
+        self.tracks.record_sender(op, names);
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
-                self.reset_tracks_on_join(op, other, names);
+                self.tracks.reset_on_join(op, other, names);
                 // Both ops end a time to settle: `drained` at the end of the run, and `return` just before nodes that
                 // were kept down or cut off come back.
                 let drained = matches!(&*other.f, "drained" | "return") && self.steps.contains(&op.index);
@@ -289,18 +260,18 @@ impl Collector {
             }
             // After the last step, deliveries still complete the tracks, and nothing else matters.
             (Process::Node(node), Event::Deliver { message, pos }) if is_past_steps => {
-                self.track(*node, OrderOf::Deliveries, *message, *pos, names);
+                self.tracks.add(*node, OrderOf::Deliveries, *message, *pos, names);
             }
             _ if is_past_steps => {}
             // An `event` op is a named event from the node's log.
             (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
-                self.events.take(op, *node, other);
+                self.events.record(op, *node, other);
             }
             (Process::Node(node), event) => {
                 if let Event::Other(other) = event
                     && self.steps.contains(&op.index)
                 {
-                    self.copies.take(*node, other);
+                    self.copies.record(*node, other);
                 }
                 self.update_tables(*node, event);
                 self.record_node_op(op, *node, event, names);
@@ -321,57 +292,29 @@ impl Collector {
 
     /// Records a client's op that is about neither a broadcast nor a register.
     fn record_other_request(&mut self, op: &Op, request: &Other, names: &Names) {
-        self.payments.asked(op.kind, request);
+        self.payments.record_request(op.kind, request);
         if self.steps.contains(&op.index) {
             let node = request.value["node"].as_str().and_then(|name| names.find(name));
             self.keep(op, node.map(Node::at), OpMeaning::Client(request.value["charge"].as_u64()));
         }
     }
 
-    /// Empties a node's tracks if it joins the cluster before a step of its own. They belong to its predecessor.
-    fn reset_tracks_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
-        if f != "join" || op.kind != Kind::Invoke {
-            return;
-        }
-        let Some(name) = value["node"].as_str() else { return };
-        if self.last_steps.get(name).is_none_or(|last| *last <= op.index) {
-            return;
-        }
-
-        let Some(node) = names.find(name) else { return };
-        for track in self.tracks.iter_mut().filter(|track| track.node == node.at()) {
-            *track = Track::new(track.node, track.of);
-        }
-    }
-
     /// Whether the history may still have something interesting this many lines after the last step.
     fn needs_more(&self, lines: u64) -> bool {
-        let has_open_track = lines <= NEIGHBOURS && self.tracks.iter().any(Track::wants_more);
-        has_open_track || lines <= SLACK && self.faults.in_force()
+        let has_open_track = lines <= DELIVERY_LOOKAHEAD && self.tracks.wants_more();
+        has_open_track || lines <= FAULT_LOOKAHEAD && self.faults.in_force()
     }
 
     /// Records the data for the tables.
     fn update_tables(&mut self, node: Node, event: &Event) {
         match event {
-            Event::Leader { term } => self.elections.leads(node, *term),
+            Event::Leader { term } => self.elections.record_leader(node, *term),
             Event::Other(other) => {
-                self.elections.take(node, other);
-                self.logs.take(node, other);
-                self.payments.charged(node, other);
+                self.elections.record(node, other);
+                self.logs.record(node, other);
+                self.payments.record_ledger_entry(node, other);
             }
             _ => {}
-        }
-    }
-
-    /// Notes a message that is sent by another node than the one whose order matters.
-    fn note_sender(&mut self, op: &Op, names: &Names) {
-        let (node, message) = match (op.process, &op.event) {
-            (Process::Node(node), Event::Broadcast(message)) => (node, *message),
-            (_, Event::Request { node, message }) => (*node, *message),
-            _ => return,
-        };
-        if self.sender.as_ref().is_some_and(|sender| sender != names.name(node)) && !self.messages.contains(&message) {
-            self.of_other_senders.insert(message);
         }
     }
 
@@ -379,11 +322,11 @@ impl Collector {
     fn record_node_op(&mut self, op: &Op, node: Node, event: &Event, names: &Names) {
         let what = match event {
             Event::Broadcast(message) => {
-                self.track(node, OrderOf::Broadcasts, *message, None, names);
+                self.tracks.add(node, OrderOf::Broadcasts, *message, None, names);
                 OpMeaning::Broadcast(*message)
             }
             Event::Deliver { message, pos } => {
-                self.track(node, OrderOf::Deliveries, *message, *pos, names);
+                self.tracks.add(node, OrderOf::Deliveries, *message, *pos, names);
                 OpMeaning::Deliver(*message)
             }
             Event::Start { incarnation } => OpMeaning::Starts(*incarnation),
@@ -417,42 +360,23 @@ impl Collector {
     /// [`LEADERS_AFTER`] after it. So an election before the first step removes the older ones from `seen`.
     fn wants_leader(&mut self, index: u64) -> bool {
         let first = self.steps.first().copied().unwrap_or(0);
-        let is_bystander =
-            |seen: &RelevantOp| matches!(seen.what, OpMeaning::Leads(_)) && !self.steps.contains(&seen.index);
+        let is_bystander = |op: &RelevantOp| matches!(op.what, OpMeaning::Leads(_)) && !self.steps.contains(&op.index);
         if index < first {
-            self.seen.retain(|seen| !is_bystander(seen));
+            self.seen.retain(|op| !is_bystander(op));
         }
-        self.seen.iter().filter(|seen| is_bystander(seen) && seen.index > first).count() < LEADERS_AFTER
+        self.seen.iter().filter(|op| is_bystander(op) && op.index > first).count() < LEADERS_AFTER
     }
 
     /// Adds an op to the evidence, unless its node has too many already and it is not a step.
     fn keep(&mut self, op: &Op, node: Option<usize>, what: OpMeaning) {
         let at = node.unwrap_or(0);
-        if at >= self.kept.len() {
-            self.kept.resize(at + 1, 0);
+        if at >= self.op_counts.len() {
+            self.op_counts.resize(at + 1, 0);
         }
 
-        if self.kept[at] < KEPT_PER_NODE || self.steps.contains(&op.index) {
-            self.kept[at] += 1;
+        if self.op_counts[at] < OPS_PER_NODE_MAX || self.steps.contains(&op.index) {
+            self.op_counts[at] += 1;
             self.seen.push(RelevantOp { index: op.index, time: op.time, node, what });
-        }
-    }
-
-    /// Adds a message to one of a node's orders, if that is tracked. `position` is the one that the node reported.
-    fn track(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
-        if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
-            return;
-        }
-        if self.of_other_senders.contains(&message) {
-            return;
-        }
-
-        if let Some(at) = self.orders.iter().position(|(name, kind)| *kind == of && name == names.name(node)) {
-            self.orders.remove(at);
-            self.tracks.push(Track::new(node.at(), of));
-        }
-        if let Some(track) = self.tracks.iter_mut().find(|track| track.node == node.at() && track.of == of) {
-            track.take(message, position, &self.messages);
         }
     }
 }

@@ -1,9 +1,8 @@
 //! Collects the faults of a history in the form that diagrams need: when each began and ended, what it hit, and what it
 //! did, in words.
 //!
-//! The checker's [`FaultTimeline`] decides which ops begin and end a fault. The op that completes a fault has its
-//! *evidence*: what it was observed to do. Nodes are positions among the history's names. A *frame* is a message
-//! between nodes, an *action* is an operator's command, and a *served* disk is a file system that temblor provides.
+//! The checker's [`FaultTimeline`] decides which ops begin and end a fault. The op that completes a fault says what it
+//! was observed to do. Nodes are positions among the history's names.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +20,9 @@ const LINKS_SHOWN: usize = 3;
 /// The greatest width of an action's name, and of its output, in columns.
 const TEXT_MAX: usize = 48;
 /// The most faults to keep; those that ended first are dropped.
-const KEPT: usize = 4096;
+const FAULTS_MAX: usize = 4096;
 
-/// One fault.
+/// One fault, from its beginning to its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(Default))]
 pub struct FaultSpan {
@@ -56,7 +55,7 @@ pub struct FaultSpan {
     pub(crate) evidence: Option<Value>,
     /// The server process that the fault hit, if it left the rest of the node alone.
     pub(crate) process: Option<String>,
-    /// The roles (groups of like nodes) that the fault was restricted to, such as `db/dcs`; may be empty.
+    /// The fault's aim, such as `db/dcs`; may be empty.
     pub(crate) on: String,
     /// Whether the fault changed the members or a version.
     pub(crate) is_change: bool,
@@ -143,7 +142,7 @@ impl Faults {
     }
 
     fn add(&mut self, fault: FaultSpan) {
-        if self.all.len() == KEPT {
+        if self.all.len() == FAULTS_MAX {
             let over = self.all.iter().position(|fault| fault.ended.is_some()).unwrap_or(0);
             self.all.remove(over);
         }

@@ -1,7 +1,6 @@
-//! Finds the *frames* (messages between nodes) that carried the broadcast messages of a *witness*, the few ops that
-//! prove a violation. The diagram draws them as arrows. They come from the *trace*, which temblor's proxy writes.
+//! Finds the frames in the trace that carried the broadcast messages of a witness. The diagram draws them as arrows.
 //!
-//! A sender names each frame with a *key*. A frame belongs to a message if its key ends with the message's number
+//! A sender names each frame with a key. A frame belongs to a message if its key ends with the message's number
 //! (`relay/17`) and it is not an acknowledgement (`ack/relay/17`). If no frame has such a key, the diagram shows the
 //! [traffic](super::traffic) instead.
 //!
@@ -16,15 +15,15 @@ use std::os::unix::fs::FileExt as _;
 use crate::store::trace::{LineReader, TraceLine, peek_key, peek_sent_ns};
 
 /// The most arrived frames to keep for each message and receiver.
-const KEPT: usize = 64;
+const ARRIVALS_MAX: usize = 64;
 /// The longest line of a trace; longer ones are skipped.
 const LINE_MAX: u64 = 1 << 16;
 /// The precision of a search in a trace, in bytes: a few lines.
-const NEAR: u64 = 1 << 16;
+const SEARCH_PRECISION: u64 = 1 << 16;
 /// How far to read beyond the times of interest, in ns: lines are ordered by arrival or loss, not by sending.
 const SLACK_NS: u64 = 1_000_000_000;
 /// How long a process may take from a fatal frame to its exit, in ns.
-const DYING_NS: u64 = 50_000_000;
+const EXIT_LAG_NS: u64 = 50_000_000;
 
 /// What to look for in a trace.
 #[derive(Debug, Default)]
@@ -115,7 +114,7 @@ const TERM_STEPS: &[&str] = &[
 
 /// The content of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Carried {
+enum FrameContent {
     Message(u64),
     Acknowledgement(u64),
     /// A step of an election or of consensus, which is about a term.
@@ -133,17 +132,18 @@ pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<F
         }
 
         // Most lines are about other messages, and their keys show that without a full parse.
-        let carried =
-            peek_key(line).and_then(|key| Carried::of_key(&key)).filter(|carried| carried.concerns(&sought.messages));
-        if carried.is_none() && sought.last_before.is_empty() {
+        let content = peek_key(line)
+            .and_then(|key| FrameContent::of_key(&key))
+            .filter(|content| content.concerns(&sought.messages));
+        if content.is_none() && sought.last_before.is_empty() {
             continue;
         }
 
         let Some(frame) = parse_frame(line, |name| names.get(name).copied()) else { continue };
         frames.update_last_before(&frame, sought);
-        match carried {
-            Some(Carried::Message(message)) => frames.record(frame, message),
-            Some(Carried::Acknowledgement(message)) if sought.acknowledgements && frame.arrived.is_none() => {
+        match content {
+            Some(FrameContent::Message(message)) => frames.record(frame, message),
+            Some(FrameContent::Acknowledgement(message)) if sought.acknowledgements && frame.arrived.is_none() => {
                 frames.record(frame, message);
             }
             _ => {}
@@ -178,7 +178,7 @@ pub fn begin(file: &File, from: u64) -> io::Result<u64> {
     let mut high = file.metadata()?.len();
 
     // All lines before `low` are older.
-    while high - low > NEAR {
+    while high - low > SEARCH_PRECISION {
         let middle = low + (high - low) / 2;
         match first_line_from(file, middle)? {
             Some((line, ended_ns)) if ended_ns < from => low = line,
@@ -190,7 +190,7 @@ pub fn begin(file: &File, from: u64) -> io::Result<u64> {
 
 /// The first line from a position on: where it begins, and when its frame arrived or was lost, in ns.
 fn first_line_from(file: &File, place: u64) -> io::Result<Option<(u64, u64)>> {
-    let mut bytes = vec![0; NEAR as usize];
+    let mut bytes = vec![0; SEARCH_PRECISION as usize];
     let count = file.read_at(&mut bytes, place)?;
     let begins = if place == 0 { Some(0) } else { memchr::memchr(b'\n', &bytes[..count]).map(|at| at + 1) };
     let Some(begins) = begins else { return Ok(None) };
@@ -215,16 +215,22 @@ fn parse_frame(line: &[u8], find_node: impl Fn(&str) -> Option<usize>) -> Option
     })
 }
 
-impl Carried {
+/// The lower port in the key of a flow, such as `tcp 41000>2380`.
+pub(super) fn flow_port(key: &str) -> Option<u16> {
+    let (from, to) = key.split_once(' ')?.1.split_once('>')?;
+    Some(from.parse::<u16>().ok()?.min(to.parse().ok()?))
+}
+
+impl FrameContent {
     fn of_key(key: &str) -> Option<Self> {
         let (step, number) = key.rsplit_once('/')?;
         let number = number.parse().ok()?;
         // A key with two numbers has a term and a log index, so it names no message either.
         if TERM_STEPS.contains(&step) || step.split('/').any(|part| part.parse::<u64>().is_ok()) {
-            return Some(Carried::Step);
+            return Some(FrameContent::Step);
         }
         let acknowledges = step.split('/').any(|part| part == "ack");
-        Some(if acknowledges { Carried::Acknowledgement(number) } else { Carried::Message(number) })
+        Some(if acknowledges { FrameContent::Acknowledgement(number) } else { FrameContent::Message(number) })
     }
     fn concerns(self, messages: &BTreeSet<u64>) -> bool {
         match self {
@@ -237,15 +243,20 @@ impl Carried {
 impl TracedFrame {
     /// The message or value that the frame's key names.
     pub fn message(&self) -> Option<u64> {
-        match Carried::of_key(&self.key)? {
-            Carried::Message(message) => Some(message),
-            Carried::Acknowledgement(_) | Carried::Step => None,
+        match FrameContent::of_key(&self.key)? {
+            FrameContent::Message(message) => Some(message),
+            FrameContent::Acknowledgement(_) | FrameContent::Step => None,
         }
     }
+    /// Whether this line of the trace stands for a flow of packets, and not for one message.
+    pub(super) fn is_flow(&self) -> bool {
+        flow_port(&self.key).is_some()
+    }
+
     /// Whether two lost frames have the same sender, content and reason.
     fn is_same_loss(&self, other: &Self) -> bool {
         self.from == other.from
-            && Carried::of_key(&self.key) == Carried::of_key(&other.key)
+            && FrameContent::of_key(&self.key) == FrameContent::of_key(&other.key)
             && self.fate == other.fate
             && self.fault == other.fault
     }
@@ -254,8 +265,8 @@ impl TracedFrame {
     ///
     /// An arrival at that very time is best. Next comes a recent frame that a fault touched, because a real process
     /// takes a moment to die. Otherwise the latest arrival wins.
-    fn suspicion(&self, time: u64) -> impl Ord {
-        let was_just_hit = self.fault.is_some() && self.arrived >= Some(time.saturating_sub(DYING_NS));
+    fn likelihood(&self, time: u64) -> impl Ord {
+        let was_just_hit = self.fault.is_some() && self.arrived >= Some(time.saturating_sub(EXIT_LAG_NS));
         (self.arrived == Some(time), was_just_hit, self.arrived)
     }
 }
@@ -266,7 +277,7 @@ impl Frames {
         let place = (message, frame.to);
         if frame.arrived.is_some() {
             let arrived = self.arrived.entry(place).or_default();
-            if arrived.len() < KEPT {
+            if arrived.len() < ARRIVALS_MAX {
                 arrived.push(frame);
             }
             return;
@@ -287,7 +298,7 @@ impl Frames {
         let Some(arrived) = frame.arrived else { return };
         for ((node, before), last) in sought.last_before.iter().zip(&mut self.last_before) {
             let is_candidate = *node == frame.to && arrived <= *before;
-            if is_candidate && last.as_ref().is_none_or(|last| last.suspicion(*before) <= frame.suspicion(*before)) {
+            if is_candidate && last.as_ref().is_none_or(|last| last.likelihood(*before) <= frame.likelihood(*before)) {
                 *last = Some(frame.clone());
             }
         }
@@ -300,16 +311,16 @@ mod tests {
 
     #[test]
     fn the_message_of_a_frame_is_the_number_at_the_end_of_its_key() {
-        for (key, carried) in [
-            ("relay/17", Some(Carried::Message(17))),
-            ("fifo/relay/17", Some(Carried::Message(17))),
-            ("ack/relay/17", Some(Carried::Acknowledgement(17))),
-            ("vote/17", Some(Carried::Step)),
-            ("append/3/17", Some(Carried::Step)),
+        for (key, content) in [
+            ("relay/17", Some(FrameContent::Message(17))),
+            ("fifo/relay/17", Some(FrameContent::Message(17))),
+            ("ack/relay/17", Some(FrameContent::Acknowledgement(17))),
+            ("vote/17", Some(FrameContent::Step)),
+            ("append/3/17", Some(FrameContent::Step)),
             ("545aa8c54f55b7f1", None),
             ("relay/", None),
         ] {
-            assert_eq!(Carried::of_key(key), carried, "{key}");
+            assert_eq!(FrameContent::of_key(key), content, "{key}");
         }
     }
 
@@ -317,7 +328,8 @@ mod tests {
     fn a_long_trace_is_entered_shortly_before_the_time_that_matters() {
         let mut file = tempfile::tempfile().unwrap();
         let line = |at: u64| {
-            let (sent, out) = (at * 1_000_000, at * 1_000_000 + 500_000);
+            let sent = at * 1_000_000;
+            let out = at * 1_000_000 + 500_000;
             format!(
                 "{{\"in\":{sent},\"out\":{out},\"from\":\"a\",\"to\":\"b\",\"key\":\"send/{at}\",\"bytes\":9,\"what\":\"passed\"}}\n"
             )
@@ -329,9 +341,9 @@ mod tests {
         for at in [2_000, 10_000, 19_999] {
             let found = begin(&file, at * 1_000_000).unwrap();
             let earliest = offset(at as usize - 1_000);
-            assert!(found <= earliest && earliest - found <= 2 * NEAR, "{at}: {found}, {earliest}");
+            assert!(found <= earliest && earliest - found <= 2 * SEARCH_PRECISION, "{at}: {found}, {earliest}");
         }
-        assert!(begin(&file, u64::MAX).unwrap() >= offset(20_000) - 2 * NEAR);
+        assert!(begin(&file, u64::MAX).unwrap() >= offset(20_000) - 2 * SEARCH_PRECISION);
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! The nodes' logs side by side at the last step: where they differ, and what each node has committed.
+//! A table of the nodes' replicated logs at the last step of a witness: where they differ, and what each node has
+//! committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,15 +9,15 @@ use temblor_checkers::op::{Names, Node, Other};
 use super::{Table, TableRow};
 
 /// The most log entries to remember; the oldest are dropped.
-const KEPT: usize = 65_536;
+const ENTRIES_MAX: usize = 65_536;
 /// The number of entries to show around each important one.
-const AROUND: u64 = 2;
+const CONTEXT_ENTRIES: u64 = 2;
 /// The most nodes for which all logs are shown.
-const COLUMNS: usize = 7;
+const COLUMNS_MAX: usize = 7;
 /// The most entries to show in total.
-const SHOWN: usize = 12;
+const ROWS_MAX: usize = 12;
 
-/// One log.
+/// One node's replicated log.
 #[derive(Clone, Debug, Default)]
 struct Log {
     /// By index: the term, and the hash of all entries up to here.
@@ -24,26 +25,28 @@ struct Log {
     committed: u64,
 }
 
-/// Logs while a history is read.
+/// The replicated logs of all nodes, collected op by op.
 #[derive(Debug, Default)]
 pub struct Logs {
-    of: BTreeMap<usize, Log>,
+    by_node: BTreeMap<usize, Log>,
 }
 
 impl Logs {
     /// Records a node's report about its log.
-    pub fn take(&mut self, node: Node, other: &Other) {
+    pub fn record(&mut self, node: Node, other: &Other) {
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64);
-        let (f, index) = (other.f.as_str(), number("index"));
+        let f = other.f.as_str();
+        let index = number("index");
         if !matches!(f, "append" | "truncate" | "commit" | "snapshot") {
             return;
         }
-        let log = self.of.entry(node.at()).or_default();
+
+        let log = self.by_node.entry(node.at()).or_default();
         match (f, index, number("from")) {
             ("append" | "snapshot", Some(index), _) => {
                 let hash = other.value.get("hash").and_then(Value::as_str).unwrap_or_default();
                 log.entries.insert(index, (number("term").unwrap_or_default(), hash.to_owned()));
-                if log.entries.len() > KEPT {
+                if log.entries.len() > ENTRIES_MAX {
                     log.entries.pop_first();
                 }
                 if f == "snapshot" {
@@ -58,22 +61,26 @@ impl Logs {
 
     /// The entries around these indices, and around the first difference between two logs; `None` if no node has a log.
     pub fn table(&self, named: &BTreeSet<u64>, names: &Names) -> Option<Table> {
-        let indices: BTreeSet<u64> = self.of.values().flat_map(|log| log.entries.keys().copied()).collect();
+        let indices: BTreeSet<u64> = self.by_node.values().flat_map(|log| log.entries.keys().copied()).collect();
         let first = indices.iter().copied().find(|index| self.differs(*index));
-        let matters: Vec<u64> = named.iter().copied().chain(first).collect();
-        let near = |index: &u64| matters.iter().any(|matters| matters.abs_diff(*index) <= AROUND);
+        let important: Vec<u64> = named.iter().copied().chain(first).collect();
+
+        let near = |index: &u64| important.iter().any(|other| other.abs_diff(*index) <= CONTEXT_ENTRIES);
         let mut shown: Vec<u64> = indices.into_iter().filter(near).collect();
-        while shown.len() > SHOWN {
-            let at = shown.iter().rposition(|index| !matters.contains(index)).unwrap_or(shown.len() - 1);
+        while shown.len() > ROWS_MAX {
+            let at = shown.iter().rposition(|index| !important.contains(index)).unwrap_or(shown.len() - 1);
             shown.remove(at);
         }
         if shown.is_empty() {
             return None;
         }
+
         // Nodes with empty logs are shown too, if there is room.
         let all: Vec<(usize, &str)> = names.iter().map(|(node, name)| (node.at(), name)).collect();
-        let few = all.len() <= COLUMNS;
-        let nodes: Vec<(usize, &str)> = all.into_iter().filter(|(at, _)| few || self.of.contains_key(at)).collect();
+        let fits_all = all.len() <= COLUMNS_MAX;
+        let nodes: Vec<(usize, &str)> =
+            all.into_iter().filter(|(at, _)| fits_all || self.by_node.contains_key(at)).collect();
+
         let rows = shown.iter().map(|index| self.row(*index, Some(*index) == first, &nodes));
         Some(Table {
             title: "The logs at the last step (* is committed)".to_owned(),
@@ -84,20 +91,22 @@ impl Logs {
 
     /// Whether two nodes have different entries here.
     fn differs(&self, index: u64) -> bool {
-        let mut entries = self.of.values().filter_map(|log| log.entries.get(&index));
+        let mut entries = self.by_node.values().filter_map(|log| log.entries.get(&index));
         let first = entries.next();
         entries.any(|entry| Some(entry) != first)
     }
 
     fn row(&self, index: u64, first: bool, nodes: &[(usize, &str)]) -> TableRow {
         let mut hashes: Vec<&str> = Vec::new();
-        for (_, hash) in self.of.values().filter_map(|log| log.entries.get(&index)) {
+        for (_, hash) in self.by_node.values().filter_map(|log| log.entries.get(&index)) {
             if !hashes.contains(&hash.as_str()) {
                 hashes.push(hash);
             }
         }
+
         let cell = |(node, _): &(usize, &str)| {
-            let Some((log, (term, hash))) = self.of.get(node).and_then(|log| Some((log, log.entries.get(&index)?)))
+            let Some((log, (term, hash))) =
+                self.by_node.get(node).and_then(|log| Some((log, log.entries.get(&index)?)))
             else {
                 return "none".to_owned();
             };

@@ -1,4 +1,5 @@
-//! Calls messages what the program calls them. The judge numbers them (`m14`), and stored verdicts keep those sentences.
+//! Replaces the judge's numbers for messages (`m14`) with the ids that the program itself uses. Only the display
+//! changes: stored verdicts keep the numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -11,14 +12,14 @@ use super::row_kind::RowKind;
 use super::{Diagram, compat};
 use crate::host::text::harmless;
 
-/// A message's number, or a quoted text, in which it would mean something else.
+/// Matches a message's number, or a quoted text, in which such a number would mean something else.
 static NUMBER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""[^"]*"|\bm(\d+)\b"#).expect("it is valid"));
 
 /// The ids of a history's messages. Empty if they are numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MessageIds {
     of_witness: BTreeMap<u64, String>,
-    /// Has the ids of other messages too, if the history was read.
+    /// The history's names, with the ids of other messages too, if the history was read.
     names: Names,
 }
 
@@ -28,7 +29,8 @@ impl MessageIds {
         Self::new(compat::message_ids(witness), Names::default(), witness)
     }
 
-    /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness ambiguous.
+    /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness
+    /// ambiguous.
     pub fn new(of_witness: BTreeMap<u64, String>, names: Names, witness: &Witness) -> Self {
         let ids: BTreeSet<&str> = of_witness.values().map(String::as_str).collect();
         let is_confusing = |node: &str| NUMBER.is_match(node) || ids.contains(node);
@@ -52,7 +54,7 @@ impl MessageIds {
         }
     }
 
-    /// The witness for display.
+    /// A copy of the witness for display, with ids in place of numbers.
     pub fn witness(&self, witness: &Witness) -> Witness {
         let mut shown = witness.clone();
         if let Some(first) = witness.messages.first()
@@ -67,16 +69,16 @@ impl MessageIds {
     }
 
     fn replace_in(&self, text: &mut String) {
-        let name = |found: &Captures<'_>| match found.get(1).and_then(|digits| digits.as_str().parse().ok()) {
+        let name = |captures: &Captures<'_>| match captures.get(1).and_then(|digits| digits.as_str().parse().ok()) {
             Some(message) => self.name(message),
-            None => found[0].to_owned(),
+            None => captures[0].to_owned(),
         };
         *text = NUMBER.replace_all(text, name).into_owned();
     }
 }
 
 impl Diagram {
-    /// Replaces the numbers of messages in all its texts.
+    /// Replaces the numbers of messages in all texts of the diagram.
     pub(crate) fn use_ids(&mut self, ids: MessageIds) {
         if ids.is_empty() {
             return;
@@ -92,7 +94,11 @@ impl Diagram {
         }
         let of_arrows = self.arrows.iter_mut().flat_map(|arrow| [&mut arrow.carries, &mut arrow.why]);
         of_arrows.chain(&mut self.obstacles).for_each(|text| ids.replace_in(text));
-        self.cluster.opening.iter_mut().flat_map(|opening| &mut opening.window).for_each(|text| ids.replace_in(text));
+        self.cluster
+            .diagnosis_text
+            .iter_mut()
+            .flat_map(|diagnosis_text| &mut diagnosis_text.window)
+            .for_each(|text| ids.replace_in(text));
         self.cluster.ids = ids;
     }
 }

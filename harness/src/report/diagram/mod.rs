@@ -1,6 +1,5 @@
-//! The space-time diagram of a *witness*: the few events, called *steps*, that prove a violation. Each important node
-//! has a *lane*, and each event a *row*. The diagram also shows the faults, and the *frames*: the network messages that
-//! carried the broadcast messages.
+//! The space-time diagram of a witness. Each important node has a lane, and each event a [`Row`]. The diagram also
+//! shows the faults, and the frames that carried the witness's messages.
 //!
 //! A [`Diagram`] is plain data, so that the terminal ([`text`]), the HTML report and Mermaid draw the same thing. It
 //! comes from the witness, a second reading of the history ([`evidence`]) and, if the run has one, the trace of its
@@ -20,24 +19,23 @@ mod compose;
 mod copies;
 pub(crate) mod cycle;
 pub(crate) mod diagnosis;
+mod drawn_frame;
 mod elections;
-mod events;
+mod empty_reads;
 pub mod evidence;
 mod faults;
 pub mod figure;
 pub mod frames;
 mod lanes;
 mod logs;
-mod machines;
+mod machine_faults;
 pub(crate) mod message_ids;
 mod orders;
-mod passage;
 mod payments;
 pub(crate) mod positions;
 mod probes;
 pub(crate) mod row_kind;
 pub(crate) mod served;
-mod silence;
 pub mod story;
 pub mod text;
 pub mod traffic;
@@ -53,14 +51,19 @@ use crate::store::event_logs::quotes::Quote;
 #[allow(deprecated, reason = "the old path")]
 pub use compat::values_of;
 pub use compose::compose;
-pub(crate) use compose::{Material, compose_with};
+pub(crate) use compose::{DiagramInputs, compose_with};
 
 /// The diagram shows a gap between two rows only if it is longer than the whole time divided by this.
-const GAP_PART: u64 = 12;
+const GAP_DIVISOR: u64 = 12;
 /// The shortest gap to show, in ns.
 const GAP_MIN_NS: u64 = 1_000_000;
 
-/// The picture of a witness.
+/// The plain name of [`Sort`].
+pub(crate) type MarkKind = Sort;
+/// The plain name of [`Lasts`].
+pub(crate) type SpanKind = Lasts;
+
+/// The space-time diagram of a witness, independent of the output format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diagram {
     /// The names of the nodes that are drawn, role by role, and else in the order of the history's first line.
@@ -69,9 +72,9 @@ pub struct Diagram {
     pub others: Vec<String>,
     /// What happened, oldest first.
     pub rows: Vec<Row>,
-    /// The frames and, if no frames are known, the ways from a broadcast to a delivery.
+    /// The frames and, if no frames are known, an inferred arrow from each broadcast to its deliveries.
     pub arrows: Vec<Arrow>,
-    /// What was in force at nodes and links.
+    /// The periods in which a link fault was in force, or a node was paused, down or not a member.
     pub spans: Vec<Span>,
     /// The orders in which nodes broadcast and delivered: empty but for properties of order.
     pub orders: Vec<NodeOrder>,
@@ -83,8 +86,8 @@ pub struct Diagram {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// What came between the nodes according to their [`traffic`], and what happened to their disks and clocks, in
-    /// sentences; empty if the arrows show that.
+    /// Sentences on the effects of faults that no arrow shows: on the nodes' [`traffic`], disks and clocks. Empty if
+    /// the arrows show them all.
     pub obstacles: Vec<String>,
     /// A hint on how the nodes could name their messages, to get a more precise diagram.
     pub advice: Option<String>,
@@ -103,7 +106,7 @@ pub struct Cluster {
     /// The changes of members and versions in the drawing, and the faults of single processes, in sentences.
     pub causes: Vec<String>,
     /// The text on which faults probably caused the violation; `None` for a run without violations or faults.
-    pub(crate) opening: Option<diagnosis::Opening>,
+    pub(crate) diagnosis_text: Option<diagnosis::DiagnosisText>,
     /// The ids by which the system itself names the messages.
     pub(crate) ids: message_ids::MessageIds,
     /// The log lines that steps were made from, each with the number of its step.
@@ -160,11 +163,11 @@ pub struct TableRow {
     pub cells: Vec<String>,
     /// Whether this row shows the violation.
     pub wrong: bool,
-    /// A remark; usually empty.
+    /// A note beside the row; usually empty.
     pub remark: String,
 }
 
-/// One moment.
+/// One event of a diagram, with its marks on the lanes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Row {
     /// ns since the run began.
@@ -179,7 +182,7 @@ pub struct Row {
     pub wrong: bool,
 }
 
-/// An event on one lane.
+/// The symbol for an event on one lane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// The lane, as a position in [`Diagram::lanes`].
@@ -277,14 +280,14 @@ pub struct NodeOrder {
 /// How orders are compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Arrangement {
-    /// Each by itself: only the order of the messages matters.
+    /// Each order has its own line, because only the order of the messages matters.
     #[default]
     Rows,
     /// By position: all nodes should have the same message at each position.
     Positions,
 }
 
-/// Which order of a node.
+/// Whether an order is that of a node's broadcasts or of its deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OrderOf {
     /// The order of the node's own broadcasts.
@@ -358,9 +361,9 @@ impl Diagram {
         }
 
         let time = |at: usize| self.rows.get(at).map_or(0, |row| row.time);
-        let whole = self.rows.last().map_or(0, |row| row.time).saturating_sub(time(0));
-        let passed = time(row).saturating_sub(time(row.checked_sub(1)?));
-        (passed >= GAP_MIN_NS && passed > whole / GAP_PART).then_some(passed)
+        let total_ns = self.rows.last().map_or(0, |row| row.time).saturating_sub(time(0));
+        let gap_ns = time(row).saturating_sub(time(row.checked_sub(1)?));
+        (gap_ns >= GAP_MIN_NS && gap_ns > total_ns / GAP_DIVISOR).then_some(gap_ns)
     }
 }
 

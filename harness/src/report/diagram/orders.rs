@@ -1,19 +1,26 @@
-//! Parts of the orders in which nodes broadcast and deliver: the messages of a witness, with a few neighbours.
+//! Collects excerpts of the orders in which nodes broadcast and deliver: the messages of a witness, with a few
+//! neighbours.
 //!
-//! A node may deliver millions of messages. For each order, only the last few are remembered until a message of the witness
-//! comes. Then they are kept, with a few later ones.
+//! A node may deliver millions of messages. For each order, only the last few are remembered until a message of the
+//! witness comes. Then they are kept, with a few later ones.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
-use super::{Item, OrderOf};
+use temblor_checkers::messaging::Group;
+use temblor_checkers::op::{Event, Kind, Names, Node, Op, Other, Process};
+use temblor_checkers::steps::{Action, TypedSteps};
+use temblor_checkers::verdict::Witness;
+
+use super::{Item, OrderOf, messages_of};
 
 /// The number of neighbours to keep on each side of a message of the witness.
-const AROUND: usize = 2;
+const NEIGHBOURS: usize = 2;
 /// The most items to keep of one order.
-const KEPT: usize = 32;
+const ITEMS_MAX: usize = 32;
 
-/// One order during the reading.
+/// The excerpt of one node's order of broadcasts or deliveries, collected op by op.
 #[derive(Debug)]
 pub struct Track {
     /// The node, as a position in the history's names.
@@ -22,21 +29,128 @@ pub struct Track {
     pub of: OrderOf,
     /// The items kept so far.
     pub items: Vec<Item>,
+    /// The latest items, which are kept if a message of the witness follows.
     recent: VecDeque<Item>,
     /// How many more items to keep in any case.
-    more: usize,
+    neighbours_due: usize,
     count: u64,
 }
 
+/// Collects a [`Track`] for each order that the steps of a witness are about.
+pub(super) struct TrackCollector {
+    /// The messages of the witness.
+    messages: BTreeSet<u64>,
+    /// By process: the line of its last step.
+    last_steps: BTreeMap<String, u64>,
+    /// The orders that need a track and have none yet: those of the processes that deliver or broadcast in a step.
+    orders: Vec<(String, OrderOf)>,
+    tracks: Vec<Track>,
+    /// The group of messages, such as a topic, that the witness is about. Tracks leave out all others.
+    group: Option<Arc<Group>>,
+    /// The only sender whose order matters, if there is one, and the messages of all others. Tracks leave those out.
+    sender: Option<String>,
+    of_other_senders: BTreeSet<u64>,
+}
+
+impl TrackCollector {
+    pub fn new(witness: &Witness, typed: &TypedSteps) -> Self {
+        let mut orders = Vec::new();
+        for step in &witness.steps {
+            let of = match typed.action(step.index) {
+                Action::Broadcasts(_) => OrderOf::Broadcasts,
+                Action::Delivers(_) => OrderOf::Deliveries,
+                _ => continue,
+            };
+            if !orders.contains(&(step.process.clone(), of)) {
+                orders.push((step.process.clone(), of));
+            }
+        }
+
+        Self {
+            messages: messages_of(witness),
+            last_steps: witness.steps.iter().map(|step| (step.process.clone(), step.index)).collect(),
+            orders,
+            tracks: Vec::new(),
+            group: typed.details().group.clone(),
+            sender: typed.details().sender.clone(),
+            of_other_senders: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a message to one of a node's orders, if that is tracked. `position` is the one that the node reported.
+    pub fn add(&mut self, node: Node, of: OrderOf, message: u64, position: Option<NonZeroU32>, names: &Names) {
+        if self.group.as_ref().is_some_and(|group| group.messages.binary_search(&message).is_err()) {
+            return;
+        }
+        if self.of_other_senders.contains(&message) {
+            return;
+        }
+
+        if let Some(at) = self.orders.iter().position(|(name, kind)| *kind == of && name == names.name(node)) {
+            self.orders.remove(at);
+            self.tracks.push(Track::new(node.at(), of));
+        }
+        if let Some(track) = self.tracks.iter_mut().find(|track| track.node == node.at() && track.of == of) {
+            track.take(message, position, &self.messages);
+        }
+    }
+
+    /// Records a message that is sent by another node than the one whose order matters.
+    pub fn record_sender(&mut self, op: &Op, names: &Names) {
+        let (node, message) = match (op.process, &op.event) {
+            (Process::Node(node), Event::Broadcast(message)) => (node, *message),
+            (_, Event::Request { node, message }) => (*node, *message),
+            _ => return,
+        };
+        if self.sender.as_ref().is_some_and(|sender| sender != names.name(node)) && !self.messages.contains(&message) {
+            self.of_other_senders.insert(message);
+        }
+    }
+
+    /// Empties a node's tracks if it joins the cluster before a step of its own. They belong to its predecessor.
+    pub fn reset_on_join(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+        if f != "join" || op.kind != Kind::Invoke {
+            return;
+        }
+        let Some(name) = value["node"].as_str() else { return };
+        if self.last_steps.get(name).is_none_or(|last| *last <= op.index) {
+            return;
+        }
+
+        let Some(node) = names.find(name) else { return };
+        for track in self.tracks.iter_mut().filter(|track| track.node == node.at()) {
+            *track = Track::new(track.node, track.of);
+        }
+    }
+
+    /// Whether any track still lacks the neighbours that follow a message of the witness.
+    pub fn wants_more(&self) -> bool {
+        self.tracks.iter().any(Track::wants_more)
+    }
+
+    /// The tracks that are worth showing: those that have a message of the witness.
+    pub fn finish(mut self) -> Vec<Track> {
+        self.tracks.retain(|track| track.items.iter().any(|item| item.named));
+        self.tracks
+    }
+}
+
 impl Track {
-    /// An order before the reading.
+    /// An empty excerpt.
     pub fn new(node: usize, of: OrderOf) -> Self {
-        Self { node, of, items: Vec::new(), recent: VecDeque::with_capacity(AROUND + 1), more: 0, count: 0 }
+        Self {
+            node,
+            of,
+            items: Vec::new(),
+            recent: VecDeque::with_capacity(NEIGHBOURS + 1),
+            neighbours_due: 0,
+            count: 0,
+        }
     }
 
     /// Whether neighbours of a message of the witness are still to come.
     pub fn wants_more(&self) -> bool {
-        self.more > 0
+        self.neighbours_due > 0
     }
 
     /// Records the next message in this order, at its own position if it has one.
@@ -53,19 +167,19 @@ impl Track {
             self.items.retain(|kept| kept.named || kept.position < position);
         }
         self.count = position;
-        if self.items.len() >= KEPT {
+        if self.items.len() >= ITEMS_MAX {
             return;
         }
         if item.named {
             self.items.extend(self.recent.drain(..));
             self.items.push(item);
-            self.more = AROUND;
-        } else if self.more > 0 {
-            self.more -= 1;
+            self.neighbours_due = NEIGHBOURS;
+        } else if self.neighbours_due > 0 {
+            self.neighbours_due -= 1;
             self.items.push(item);
         } else {
             self.recent.push_back(item);
-            if self.recent.len() > AROUND {
+            if self.recent.len() > NEIGHBOURS {
                 self.recent.pop_front();
             }
         }

@@ -1,4 +1,5 @@
-//! The replies to charges, side by side with the ledger.
+//! A table for the payment workload, in which shops ask a service to charge a card. It shows the reply to each request
+//! beside what the service's own ledger has recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,44 +9,44 @@ use temblor_checkers::op::{Kind, Node, Other};
 use super::{Table, TableRow};
 
 /// The most charges to remember; the oldest are dropped.
-const KEPT: usize = 65_536;
+const CHARGES_MAX: usize = 65_536;
 
-/// One charge.
+/// A shop's request to charge a card, with the reply that it got.
 #[derive(Clone, Debug, Default)]
-struct Charge {
+struct ChargeRequest {
     node: String,
     card: String,
     amount: u64,
     outcome: &'static str,
 }
 
-/// One record of a ledger.
+/// A charge that the service has made, at position `pos` of its ledger.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Record {
+struct LedgerRecord {
     node: usize,
     pos: u64,
     key: String,
 }
 
-/// Charges while a history is read.
+/// The requests and the ledger of the payment workload, collected op by op.
 #[derive(Debug, Default)]
 pub struct Payments {
-    charges: BTreeMap<u64, Charge>,
+    charges: BTreeMap<u64, ChargeRequest>,
     /// By card and amount.
-    records: BTreeMap<(String, u64), Vec<Record>>,
+    records: BTreeMap<(String, u64), Vec<LedgerRecord>>,
 }
 
 impl Payments {
-    /// Records a client's op.
-    pub fn asked(&mut self, kind: Kind, other: &Other) {
+    /// Records a client's op, if it is the request for a charge or its reply.
+    pub fn record_request(&mut self, kind: Kind, other: &Other) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64);
         let (true, Some(charge)) = (other.f == "charge", number("charge")) else { return };
-        if self.charges.len() >= KEPT {
+        if self.charges.len() >= CHARGES_MAX {
             self.charges.pop_first();
         }
         let entry = self.charges.entry(charge).or_default();
-        *entry = Charge {
+        *entry = ChargeRequest {
             node: text("node"),
             card: text("card"),
             amount: number("amount").unwrap_or_default(),
@@ -58,18 +59,18 @@ impl Payments {
         };
     }
 
-    /// Records an entry of the ledger.
-    pub fn charged(&mut self, node: Node, other: &Other) {
+    /// Records a node's op, if it reports an entry of the ledger.
+    pub fn record_ledger_entry(&mut self, node: Node, other: &Other) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str).unwrap_or_default().to_owned();
         let number = |key: &str| other.value.get(key).and_then(Value::as_u64).unwrap_or_default();
-        if other.f == "charged" && self.records.len() < KEPT {
+        if other.f == "charged" && self.records.len() < CHARGES_MAX {
             let records = self.records.entry((text("card"), number("amount"))).or_default();
-            records.push(Record { node: node.at(), pos: number("pos"), key: text("key") });
+            records.push(LedgerRecord { node: node.at(), pos: number("pos"), key: text("key") });
         }
     }
 
-    /// What a node is for others: the first one charges cards for shops.
-    pub fn role(&self, node: usize, name: &str) -> String {
+    /// The title of a node's lane. In the payment workload, the first node is the service, and the others are shops.
+    pub fn lane_title(&self, node: usize, name: &str) -> String {
         match (self.charges.is_empty(), node) {
             (true, _) => name.to_owned(),
             (_, 0) => format!("{name} service"),
@@ -77,26 +78,26 @@ impl Payments {
         }
     }
 
-    /// All charges; `None` if there are none.
+    /// The table of all charges; `None` if there are none.
     pub fn all(&self) -> Option<Table> {
         self.table(&self.charges.keys().copied().collect())
     }
 
-    /// The charges with these numbers; `None` if there are none.
+    /// The table of the charges with these numbers; `None` if there are none.
     pub fn table(&self, named: &BTreeSet<u64>) -> Option<Table> {
         let row = |number: &u64| {
             let charge = self.charges.get(number)?;
             let records = self.records.get(&(charge.card.clone(), charge.amount));
-            let records: BTreeSet<&Record> = records.into_iter().flatten().collect();
-            let ledger = ledger(&records);
+            let records: BTreeSet<&LedgerRecord> = records.into_iter().flatten().collect();
+            let ledger_cell = ledger_cell(&records);
             let remark = match (charge.outcome, records.len()) {
                 ("charged", 0) => "not charged",
                 ("failed", 1..) => "charged anyway",
                 (_, 2..) => "charged twice",
                 _ => "",
             };
-            let asked = format!("{}, {}p", charge.node, charge.amount);
-            let cells = vec![number.to_string(), asked, charge.outcome.to_owned(), ledger];
+            let requester = format!("{}, {}p", charge.node, charge.amount);
+            let cells = vec![number.to_string(), requester, charge.outcome.to_owned(), ledger_cell];
             Some(TableRow { cells, wrong: !remark.is_empty(), remark: remark.to_owned() })
         };
         let rows: Vec<TableRow> = named.iter().filter_map(row).collect();
@@ -106,8 +107,8 @@ impl Payments {
     }
 }
 
-/// `record 1, record 2 (key n2/1/1)`.
-fn ledger(records: &BTreeSet<&Record>) -> String {
+/// The cell for a charge's ledger records: `record 1, record 2 (key n2/1/1)`.
+fn ledger_cell(records: &BTreeSet<&LedgerRecord>) -> String {
     let keys: BTreeSet<&str> = records.iter().map(|record| record.key.as_str()).filter(|key| !key.is_empty()).collect();
     let keys: Vec<&str> = keys.into_iter().collect();
     let listed: Vec<String> = records.iter().map(|record| format!("record {}", record.pos)).collect();

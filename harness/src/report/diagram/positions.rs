@@ -1,6 +1,6 @@
 //! Lines up the delivery orders of several nodes by position, for the tables that show where a total order broke.
 //!
-//! Each order is only an excerpt. Its items are *named* if their message is part of the violation's proof.
+//! Each order is only an excerpt, in which [`Item::named`] marks the messages of the witness.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub(crate) fn compare_positions(orders: &[&NodeOrder]) -> Vec<ComparedPosition> 
     let mut has_differed = false;
     for position in positions {
         let items = Vec::from_iter(orders.iter().map(|order| item_at(order, position)));
-        // Later parts of an order may have nothing beside them; then only the named messages are shown.
+        // Later parts of an order may have nothing beside them; then only the witness's messages are shown.
         if items.contains(&None) && !items.iter().flatten().any(|item| item.named) {
             continue;
         }

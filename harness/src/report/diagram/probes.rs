@@ -1,4 +1,5 @@
-//! What the harness asks for once all is healed, to see that the nodes still work. It is no part of the story of a run.
+//! Recognizes the probes that temblor sends after the heal, to see that the nodes still work. Diagrams of whole runs
+//! leave them out.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,8 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Whether an op belongs to one of them.
-    pub fn have(&mut self, op: &Op) -> bool {
+    /// Records an op, and returns whether it belongs to a probe.
+    pub fn observe(&mut self, op: &Op) -> bool {
         match (&op.process, &op.event) {
             (Process::Nemesis, Event::Other(other)) => {
                 self.is_healed |= other.f == "heal" && op.kind == Kind::Ok;
@@ -26,7 +27,7 @@ impl Probes {
             }
             (Process::Client(client), event) => {
                 if op.kind == Kind::Invoke {
-                    self.asked(*client, event);
+                    self.record_request(*client, event);
                 }
                 self.clients.contains(client)
             }
@@ -36,15 +37,16 @@ impl Probes {
         }
     }
 
-    /// Whether one of them asked for the message or the charge with this number.
+    /// Whether a probe asked for the message or the charge with this number.
     pub fn asked_for(&self, number: Message) -> bool {
         self.numbers.contains(&number)
     }
 
-    /// What nodes hold in the end is worth knowing.
-    fn asked(&mut self, client: u32, event: &Event) {
-        let looks = matches!(event, Event::Other(other) if matches!(other.f.as_str(), "read" | "ledger"));
-        if !self.is_healed || looks {
+    /// Records a client's request. A read after the heal is not treated as a probe, since it shows what the nodes hold
+    /// in the end.
+    fn record_request(&mut self, client: u32, event: &Event) {
+        let is_read = matches!(event, Event::Other(other) if matches!(other.f.as_str(), "read" | "ledger"));
+        if !self.is_healed || is_read {
             self.clients.remove(&client);
             return;
         }

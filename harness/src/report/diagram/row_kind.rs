@@ -1,4 +1,5 @@
-//! What each row of a diagram stands for. [`Row`](super::Row) is closed and has only a note, so the kinds are kept beside the rows.
+//! What each row of a diagram stands for. [`Row`](super::Row) is a public type that can't get new fields and has only a
+//! note, so the kinds are kept beside the rows.
 
 use std::borrow::Cow;
 
@@ -7,25 +8,25 @@ use super::{Diagram, compat};
 /// The meaning of a row, with the words that sentences and labels use for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum RowKind {
-    /// A fault ends a node's life. The note says how.
+    /// A fault kills a node. The note says how.
     Kill {
         /// Whether a disk fault did it, and the note lacks the damage, which has a sentence of its own.
-        is_told_elsewhere: bool,
+        has_separate_sentence: bool,
     },
     /// A fault begins.
     Fault {
-        /// `partition #3`
+        /// The fault's name: `partition #3`.
         name: String,
-        /// The links that it affects; may be empty.
+        /// The links that the fault affects; may be empty.
         place: String,
     },
     /// An action of the description runs.
     Action {
-        /// `compact`
+        /// The action's name: `compact`.
         name: String,
-        /// `action compact #4 ran on n1`
+        /// The action and its node: `action compact #4 ran on n1`.
         summary: String,
-        /// What it achieved; may be empty.
+        /// The action's result; may be empty.
         result: String,
     },
     /// A node logs a named event.

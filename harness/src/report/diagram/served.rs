@@ -1,4 +1,5 @@
-//! The requests of a witness that another node served than the one that was asked, as an adapter reports with `served_by`.
+//! Notes in a diagram which node served a request, if that is not the node that was asked. An adapter reports this with
+//! `served_by`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead};
@@ -15,50 +16,59 @@ use crate::host::text::{clipped, harmless};
 /// The greatest width of a server's name, in columns.
 const NAME_MAX: usize = 32;
 
-/// What counts of a line of a history.
+/// The fields of a history's line that matter here.
 #[derive(Deserialize)]
 struct Line {
     process: u64,
     #[serde(rename = "type")]
     kind: String,
-    value: Asked,
+    value: RequestValue,
     served_by: Option<Value>,
 }
 
+/// The value of a client's op, with the node that was asked.
 #[derive(Deserialize)]
-struct Asked {
+struct RequestValue {
     node: Option<String>,
 }
 
-/// Adds the server to the note of each such request: at its reply, or at the request if the reply is no step.
+/// Adds the server to the note of each request that another node served: at its reply, or at the request if the reply
+/// is not a step.
 pub(crate) fn add(diagram: &mut Diagram, witness: &Witness, history: impl BufRead) -> io::Result<()> {
     let servers = servers(witness, history)?;
     for (at, row) in diagram.rows.iter_mut().enumerate() {
         if let Some(server) = row.step.and_then(|step| servers.get(&witness.steps.get(step - 1)?.index)) {
             row.note.push_str(&format!(" (served by {server})"));
-            if let Some(RowKind::Client { server: known, .. }) = diagram.cluster.row_kinds.get_mut(at) {
-                *known = Some(server.clone());
+            if let Some(RowKind::Client { server: row_server, .. }) = diagram.cluster.row_kinds.get_mut(at) {
+                *row_server = Some(server.clone());
             }
         }
     }
     Ok(())
 }
 
-/// The other servers, by the line of a step.
+/// The servers that differ from the node that was asked, by the line of a step.
 fn servers(witness: &Witness, history: impl BufRead) -> io::Result<BTreeMap<u64, String>> {
     let of_clients = witness.steps.iter().filter(|step| matches!(step.actor(), Actor::Client(_)));
     let mut steps: BTreeSet<u64> = of_clients.map(|step| step.index).collect();
     // The steps that wait for their reply, by client.
-    let (mut open, mut servers, mut lines) = (BTreeMap::new(), BTreeMap::new(), history.split(b'\n').zip(0..));
+    let mut open = BTreeMap::new();
+    let mut servers = BTreeMap::new();
+    let mut lines = history.split(b'\n').zip(0..);
+
     while !steps.is_empty() || !open.is_empty() {
         let Some((line, index)) = lines.next() else { break };
-        let (line, is_step) = (line?, steps.remove(&index));
+        let line = line?;
+        let is_step = steps.remove(&index);
         let parsed = (is_step || !open.is_empty()).then(|| serde_json::from_slice::<Line>(&line).ok());
         let Some(Line { process, kind, value, served_by }) = parsed.flatten() else { continue };
         if kind == "invoke" {
-            open.extend(is_step.then_some((process, index)));
+            if is_step {
+                open.insert(process, index);
+            }
             continue;
         }
+
         let step = is_step.then_some(index).or(open.remove(&process));
         let server = served_by.as_ref().and_then(Value::as_str).filter(|server| Some(*server) != value.node.as_deref());
         servers.extend(step.zip(server.map(|server| clipped(&harmless(server), NAME_MAX))));

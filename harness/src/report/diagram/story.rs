@@ -1,7 +1,7 @@
-//! What can be drawn of a long run that broke no promise: how the lead went from node to node, or the message that took longest
-//! from its broadcast to its last delivery. Short runs are drawn as a whole ([`super::figure`]).
+//! Picks something to draw from a long run without a violation: the changes of the leader, or else the message that
+//! took longest from its broadcast to its last delivery. Short runs are drawn as a whole ([`super::figure`]).
 //!
-//! A story is a witness without a culprit, and is drawn as any other.
+//! The result is a [`Witness`] with the shape `story` that blames no node, so it is drawn like any other.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -13,58 +13,59 @@ use temblor_checkers::verdict::{Step, Witness};
 
 use super::probes::Probes;
 
-/// The most changes of the leader to tell.
+/// The most changes of the leader to show.
 const LEADERS_MAX: usize = 12;
-/// So many messages are on their way at a time; the oldest give way.
-const OPEN_MAX: usize = 4_096;
+/// The most messages to follow at a time; the oldest are dropped.
+const MESSAGES_MAX: usize = 4_096;
 
-/// The story of a history; `None` where nothing happened that could be drawn.
+/// The witness to draw for a history; `None` if nothing happened that could be drawn.
 ///
 /// # Errors
-/// It can't be read.
+/// The history can't be read.
 pub fn read(input: impl Read) -> Result<Option<Witness>, HistoryError> {
     Ok(read_typed(input)?.map(|(witness, _)| witness))
 }
 
-/// The same, with its typed steps.
+/// Like [`read`], and also returns the witness's typed steps.
 pub(crate) fn read_typed(input: impl Read) -> Result<Option<(Witness, TypedSteps)>, HistoryError> {
     let mut reader = Reader::new(input);
-    let mut telling = Telling::default();
+    let mut highlights = Highlights::default();
     while let Some(op) = reader.next()? {
-        telling.take(&op.without_index(), reader.names());
+        highlights.record(&op.without_index(), reader.names());
     }
-    Ok(telling.into_story())
+    Ok(highlights.into_witness())
 }
 
-/// A history that is being read.
+/// The changes of the leader and the slowest message, collected op by op.
 #[derive(Default)]
-struct Telling {
+struct Highlights {
     leaders: Vec<(Step, TypedStep)>,
-    open: BTreeMap<Message, Way>,
-    longest: Way,
+    in_flight: BTreeMap<Message, MessageSteps>,
+    slowest: MessageSteps,
     probes: Probes,
 }
 
-/// A message on its way.
+/// The broadcast and the deliveries of one message.
 #[derive(Clone, Default)]
-struct Way {
+struct MessageSteps {
     message: Message,
     steps: Vec<(Step, TypedStep)>,
 }
 
-impl Way {
-    /// From its broadcast to its last delivery so far, ns.
-    fn length(&self) -> u64 {
+impl MessageSteps {
+    /// The time from the message's broadcast to its last delivery so far, in ns.
+    fn latency_ns(&self) -> u64 {
         let time = |step: Option<&(Step, TypedStep)>| step.map_or(0, |(step, _)| step.time);
         time(self.steps.last()) - time(self.steps.first())
     }
 }
 
-impl Telling {
-    fn take(&mut self, op: &Op, names: &Names) {
-        let (false, Process::Node(node)) = (self.probes.have(op), op.process) else { return };
+impl Highlights {
+    fn record(&mut self, op: &Op, names: &Names) {
+        let (false, Process::Node(node)) = (self.probes.observe(op), op.process) else { return };
         let step = |what: String| {
-            let (process, fact) = (names.name(node).to_owned(), String::new());
+            let process = names.name(node).to_owned();
+            let fact = String::new();
             (Step { index: op.index, time: op.time, process, what, fact }, TypedStep::of(op))
         };
         match op.event {
@@ -75,34 +76,40 @@ impl Telling {
                 let group = other.value["group"].as_str().map(|group| format!("leads group {group}"));
                 self.leaders.push(step(group.unwrap_or_else(|| "becomes the leader".to_owned())));
             }
-            Event::Broadcast(message) => self.carry(message, step(format!("broadcasts m{message}"))),
+            Event::Broadcast(message) => self.add_message_step(message, step(format!("broadcasts m{message}"))),
             // After a crash a node may deliver again.
-            Event::Deliver { message, .. } => self.carry(message, step(format!("delivers m{message}"))),
+            Event::Deliver { message, .. } => self.add_message_step(message, step(format!("delivers m{message}"))),
             _ => {}
         }
     }
 
-    /// The next step of a message on its way.
-    fn carry(&mut self, message: Message, step: (Step, TypedStep)) {
-        if self.open.len() >= OPEN_MAX && !self.open.contains_key(&message) {
-            self.open.pop_first();
+    /// Adds a broadcast or a delivery to its message, unless that node has reported it before.
+    fn add_message_step(&mut self, message: Message, step: (Step, TypedStep)) {
+        if self.in_flight.len() >= MESSAGES_MAX && !self.in_flight.contains_key(&message) {
+            self.in_flight.pop_first();
         }
-        let way = self.open.entry(message).or_insert_with(|| Way { message, steps: Vec::new() });
-        if way.steps.iter().any(|(known, typed)| known.process == step.0.process && typed.action == step.1.action) {
+        let message_steps =
+            self.in_flight.entry(message).or_insert_with(|| MessageSteps { message, steps: Vec::new() });
+        if message_steps
+            .steps
+            .iter()
+            .any(|(earlier, typed)| earlier.process == step.0.process && typed.action == step.1.action)
+        {
             return;
         }
-        way.steps.push(step);
-        if way.length() > self.longest.length() || self.longest.steps.is_empty() {
-            self.longest = way.clone();
+        message_steps.steps.push(step);
+        if message_steps.latency_ns() > self.slowest.latency_ns() || self.slowest.steps.is_empty() {
+            self.slowest = message_steps.clone();
         }
     }
 
-    fn into_story(self) -> Option<(Witness, TypedSteps)> {
-        let Way { message, .. } = self.longest;
-        let way = format!("m{message} took longest to reach all nodes, {} ms:", self.longest.length() / 1_000_000);
+    fn into_witness(self) -> Option<(Witness, TypedSteps)> {
+        let MessageSteps { message, .. } = self.slowest;
+        let slowest_sentence =
+            format!("m{message} took longest to reach all nodes, {} ms:", self.slowest.latency_ns() / 1_000_000);
         let (sentence, steps, messages) = match self.leaders.len() {
             2.. => ("The leader changed:".to_owned(), self.leaders, Vec::new()),
-            _ => (way, self.longest.steps, vec![message]),
+            _ => (slowest_sentence, self.slowest.steps, vec![message]),
         };
         let (steps, typed): (Vec<Step>, Vec<TypedStep>) = steps.into_iter().unzip();
         let witness = Witness {

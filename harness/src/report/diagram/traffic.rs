@@ -1,15 +1,14 @@
-//! Sums up the traffic during a *witness* (the ops, called *steps*, that prove a violation): how much each link
-//! carried, and what the faults did to it.
+//! Sums up the traffic during a witness: how much each link carried, and what the faults did to it.
 //!
-//! The *trace* has a line for each *frame* (network message), or for each *flow* (up to a second of raw packets). Often
-//! no key says which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames.
-//! The trace still shows which fault really came between the nodes, and which one was merely in force.
+//! The trace has a line for each frame or, for a real system, for up to a second of a packet flow. Often no key says
+//! which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames. The trace
+//! still shows which fault really came between the nodes, and which one was merely in force.
 //!
-//! The best explanation is a *carrier*: a frame that contains a value from the witness. Failing that, it is the first
-//! frame that each likely fault hit. This file finds both, and `wording` turns them into sentences and a table.
+//! The best explanation is a frame that contains a value from the witness. Failing that, it is the first frame that
+//! each likely fault hit. This file finds both, and `wording` turns them into sentences and a table.
 //!
-//! The caller creates a `Traffic` with `of` and `with_backends`, and fills it with `read`. Once the *diagnosis* has
-//! ranked the faults as suspects, it passes the likeliest to `blame`. The diagram then takes the `passages` (arrows).
+//! The caller creates a `Traffic` with `of` and `with_backends`, and fills it with `read`. Once the diagnosis has
+//! ranked the suspects, it passes the likeliest to `blame`. The diagram then takes its arrows from `passages`.
 
 mod wording;
 
@@ -19,10 +18,10 @@ use std::io::{self, Read};
 use temblor_checkers::steps::Action;
 use temblor_checkers::verdict::{Step, Witness};
 
+use super::drawn_frame::{self, DrawnFrame};
 use super::evidence::{Evidence, OpMeaning};
 use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
-use super::passage::{self, Passage};
 use super::{body, is_fault, lanes, values};
 use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
@@ -30,11 +29,11 @@ use crate::store::roster::Roster;
 /// A line of packets covers up to this long, and lines are out of order by up to this much, in ns.
 const LINE_NS: u64 = 1_000_000_000;
 /// The most frames to draw.
-const DRAWN: usize = 4;
+const DRAWN_MAX: usize = 4;
 /// The most faults to name.
-const NAMED: usize = 2;
+const NAMED_MAX: usize = 2;
 /// The most frames to keep that contain a value of the witness.
-const CARRIERS_MAX: usize = 256;
+const VALUE_FRAMES_MAX: usize = 256;
 /// The outcome of a frame that no fault touched, but that arrived after the last step.
 const IN_FLIGHT: &str = "still in flight";
 /// The sentence for when link faults explain nothing.
@@ -54,27 +53,27 @@ pub struct Traffic {
     /// The messages and written values in the witness.
     values: BTreeSet<u64>,
     /// The faults that were over before the last write began. They can't have kept it from anybody.
-    bygone: BTreeSet<u64>,
+    ended_earlier: BTreeSet<u64>,
     /// The faults that were in force at a step, or during a request.
     at_steps: BTreeSet<u64>,
     /// The nodes that get no requests, such as brokers. No witness names them, but their traffic matters most.
     backends: Vec<usize>,
     /// The senders whose messages reached a broker, since another node has them. Their links explain no loss.
-    cleared: Vec<usize>,
+    cleared_senders: Vec<usize>,
     /// The ids of the faults that a diagnosis blames. No others are named or drawn then.
     blamed: Option<BTreeSet<u64>>,
-    naming: Naming,
+    detail: TraceDetail,
     /// By sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
     /// The first frames that contain one of the values, each with that value.
-    carriers: Vec<(u64, TracedFrame)>,
+    value_frames: Vec<(u64, TracedFrame)>,
     /// How many frames with a value were lost: by value, sender and receiver.
     losses: BTreeMap<(u64, usize, usize), u64>,
 }
 
 /// How much a trace says about its frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Naming {
+enum TraceDetail {
     /// The nodes gave their frames keys, such as `relay/17`.
     #[default]
     Keys,
@@ -107,10 +106,10 @@ impl Traffic {
             return None;
         }
 
-        // The bars of a witness are its clients' operations, which may begin before its first step.
-        let begin_ns = witness.bars.iter().map(|bar| bar.begin_ns).fold(earliest.time, u64::min);
+        // The clients' operations in a witness may begin before its first step.
+        let begin_ns = witness.bars.iter().map(|operation| operation.begin_ns).fold(earliest.time, u64::min);
         let written_ns = last_write_ns(witness, evidence).unwrap_or(begin_ns);
-        let bygone = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
+        let ended_earlier = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|end| end < written_ns));
         let at_steps = evidence.faults.iter().filter(|fault| is_in_force_at(fault, &steps));
 
         let last_node = evidence.seen.iter().find(|seen| seen.index == latest.index).and_then(|seen| seen.node);
@@ -121,7 +120,7 @@ impl Traffic {
             target: last_node.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
             values: values(witness, &evidence.steps),
             at_steps: at_steps.map(|fault| fault.id).collect(),
-            bygone: bygone.map(|fault| fault.id).collect(),
+            ended_earlier: ended_earlier.map(|fault| fault.id).collect(),
             ..Self::default()
         })
     }
@@ -130,14 +129,15 @@ impl Traffic {
     pub(crate) fn with_backends(mut self, roster: &Roster, evidence: &Evidence) -> Self {
         self.backends = (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect();
         if !self.backends.is_empty() {
-            self.cleared = self.values.iter().filter_map(|message| self.cleared_sender(*message, evidence)).collect();
+            self.cleared_senders =
+                self.values.iter().filter_map(|message| self.cleared_sender(*message, evidence)).collect();
         }
         self
     }
 
     /// The sender of a message that the target lacks, if another node has got it.
     fn cleared_sender(&self, message: u64, evidence: &Evidence) -> Option<usize> {
-        let (sender, _) = passage::broadcast(evidence, message)?;
+        let (sender, _) = drawn_frame::broadcast(evidence, message)?;
         let deliveries = evidence.seen.iter().filter(|seen| seen.what == OpMeaning::Deliver(message));
         let holders = Vec::from_iter(deliveries.filter_map(|seen| seen.node));
 
@@ -165,12 +165,12 @@ impl Traffic {
         let ends = evidence.faults.iter().filter(|fault| fault.begin_ns() <= end).filter_map(|fault| fault.ended);
         let until = ends.map(|(_, time)| time).fold(end, u64::max).saturating_add(LINE_NS);
         frames::each(trace, &evidence.nodes, |frame| {
-            let naming = Naming::of(&frame);
+            let detail = TraceDetail::of(&frame);
             let sent = frame.sent;
             let is_near = concerned.contains(&frame.from) || concerned.contains(&frame.to);
-            if is_near && self.is_in_window(&frame, naming, evidence) {
-                if naming != Naming::Keys {
-                    self.naming = naming;
+            if is_near && self.is_in_window(&frame, detail, evidence) {
+                if detail != TraceDetail::Keys {
+                    self.detail = detail;
                 }
                 self.count(frame, evidence);
             }
@@ -178,11 +178,12 @@ impl Traffic {
             sent <= until
         })?;
 
-        let is_useful = !self.links.is_empty() && (lanes::is_about_requests(witness) || self.naming != Naming::Keys);
+        let is_useful =
+            !self.links.is_empty() && (lanes::is_about_requests(witness) || self.detail != TraceDetail::Keys);
         Ok(is_useful.then_some(self))
     }
 
-    fn is_in_window(&self, frame: &TracedFrame, naming: Naming, evidence: &Evidence) -> bool {
+    fn is_in_window(&self, frame: &TracedFrame, detail: TraceDetail, evidence: &Evidence) -> bool {
         let (begin, end) = self.window;
         if frame.sent >= begin {
             return frame.sent <= end;
@@ -190,27 +191,27 @@ impl Traffic {
 
         // A flow that began a little earlier may reach into the window, unless its fault was over by then.
         let mut ended = evidence.faults.iter().filter(|fault| fault.end_ns().is_some_and(|time| time < begin));
-        naming == Naming::Flows
+        detail == TraceDetail::Flows
             && frame.sent >= self.begin_ns()
             && frame.fault.is_none_or(|id| ended.all(|fault| fault.id != id))
     }
 
-    /// Adds a frame to the totals of its link, and records it as a carrier if it is one.
+    /// Adds a frame to the totals of its link, and keeps it if it contains a value of the witness.
     fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
         // A value may be the number in the frame's key, or occur in its body.
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
             if frame.arrived.is_none() {
                 *self.losses.entry((value, frame.from, frame.to)).or_default() += 1;
             }
-            let is_new = !self.carriers.iter().any(|(other, first)| *other == value && ended_alike(first, &frame));
-            if is_new && self.carriers.len() < CARRIERS_MAX {
-                self.carriers.push((value, frame.clone()));
+            let is_new = !self.value_frames.iter().any(|(other, first)| *other == value && ended_alike(first, &frame));
+            if is_new && self.value_frames.len() < VALUE_FRAMES_MAX {
+                self.value_frames.push((value, frame.clone()));
             }
         }
         let outcome = self.outcome(&frame, evidence);
-        let amount = if self.naming == Naming::Flows { frame.bytes } else { 1 };
+        let amount = if self.detail == TraceDetail::Flows { frame.bytes } else { 1 };
         let link = self.links.entry((frame.from, frame.to)).or_default();
-        link.ports.extend(port(&frame.key));
+        link.ports.extend(frames::flow_port(&frame.key));
         let sum = if outcome.is_empty() {
             &mut link.undisturbed
         } else {
@@ -222,8 +223,12 @@ impl Traffic {
     /// What became of a frame, such as `dropped by partition #1`; empty if it arrived in time and untouched. Only a
     /// single message can count as in flight, not a flow.
     fn outcome(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
-        let why = passage::why(evidence, frame);
-        if why.is_empty() && self.is_missed(frame) && self.naming != Naming::Flows { IN_FLIGHT.to_owned() } else { why }
+        let why = drawn_frame::why(evidence, frame);
+        if why.is_empty() && self.is_missed(frame) && self.detail != TraceDetail::Flows {
+            IN_FLIGHT.to_owned()
+        } else {
+            why
+        }
     }
 
     /// Whether a frame had not arrived by the last step.
@@ -240,15 +245,15 @@ impl Traffic {
     }
 
     /// The frames that should have brought the values to the target; if there are none, those that were lost elsewhere.
-    fn carriers(&self) -> Vec<&(u64, TracedFrame)> {
-        let mut all: Vec<_> = self.carriers.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
+    fn value_frames(&self) -> Vec<&(u64, TracedFrame)> {
+        let mut all: Vec<_> = self.value_frames.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
         if all.is_empty() {
-            all = self.carriers.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
+            all = self.value_frames.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
         }
 
         all.dedup_by_key(|(_, frame)| frame);
         all.sort_cold_by_key(|(_, frame)| !self.is_missed(frame));
-        all.truncate(DRAWN);
+        all.truncate(DRAWN_MAX);
         all
     }
 
@@ -256,7 +261,9 @@ impl Traffic {
     fn first_hits(&self) -> Vec<(&String, &TracedFrame)> {
         let all = self.links.values().flat_map(|link| &link.disturbed).map(|(outcome, (_, frame))| (outcome, frame));
         let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some_and(|id| self.may_blame(id))).collect();
-        all.retain(|(_, frame)| !self.cleared.contains(&frame.from) && !self.cleared.contains(&frame.to));
+        all.retain(|(_, frame)| {
+            !self.cleared_senders.contains(&frame.from) && !self.cleared_senders.contains(&frame.to)
+        });
         all.sort_cold_by_key(|(_, frame)| (self.hit_rank(frame), frame.sent));
         let Some((_, first)) = all.first().copied() else { return all };
         // Another fault only counts if it did the same at about the same time.
@@ -265,7 +272,7 @@ impl Traffic {
             let is_alike = self.hit_rank(frame) == self.hit_rank(first) && frame.sent - first.sent < LINE_NS / 2;
             is_alike && named.insert(frame.fault)
         });
-        all.truncate(NAMED);
+        all.truncate(NAMED_MAX);
         all
     }
 
@@ -277,7 +284,7 @@ impl Traffic {
     }
 
     fn may_blame(&self, fault: u64) -> bool {
-        self.blamed.as_ref().map_or(!self.bygone.contains(&fault), |blamed| blamed.contains(&fault))
+        self.blamed.as_ref().map_or(!self.ended_earlier.contains(&fault), |blamed| blamed.contains(&fault))
     }
 
     /// Restricts the faults that are named and drawn to these ids.
@@ -286,22 +293,26 @@ impl Traffic {
     }
 
     /// The ids of the faults that kept a frame with one of the values from arriving in time.
-    pub(super) fn culprits(&self) -> Vec<u64> {
-        self.carriers().iter().filter(|(_, frame)| self.is_missed(frame)).filter_map(|(_, frame)| frame.fault).collect()
+    pub(super) fn faults_on_value_frames(&self) -> Vec<u64> {
+        self.value_frames()
+            .iter()
+            .filter(|(_, frame)| self.is_missed(frame))
+            .filter_map(|(_, frame)| frame.fault)
+            .collect()
     }
 
     /// Whether a frame with one of the values shows the cause.
-    fn has_culprit(&self) -> bool {
-        self.carriers().iter().any(|(_, frame)| self.is_missed(frame) || frame.fault.is_some())
+    fn has_disturbed_value_frame(&self) -> bool {
+        self.value_frames().iter().any(|(_, frame)| self.is_missed(frame) || frame.fault.is_some())
     }
 
     /// The frames to draw.
-    pub fn passages(&self, evidence: &Evidence) -> Vec<Passage> {
-        let mut frames = Vec::from_iter(self.carriers().into_iter().map(|(_, frame)| frame));
-        if !self.has_culprit() {
+    pub fn passages(&self, evidence: &Evidence) -> Vec<DrawnFrame> {
+        let mut frames = Vec::from_iter(self.value_frames().into_iter().map(|(_, frame)| frame));
+        if !self.has_disturbed_value_frame() {
             frames.extend(self.first_hits().into_iter().map(|(_, frame)| frame));
         }
-        frames.into_iter().map(|frame| to_passage(frame, evidence)).collect()
+        frames.into_iter().map(|frame| to_drawn_frame(frame, evidence)).collect()
     }
 }
 
@@ -318,9 +329,10 @@ fn is_in_force_at(fault: &FaultSpan, steps: &[(&Step, usize)]) -> bool {
 
 /// When the last write of a witness began, not counting the operation that broke the property.
 fn last_write_ns(witness: &Witness, evidence: &Evidence) -> Option<u64> {
-    let correct = witness.bars.iter().filter(|bar| !bar.is_wrong);
-    let writes = correct.filter(|bar| bar.lines.iter().all(|line| evidence.steps.action(*line) != Action::Reads));
-    writes.map(|bar| bar.begin_ns).max()
+    let correct = witness.bars.iter().filter(|operation| !operation.is_wrong);
+    let writes =
+        correct.filter(|operation| operation.lines.iter().all(|line| evidence.steps.action(*line) != Action::Reads));
+    writes.map(|operation| operation.begin_ns).max()
 }
 
 /// Whether two frames to the same node both arrived or were both lost, under the same fault.
@@ -329,38 +341,27 @@ fn ended_alike(one: &TracedFrame, other: &TracedFrame) -> bool {
 }
 
 /// A frame with the labels of its arrow.
-fn to_passage(frame: &TracedFrame, evidence: &Evidence) -> Passage {
-    let (carries, content) = match Naming::of(frame) {
-        Naming::Keys => (frame.key.clone(), frame.key.clone()),
-        Naming::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
-        Naming::Flows => ("packets".to_owned(), "packets".to_owned()),
+fn to_drawn_frame(frame: &TracedFrame, evidence: &Evidence) -> DrawnFrame {
+    let (carries, content) = match TraceDetail::of(frame) {
+        TraceDetail::Keys => (frame.key.clone(), frame.key.clone()),
+        TraceDetail::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
+        TraceDetail::Flows => ("packets".to_owned(), "packets".to_owned()),
     };
-    let why = passage::why(evidence, frame);
+    let why = drawn_frame::why(evidence, frame);
     let note = if why.is_empty() { content } else { format!("{content} {why}") };
 
     let TracedFrame { from, to, sent, fault, .. } = *frame;
     let ended = frame.arrived.unwrap_or(sent).max(sent);
     let arrived = frame.arrived.is_some();
-    Passage { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
+    DrawnFrame { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
 }
 
-/// Whether a line of a trace stands for packets, and not for one message.
-pub(super) fn is_flow(frame: &TracedFrame) -> bool {
-    Naming::of(frame) == Naming::Flows
-}
-
-impl Naming {
+impl TraceDetail {
     fn of(frame: &TracedFrame) -> Self {
-        match port(&frame.key) {
+        match frames::flow_port(&frame.key) {
             Some(_) => Self::Flows,
             None if frame.body.is_empty() => Self::Keys,
             None => Self::Bodies,
         }
     }
-}
-
-/// The lower port in the key of a flow, such as `tcp 41000>2380`.
-fn port(key: &str) -> Option<u16> {
-    let (from, to) = key.split_once(' ')?.1.split_once('>')?;
-    Some(from.parse::<u16>().ok()?.min(to.parse().ok()?))
 }

@@ -1,4 +1,4 @@
-//! The bars of operations, for the page.
+//! Draws clients' operations for the HTML report, each as a horizontal bar from its request to its reply.
 
 use maud::{Markup, html};
 use temblor_checkers::verdict::Bar;
@@ -7,31 +7,35 @@ use super::safe_text;
 use crate::report::diagram::Times;
 use crate::report::diagram::bars::{Placed, place};
 
-/// The width of a column, the height of a row, and the thickness of a bar, in px.
-const COLUMN: f64 = 46.0;
-const ROW: f64 = 32.0;
-const THICK: f64 = 12.0;
+/// The width of a column, in px.
+const COLUMN_WIDTH: f64 = 46.0;
+/// The height of a row, in px.
+const ROW_HEIGHT: f64 = 32.0;
+/// The thickness of a bar, in px.
+const BAR_HEIGHT: f64 = 12.0;
 
-/// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are none.
+/// A table with a row for each operation: the client, the operation, its beginning and its end; empty if there are
+/// none.
 pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
-    let (placed, moments) = place(bars);
-    let (width, height) = ((moments as f64 + 0.5) * COLUMN, placed.len() as f64 * ROW);
+    let (placed, columns) = place(bars);
+    let width = (columns as f64 + 0.5) * COLUMN_WIDTH;
+    let height = placed.len() as f64 * ROW_HEIGHT;
     html! {
         @if !placed.is_empty() {
             div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: the order of the operations", number + 1)) {
                 table class="bars" {
                     caption { "Requests in order, not to scale" }
                     tbody {
-                        @for (at, one) in placed.iter().enumerate() {
-                            tr class=(if one.bar.is_wrong { "wrong" } else { "" }) {
-                                th scope="row" { (safe_text(&one.bar.what)) }
-                                td { "client " (one.bar.client) " at " (safe_text(&one.bar.node)) }
-                                td class="n" { (times.show(one.bar.begin_ns)) }
-                                td class="n" { (one.bar.end_ns.map_or("no reply".to_owned(), |ns| times.show(ns))) }
+                        @for (at, operation) in placed.iter().enumerate() {
+                            tr class=(if operation.bar.is_wrong { "wrong" } else { "" }) {
+                                th scope="row" { (safe_text(&operation.bar.what)) }
+                                td { "client " (operation.bar.client) " at " (safe_text(&operation.bar.node)) }
+                                td class="n" { (times.show(operation.bar.begin_ns)) }
+                                td class="n" { (operation.bar.end_ns.map_or("no reply".to_owned(), |ns| times.show(ns))) }
                                 @if at == 0 {
                                     td rowspan=(placed.len()) class="picture" {
                                         svg width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) preserveAspectRatio="none" aria-hidden="true" {
-                                            @for (row, one) in placed.iter().enumerate() { (bar(one, row, moments)) }
+                                            @for (row, operation) in placed.iter().enumerate() { (bar(operation, row, columns)) }
                                         }
                                     }
                                 }
@@ -44,13 +48,13 @@ pub fn bars(bars: &[Bar], times: Times, number: usize) -> Markup {
     }
 }
 
-fn bar(placed: &Placed<'_>, row: usize, moments: usize) -> Markup {
-    let (x, y) = (placed.from as f64 * COLUMN + 4.0, row as f64 * ROW + (ROW - THICK) / 2.0);
-    let width = (placed.to.unwrap_or(moments) as f64 - placed.from as f64) * COLUMN;
+fn bar(placed: &Placed<'_>, row: usize, columns: usize) -> Markup {
+    let (x, y) = (placed.from as f64 * COLUMN_WIDTH + 4.0, row as f64 * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2.0);
+    let width = (placed.to.unwrap_or(columns) as f64 - placed.from as f64) * COLUMN_WIDTH;
     let class = match (placed.bar.is_wrong, placed.to) {
         (true, _) => "bar wrong",
         (false, None) => "bar open",
         (false, Some(_)) => "bar",
     };
-    html! { rect class=(class) x=(x) y=(y) width=(width) height=(THICK) rx="3" {} }
+    html! { rect class=(class) x=(x) y=(y) width=(width) height=(BAR_HEIGHT) rx="3" {} }
 }

@@ -1,19 +1,19 @@
 //! Draws the space-time diagram of a violation as SVG, for the HTML report.
 //!
-//! Time runs to the right, so each *row* of the [`Diagram`] (one event) becomes a column here. Columns are not to
-//! scale; if much time passes between two, the page says how much. Each node has a horizontal *lane* with *marks* for
-//! its events, an arrow is a *frame* (network message), and a *span* is a fault or state that lasts for some columns.
-//! The *steps* of the proof are numbered at the top. Shapes and words carry the meaning; colours only repeat it.
+//! Time runs to the right, so each [`Row`] of the [`Diagram`] (one event) becomes a column here. Columns are not to
+//! scale; if much time passes between two, the page says how much. Each node has a horizontal lane with a symbol for
+//! each of its events, and frames are arrows. The steps of the witness are numbered at the top. Shapes and words carry
+//! the meaning; colours only repeat it.
 
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
-use super::layout::{LANE, Layout, NAME_MAX, SHORT, TOP, fault_name, label};
+use super::layout::{LANE_HEIGHT, LANES_TOP, Layout, NAME_MAX, SHORT_LABEL_MAX, fault_name, label};
 use super::safe_text;
 use crate::host::text::{clipped, columns, harmless};
 use crate::report::diagram::Times;
-use crate::report::diagram::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
+use crate::report::diagram::{Arrow, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
 
 /// Half the width of a mark.
 const MARK_RADIUS: f64 = 7.0;
@@ -31,16 +31,17 @@ const LABEL_AT: f64 = 0.4;
 /// The whole drawing. `number` distinguishes the names of its patterns from those of other drawings on the page, and
 /// `about` describes it for screen readers.
 pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
-    // The layout maps columns to x and lanes to y, in pixels. The lanes begin at `TOP`, and each is `LANE` high.
+    // The layout maps columns to x and lanes to y, in pixels. The lanes begin at `LANES_TOP`, and each is `LANE_HEIGHT`
+    // high.
     let layout = Layout::of(diagram);
     let width = layout.width;
     let height = layout.height();
     let hatch = format!("hatch{number}");
 
     // The drawing fits the window as long as its words can be read.
-    let most = width * SCALE_MAX;
-    let least = width * SCALE_MIN;
-    let style = format!("width: min(100%, {most:.0}px); min-width: {least:.0}px; height: auto");
+    let max_width = width * SCALE_MAX;
+    let min_width = width * SCALE_MIN;
+    let style = format!("width: min(100%, {max_width:.0}px); min-width: {min_width:.0}px; height: auto");
     // Later elements cover earlier ones: backgrounds come first, then lanes, arrows and marks.
     html! {
         svg class="witness" role="img" aria-label=(safe_text(about)) style=(style) width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) {
@@ -52,7 +53,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
                     path d="M0 0L8 4L0 8Z" class="head" {}
                 }
             }
-            @for span in diagram.spans.iter().filter(|span| span.lasts == Lasts::Links) { (link_fault(diagram, span, &layout, &hatch)) }
+            @for span in diagram.spans.iter().filter(|span| span.lasts == SpanKind::Links) { (link_fault(diagram, span, &layout, &hatch)) }
             @for (at, row) in diagram.rows.iter().enumerate() { (column(row, diagram.cluster.times, at, &layout)) }
             @for at in 0..diagram.lanes.len() { (lane(diagram, at, &layout)) }
             @for span in &diagram.spans { (node_state(span, &layout, &hatch)) }
@@ -89,23 +90,22 @@ fn column(row: &Row, times: Times, at: usize, layout: &Layout) -> Markup {
     }
 }
 
-/// A node's line with its name and role (kind of node). A rule separates the lanes of different roles.
+/// A node's line with its name and role. A rule separates the lanes of different roles.
 fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     let y = layout.y(at);
     // The line is interrupted while the node is down or not a member.
-    let absences = diagram.spans.iter().filter(|span| [Lasts::Down(at), Lasts::Out(at)].contains(&span.lasts));
-    let mut downs: Vec<(f64, f64)> = absences.map(|span| layout.span(span)).collect();
-    downs.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let absences = diagram.spans.iter().filter(|span| [SpanKind::Down(at), SpanKind::Out(at)].contains(&span.lasts));
+    let mut interruptions: Vec<(f64, f64)> = absences.map(|span| layout.span(span)).collect();
+    interruptions.sort_by(|one, other| one.0.total_cmp(&other.0));
     let mut path = String::new();
     let mut from = layout.begin();
-    for (begin, end) in downs {
+    for (begin, end) in interruptions {
         path.push_str(&format!("M{from} {y}H{}", begin.max(from)));
         from = end.max(from);
     }
     path.push_str(&format!("M{from} {y}H{}", layout.end()));
 
-    // `harmless` escapes control characters; `safe_text` also limits the length. `role_from` is `Some` at the first
-    // lane of a role.
+    // `role_from` is `Some` at the first lane of a role.
     html! {
         path class="lane" d=(path) {}
         text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (safe_text(&diagram.lanes[at])) } }
@@ -113,7 +113,7 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
             text class="name role" x="8" y=(y + 20.0) { (clipped(&harmless(role), NAME_MAX)) }
         }
         @if at > 0 && diagram.cluster.role_from(at).is_some() {
-            path class="rail" d=(format!("M0 {}H{}", y - LANE / 2.0, layout.end())) {}
+            path class="rail" d=(format!("M0 {}H{}", y - LANE_HEIGHT / 2.0, layout.end())) {}
         }
     }
 }
@@ -123,7 +123,7 @@ fn link_fault(diagram: &Diagram, span: &Span, layout: &Layout, hatch: &str) -> M
     let (from, to) = layout.span(span);
     // Names that would overlap go on separate lines of text.
     let line = layout.label_line(span);
-    let top = TOP - 6.0;
+    let top = LANES_TOP - 6.0;
     let bottom = layout.bottom();
     html! {
         rect class="fault-ground" x=(from) y=(top) width=(to - from) height=(bottom - top) fill=(format!("url(#{hatch})")) {}
@@ -138,33 +138,33 @@ fn node_state(span: &Span, layout: &Layout, hatch: &str) -> Markup {
     let (from, to) = layout.span(span);
     html! {
         @match span.lasts {
-            Lasts::Paused(lane) => {
+            SpanKind::Paused(lane) => {
                 rect class="paused" x=(from) y=(layout.y(lane) - 10.0) width=(to - from) height="20" fill=(format!("url(#{hatch})")) {}
                 text class="fault-word" x=(from + 10.0) y=(layout.y(lane) + 24.0) { "paused" }
             }
-            Lasts::Down(lane) => {
+            SpanKind::Down(lane) => {
                 path class="down" d=(format!("M{from} {}H{to}", layout.y(lane))) {}
                 text class="fault-word" x=(from + 12.0) y=(layout.y(lane) + 18.0) { "down" }
             }
-            Lasts::Out(lane) => {
+            SpanKind::Out(lane) => {
                 path class="down" d=(format!("M{from} {}H{to}", layout.y(lane))) {}
                 text class="fault-word" x=(from + 12.0) y=(layout.y(lane) + 31.0) { "not a member" }
             }
-            Lasts::Links => {}
+            SpanKind::Links => {}
         }
     }
 }
 
 /// A gap in time: the lanes are interrupted, and the length is below.
 fn gap(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
-    let Some(passed) = diagram.gap_before(at) else { return html! {} };
+    let Some(gap_ns) = diagram.gap_before(at) else { return html! {} };
     let x = layout.gap_x(at);
     html! {
         @for lane in 0..diagram.lanes.len() {
             rect class="break" x=(x - 5.0) y=(layout.y(lane) - 4.0) width="10" height="8" {}
             path class="lane" d=(format!("M{} {y0}l4 -12M{} {y0}l4 -12", x - 7.0, x + 1.0, y0 = layout.y(lane) + 6.0)) {}
         }
-        text class="time gap" x=(x) y=(TOP - 4.0) { "+" (passed / 1_000_000) " ms" }
+        text class="time gap" x=(x) y=(LANES_TOP - 4.0) { "+" (gap_ns / 1_000_000) " ms" }
     }
 }
 
@@ -243,73 +243,74 @@ fn label_offset(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
 
 fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
     // In the column of a missing message, the nodes that have it are not at fault.
-    let wrong = wrong && mark.sort != Sort::Has;
+    let wrong = wrong && mark.sort != MarkKind::Has;
     let class = format!("mark {}{}", css_class(mark.sort), if wrong { " wrong" } else { "" });
     html! { path class=(class) d=(shape(mark.sort, x, y)) { title { (meaning(mark.sort)) " " (safe_text(&mark.label)) } } }
 }
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
 fn mark_label(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
-    // `columns` is the width of a text in characters, as is `SHORT`.
-    let class = match (columns(label) > SHORT, wrong) {
+    // `columns` is the width of a text in characters, as is `SHORT_LABEL_MAX`.
+    let class = match (columns(label) > SHORT_LABEL_MAX, wrong) {
         (false, false) => "label",
         (false, true) => "label wrong",
         (true, false) => "label long",
         (true, true) => "label long wrong",
     };
-    let x = if columns(label) > SHORT { x - MARK_RADIUS } else { x };
+    let x = if columns(label) > SHORT_LABEL_MAX { x - MARK_RADIUS } else { x };
     html! { @if !label.is_empty() { text class=(class) x=(x) y=(y) { (safe_text(label)) } } }
 }
 
 /// A shape for each kind of mark, so that nobody depends on colours.
-fn shape(sort: Sort, x: f64, y: f64) -> String {
+fn shape(sort: MarkKind, x: f64, y: f64) -> String {
     let circle = |r: f64| format!("M{} {y}a{r} {r} 0 1 0 {} 0a{r} {r} 0 1 0 {} 0Z", x - r, 2.0 * r, -2.0 * r);
     match sort {
-        Sort::Broadcast => format!("M{x} {}l8 8l-8 8l-8 -8Z", y - 8.0),
-        Sort::Delivery => circle(MARK_RADIUS),
-        Sort::Has => format!("{}M{} {y}l3 4l6 -8", circle(MARK_RADIUS + 2.0), x - 4.0),
-        Sort::Client => format!("M{} {}h12v12h-12Z", x - 6.0, y - 6.0),
-        Sort::Leader => format!("M{x} {}l9 15h-18Z", y - 9.0),
-        Sort::End => format!("M{} {}l12 12m0 -12l-12 12", x - 6.0, y - 6.0),
-        Sort::Start => format!("M{} {}l11 7l-11 7Z", x - 4.0, y - 7.0),
-        Sort::Lacks => format!("{}M{} {}l10 10", circle(MARK_RADIUS), x - 5.0, y - 5.0),
-        Sort::Other => circle(4.0),
+        MarkKind::Broadcast => format!("M{x} {}l8 8l-8 8l-8 -8Z", y - 8.0),
+        MarkKind::Delivery => circle(MARK_RADIUS),
+        MarkKind::Has => format!("{}M{} {y}l3 4l6 -8", circle(MARK_RADIUS + 2.0), x - 4.0),
+        MarkKind::Client => format!("M{} {}h12v12h-12Z", x - 6.0, y - 6.0),
+        MarkKind::Leader => format!("M{x} {}l9 15h-18Z", y - 9.0),
+        MarkKind::End => format!("M{} {}l12 12m0 -12l-12 12", x - 6.0, y - 6.0),
+        MarkKind::Start => format!("M{} {}l11 7l-11 7Z", x - 4.0, y - 7.0),
+        MarkKind::Lacks => format!("{}M{} {}l10 10", circle(MARK_RADIUS), x - 5.0, y - 5.0),
+        MarkKind::Other => circle(4.0),
     }
 }
 
 /// The name of the kind in the style sheet.
-fn css_class(sort: Sort) -> &'static str {
+fn css_class(sort: MarkKind) -> &'static str {
     match sort {
-        Sort::Broadcast => "broadcast",
-        Sort::Delivery => "delivery",
-        Sort::Client => "client",
-        Sort::Leader => "leader",
-        Sort::End => "end",
-        Sort::Start => "start",
-        Sort::Has => "has",
-        Sort::Lacks => "lacks",
-        Sort::Other => "other",
+        MarkKind::Broadcast => "broadcast",
+        MarkKind::Delivery => "delivery",
+        MarkKind::Client => "client",
+        MarkKind::Leader => "leader",
+        MarkKind::End => "end",
+        MarkKind::Start => "start",
+        MarkKind::Has => "has",
+        MarkKind::Lacks => "lacks",
+        MarkKind::Other => "other",
     }
 }
 
 /// The meaning of a mark.
-pub fn meaning(sort: Sort) -> &'static str {
+pub fn meaning(sort: MarkKind) -> &'static str {
     match sort {
-        Sort::Broadcast => "broadcast",
-        Sort::Delivery => "delivery",
-        Sort::Client => "request or reply of a client",
-        Sort::Leader => "claims to lead",
-        Sort::End => "killed, or exits",
-        Sort::Start => "starts again",
-        Sort::Has => "has delivered it by now",
-        Sort::Lacks => "has not delivered it yet",
-        Sort::Other => "another step of a node",
+        MarkKind::Broadcast => "broadcast",
+        MarkKind::Delivery => "delivery",
+        MarkKind::Client => "request or reply of a client",
+        MarkKind::Leader => "claims to lead",
+        MarkKind::End => "killed, or exits",
+        MarkKind::Start => "starts again",
+        MarkKind::Has => "has delivered it by now",
+        MarkKind::Lacks => "has not delivered it yet",
+        MarkKind::Other => "another step of a node",
     }
 }
 
 /// The legend of a diagram.
 pub fn legend(diagram: &Diagram) -> Markup {
-    let sorts: BTreeSet<Sort> = diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
+    let sorts: BTreeSet<MarkKind> =
+        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
     let outcomes: BTreeSet<Fate> = diagram.arrows.iter().map(|arrow| arrow.fate).collect();
     html! {
         ul class="legend" {
@@ -331,7 +332,7 @@ pub fn legend(diagram: &Diagram) -> Markup {
                     @match outcome { Fate::Arrived => "message", Fate::Inferred => "from its broadcast; path unknown", Fate::Lost => "message lost" }
                 }
             }
-            @if diagram.spans.iter().any(|span| !matches!(span.lasts, Lasts::Down(_) | Lasts::Out(_))) {
+            @if diagram.spans.iter().any(|span| !matches!(span.lasts, SpanKind::Down(_) | SpanKind::Out(_))) {
                 li {
                     svg width="34" height="22" aria-hidden="true" {
                         path class="fault-edge" d="M2 2V20M32 2V20" {}

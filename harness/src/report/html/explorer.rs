@@ -1,8 +1,10 @@
-//! The viewer of the whole trace: its part of the page, with the script.
+//! The interactive viewer of the whole trace in the HTML report: its markup, its script, and the page's content
+//! security policy.
 //!
-//! **Why is the viewer's script plain JavaScript, in a few files, without a build?** The files in the repository are the ones
-//! that run. There is no bundler, no lock file and no second language to learn, and reviewers can read them directly. `cargo
-//! install` needs no Node.js. `concat!` joins the files, and the page's policy has the hash of the result.
+//! **Why is the viewer's script plain JavaScript, in a few files, without a build?** The files in the repository are
+//! the ones that run. There is no bundler, no lock file and no second language to learn, and reviewers can read them
+//! directly. `cargo install` needs no Node.js. `concat!` joins the files, and the page's policy has the hash of the
+//! result.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

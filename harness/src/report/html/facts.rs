@@ -1,4 +1,5 @@
-//! The head of the page: what ran, where, and how to repeat it, from `run.json`, `plan.json` and `shrunk.json`.
+//! Collects the facts for the HTML report: what ran, where, and how to repeat it, from `run.json`, `plan.json` and
+//! `shrunk.json`.
 
 use std::fmt;
 use std::path::Path;
@@ -12,7 +13,7 @@ use crate::host::paths::is_description;
 use crate::host::text::{counted, quoted};
 use crate::store::record::facts::RunFile;
 
-const EXPLAINS: &str = "shows this report in the terminal";
+const EXPLAIN_PURPOSE: &str = "shows this report in the terminal";
 
 /// The facts of one run.
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ impl Invocation {
         Self { path: (path != Path::new("-")).then_some(text), flags: Vec::new(), is_packed: false }
     }
 
-    /// For the page in an archive, whose reader has unpacked it.
+    /// The invocation for the page in an archive, whose reader has unpacked it.
     pub(crate) fn in_archive() -> Self {
         Self { is_packed: true, ..Self::of(Path::new(".")) }
     }
@@ -55,17 +56,19 @@ impl Invocation {
 }
 
 impl Facts {
-    /// Reads the facts from the files in a run folder, as far as they exist. A run without a violation needs no shrinking.
+    /// Reads the facts from the files in a run folder, as far as they exist. A run without a violation needs no
+    /// shrinking.
     pub fn of(folder: &Path, violated: bool) -> Self {
         Self::with(folder, violated, &Invocation::of(folder))
     }
 
-    /// The same, if the user has named the run in another way.
+    /// Like [`Facts::of`], for a run that the user has named in another way.
     pub(crate) fn with(folder: &Path, violated: bool, invocation: &Invocation) -> Self {
         let run = RunFile::read_if_valid(folder);
         let has_run_file = run.is_some();
         let run = run.unwrap_or_default();
-        let (plan, shrunk) = (read::<Size>(folder, "plan.json"), read::<Size>(folder, "shrunk.json"));
+        let plan = read::<PlanSize>(folder, "plan.json");
+        let shrunk = read::<PlanSize>(folder, "shrunk.json");
         let mut facts = Self::default();
         let machine = info::in_words(&run.machine);
         let rows = [
@@ -81,8 +84,8 @@ impl Facts {
             ("Machine", (!machine.is_empty()).then_some(machine)),
         ];
         facts.rows = rows.into_iter().filter_map(|(title, value)| Some((title, value?))).collect();
-        let is_own = plan.as_ref().is_some_and(|plan| is_description(&plan.algorithm));
-        let has_programs = is_own || run.bin.is_some() || run.script.is_some() || run.upgrade.is_some();
+        let has_description = plan.as_ref().is_some_and(|plan| is_description(&plan.algorithm));
+        let has_programs = has_description || run.bin.is_some() || run.script.is_some() || run.upgrade.is_some();
         let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
         let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");
         let replays =
@@ -92,7 +95,7 @@ impl Facts {
         let shrinks = is_run && violated && shrunk.is_none() && run.script.is_none();
         let commands = [
             (invocation.command("replay", &trust).filter(|_| is_run), replays),
-            (invocation.command("explain", &[&invocation.flags[..], &trust].concat()), EXPLAINS),
+            (invocation.command("explain", &[&invocation.flags[..], &trust].concat()), EXPLAIN_PURPOSE),
             (invocation.command("shrink", &trust).filter(|_| shrinks), "finds the smallest plan that fails"),
         ];
         facts.commands = commands.into_iter().filter_map(|(command, what)| Some((command?, what))).collect();
@@ -105,13 +108,13 @@ impl Facts {
 
     /// The command that explains the run, if there is one.
     pub(super) fn explanation(&self) -> Option<&str> {
-        self.commands.iter().find(|(_, what)| *what == EXPLAINS).map(|(command, _)| command.as_str())
+        self.commands.iter().find(|(_, what)| *what == EXPLAIN_PURPOSE).map(|(command, _)| command.as_str())
     }
 }
 
 /// The parts of a plan that matter here; a plan may have a million operations.
 #[derive(Deserialize)]
-struct Size {
+struct PlanSize {
     #[serde(default)]
     algorithm: String,
     #[serde(default)]
@@ -124,7 +127,7 @@ struct Size {
     faults: Vec<IgnoredAny>,
 }
 
-impl fmt::Display for Size {
+impl fmt::Display for PlanSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let operations = counted(self.operations.len() + self.rules.len(), "operation", "operations");
         write!(f, "{operations} and {}", counted(self.faults.len(), "fault", "faults"))

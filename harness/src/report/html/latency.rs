@@ -1,7 +1,7 @@
 //! Latency and throughput of a run over time, with its faults: the service from its clients' point of view.
 //!
-//! Latency is the time from a request to its `ok`; throughput counts these replies. Time is cut into equal slices. The charts
-//! show the median and the longest latency of the replies in each slice.
+//! Latency is the time from a request to its `ok`; throughput counts these replies. Time is cut into equal slices. The
+//! charts show the median and the longest latency of the replies in each slice.
 
 use std::collections::HashMap;
 use std::io::Read;
@@ -17,9 +17,9 @@ use crate::host::sort::SortCold;
 /// The number of slices.
 const SLICES: usize = 120;
 /// The most latencies to keep per slice; if there are more, every other one is dropped.
-const KEPT: usize = 4_096;
+const LATENCIES_PER_SLICE_MAX: usize = 4_096;
 /// The smallest number of replies for a chart.
-const WORTH_A_CHART: usize = 20;
+const REPLIES_MIN: usize = 20;
 /// The most faults to shade.
 const FAULTS_MAX: usize = 200;
 /// The size of a chart, px.
@@ -33,7 +33,7 @@ pub struct LatencySeries {
     /// The end of the run, ns.
     length: u64,
     /// The time and latency of each reply, in ns.
-    answers: Vec<(u64, u64)>,
+    replies: Vec<(u64, u64)>,
     /// Faults with their names, beginnings and ends, in ns.
     faults: Vec<(String, u64, u64)>,
     /// Only one of this many replies is kept.
@@ -47,28 +47,28 @@ pub struct LatencySeries {
 pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
     let mut latency = LatencySeries { every: 1, ..LatencySeries::default() };
-    let mut asked = HashMap::<u64, u64>::new();
+    let mut invoked_ns = HashMap::<u64, u64>::new();
     let mut timeline = FaultTimeline::default();
     let mut count = 0_u64;
     while let Some(op) = reader.next()? {
         latency.length = latency.length.max(op.time);
         match &op.process {
             Process::Client(client) => match op.kind {
-                Kind::Invoke => drop(asked.insert(u64::from(*client), op.time)),
+                Kind::Invoke => drop(invoked_ns.insert(u64::from(*client), op.time)),
                 Kind::Ok => {
-                    if let Some(begun) = asked.remove(&u64::from(*client)) {
+                    if let Some(begun) = invoked_ns.remove(&u64::from(*client)) {
                         count += 1;
                         if count.is_multiple_of(latency.every) {
-                            latency.note(op.time, op.time - begun);
+                            latency.record_reply(op.time, op.time - begun);
                         }
                     }
                 }
-                Kind::Fail | Kind::Info => drop(asked.remove(&u64::from(*client))),
+                Kind::Fail | Kind::Info => drop(invoked_ns.remove(&u64::from(*client))),
             },
             Process::Nemesis | Process::Node(_) => {
                 for change in timeline.observe(&op, reader.names()) {
                     if let FaultChange::Ended(fault, _) | FaultChange::NotApplied(fault) = change {
-                        latency.shade(&fault, op.time);
+                        latency.add_fault(&fault, op.time);
                     }
                 }
             }
@@ -76,23 +76,23 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     }
 
     for fault in timeline.in_force() {
-        latency.shade(fault, latency.length);
+        latency.add_fault(fault, latency.length);
     }
     latency.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
     Ok(latency)
 }
 
 impl LatencySeries {
-    fn shade(&mut self, fault: &FaultInterval, until_ns: u64) {
+    fn add_fault(&mut self, fault: &FaultInterval, until_ns: u64) {
         self.faults.push((fault.label(), fault.began.time, until_ns));
     }
 
     /// Records a reply; if there are too many, drops every other one.
-    fn note(&mut self, time: u64, latency: u64) {
-        self.answers.push((time, latency));
-        if self.answers.len() == SLICES * KEPT {
+    fn record_reply(&mut self, time: u64, latency: u64) {
+        self.replies.push((time, latency));
+        if self.replies.len() == SLICES * LATENCIES_PER_SLICE_MAX {
             let mut at = 0;
-            self.answers.retain(|_| {
+            self.replies.retain(|_| {
                 at += 1;
                 at % 2 == 0
             });
@@ -102,15 +102,15 @@ impl LatencySeries {
 
     /// Both charts; empty if there were hardly any replies.
     pub fn charts(&self) -> Markup {
-        if self.answers.len() < WORTH_A_CHART || self.length == 0 {
+        if self.replies.len() < REPLIES_MIN || self.length == 0 {
             return html! {};
         }
         let mut slices: Vec<Vec<u64>> = vec![Vec::new(); SLICES];
-        for (time, latency) in &self.answers {
+        for (time, latency) in &self.replies {
             slices[self.slice(*time)].push(*latency);
         }
         slices.iter_mut().for_each(|slice| slice.sort_unstable());
-        let middle: Vec<Option<f64>> = slices.iter().map(|slice| Some(ms(*slice.get(slice.len() / 2)?))).collect();
+        let medians: Vec<Option<f64>> = slices.iter().map(|slice| Some(ms(*slice.get(slice.len() / 2)?))).collect();
         let longest: Vec<Option<f64>> = slices.iter().map(|slice| Some(ms(*slice.last()?))).collect();
         let seconds = float(self.length) / 1e9 / float(SLICES as u64);
         let rate: Vec<Option<f64>> =
@@ -124,7 +124,7 @@ impl LatencySeries {
                     "."
                 }
                 div class="scroll" tabindex="0" role="region" aria-label="Latency and throughput over time" {
-                    (self.chart("Latency in ms, on a logarithmic scale", true, &[("longest", &longest), ("median", &middle)]))
+                    (self.chart("Latency in ms, on a logarithmic scale", true, &[("longest", &longest), ("median", &medians)]))
                     (self.chart("Replies per second", false, &[("median", &rate)]))
                 }
             }
@@ -138,13 +138,13 @@ impl LatencySeries {
 
     fn chart(&self, title: &str, logarithmic: bool, series: &[(&str, &[Option<f64>])]) -> Markup {
         let values = series.iter().flat_map(|(_, values)| values.iter().flatten().copied());
-        let (least, most) = values.fold((f64::MAX, 0.0), |(least, most), value| (value.min(least), value.max(most)));
+        let (low, high) = values.fold((f64::MAX, 0.0), |(low, high), value| (value.min(low), value.max(high)));
         // Latencies differ by orders of magnitude, so their scale is logarithmic.
-        let (least, most) =
-            if logarithmic { (round_up(least.max(1e-3)) / 10.0, round_up(most)) } else { (0.0, round_up(most)) };
+        let (low, high) =
+            if logarithmic { (round_up(low.max(1e-3)) / 10.0, round_up(high)) } else { (0.0, round_up(high)) };
         let part = |value: f64| match logarithmic {
-            true => (value.max(least) / least).ln() / (most / least).ln(),
-            false => value / most,
+            true => (value.max(low) / low).ln() / (high / low).ln(),
+            false => value / high,
         };
         let y = |value: f64| 20.0 + (HEIGHT - 20.0) * (1.0 - part(value));
         let x = |time: u64| LEFT + (WIDTH - LEFT) * float(time) / float(self.length.max(1));
@@ -158,9 +158,9 @@ impl LatencySeries {
                         title { (safe_text(name)) ", " (from / 1_000_000) " to " (to / 1_000_000) " ms" }
                     }
                 }
-                path class="rail" d=(format!("M{LEFT} {}H{WIDTH}M{LEFT} {HEIGHT}H{WIDTH}", y(most))) {}
-                text class="scale" x=(LEFT - 6.0) y=(y(most) + 4.0) { (label(most)) }
-                text class="scale" x=(LEFT - 6.0) y=(HEIGHT + 4.0) { (label(least)) }
+                path class="rail" d=(format!("M{LEFT} {}H{WIDTH}M{LEFT} {HEIGHT}H{WIDTH}", y(high))) {}
+                text class="scale" x=(LEFT - 6.0) y=(y(high) + 4.0) { (label(high)) }
+                text class="scale" x=(LEFT - 6.0) y=(HEIGHT + 4.0) { (label(low)) }
                 @for (name, values) in series {
                     path class=(format!("series {name}")) d=(path(values, slice_x, y)) {}
                 }
@@ -221,11 +221,11 @@ mod tests {
             r#"{"index":3,"time":4000000,"process":1,"type":"ok","f":"broadcast","value":{"node":"n1","message":1}}"#,
         ];
         let latency = read(format!("{header}\n{}\n", rest.join("\n")).as_bytes()).unwrap();
-        assert_eq!(latency.answers, [(4_000_000, 3_000_000)]);
+        assert_eq!(latency.replies, [(4_000_000, 3_000_000)]);
         assert_eq!(latency.faults, [("kill #4".to_owned(), 2_000_000, 4_000_000)]);
         assert!(latency.charts().into_string().is_empty(), "one answer is no line");
         let charts =
-            LatencySeries { answers: vec![(4_000_000, 3_000_000); WORTH_A_CHART], ..latency }.charts().into_string();
+            LatencySeries { replies: vec![(4_000_000, 3_000_000); REPLIES_MIN], ..latency }.charts().into_string();
         assert!(charts.contains("kill #4, 2 to 4 ms"), "{charts}");
     }
 

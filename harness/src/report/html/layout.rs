@@ -1,26 +1,26 @@
 //! The layout of a drawing: a column for each row of the diagram, as wide as its words need.
 //!
-//! **Why are columns of the drawing events, and not lengths of time?** A violation often happens within a millisecond, seconds
-//! after the fault that caused it. The trace viewer below has time to scale, and two other axes.
+//! **Why are columns of the drawing events, and not lengths of time?** A violation often happens within a millisecond,
+//! seconds after the fault that caused it. The trace viewer below has time to scale, and two other axes.
 
 use crate::host::text::{clipped, columns, harmless};
 use crate::report::diagram::row_kind::RowKind;
-use crate::report::diagram::{Diagram, Lasts, Mark, Sort, Span};
+use crate::report::diagram::{Diagram, Mark, MarkKind, Span, SpanKind};
 
 /// The top of the lanes, below the numbers of the steps.
-pub const TOP: f64 = 40.0;
+pub const LANES_TOP: f64 = 40.0;
 /// The height of a lane.
-pub const LANE: f64 = 68.0;
+pub const LANE_HEIGHT: f64 = 68.0;
 /// The approximate width of a character.
-const CHARACTER: f64 = 7.4;
+const CHARACTER_WIDTH: f64 = 7.4;
 /// The smallest width of a column.
 const COLUMN_MIN: f64 = 72.0;
 /// The width of a gap in time.
-const GAP: f64 = 46.0;
+const GAP_WIDTH: f64 = 46.0;
 /// The longest name of a node that is not cut, in characters.
 pub const NAME_MAX: usize = 16;
 /// The longest label in the middle of its column, in characters. A longer one begins at its mark.
-pub(super) const SHORT: usize = 12;
+pub(super) const SHORT_LABEL_MAX: usize = 12;
 /// The longest label of a link fault, in characters.
 const FAULT_MAX: usize = 90;
 /// The longest label of a client's request or reply, in characters.
@@ -28,7 +28,7 @@ const LABEL_MAX: usize = 36;
 
 /// The positions in one drawing.
 pub struct Layout {
-    /// The width of the whole.
+    /// The width of the whole drawing.
     pub width: f64,
     begin: f64,
     /// The left and right edge of each row.
@@ -41,17 +41,20 @@ pub struct Layout {
 impl Layout {
     /// Computes the layout of a diagram.
     pub fn of(diagram: &Diagram) -> Self {
-        let wide = |text: &str| f64::from(u32::try_from(columns(text)).unwrap_or(u32::MAX)) * CHARACTER;
-        let names =
-            diagram.lanes.iter().chain(&diagram.cluster.roles).map(|name| wide(&clipped(&harmless(name), NAME_MAX)));
+        let text_width = |text: &str| f64::from(u32::try_from(columns(text)).unwrap_or(u32::MAX)) * CHARACTER_WIDTH;
+        let names = diagram
+            .lanes
+            .iter()
+            .chain(&diagram.cluster.roles)
+            .map(|name| text_width(&clipped(&harmless(name), NAME_MAX)));
         let begin = names.fold(24.0, f64::max) + 20.0;
         let mut at = begin + 10.0;
         let mut columns = Vec::new();
         for (row, what) in diagram.rows.iter().enumerate() {
-            at += diagram.gap_before(row).map_or(0.0, |_| GAP);
+            at += diagram.gap_before(row).map_or(0.0, |_| GAP_WIDTH);
             let label = |mark: &Mark| {
                 let text = label(mark, &diagram.row_kind(row), &diagram.lanes);
-                wide(&text) + if self::columns(&text) > SHORT { COLUMN_MIN / 2.0 } else { 16.0 }
+                text_width(&text) + if self::columns(&text) > SHORT_LABEL_MAX { COLUMN_MIN / 2.0 } else { 16.0 }
             };
             let label = what.marks.iter().map(label).fold(COLUMN_MIN, f64::max);
             // The name of a frame and the reason for its loss are to the right of it.
@@ -60,7 +63,9 @@ impl Layout {
                 .iter()
                 .filter(|arrow| arrow.to.1 == row && (!arrow.why.is_empty() || what.marks.is_empty()));
             let why = why
-                .map(|arrow| COLUMN_MIN / 2.0 + wide(&arrow.why) + wide(&arrow.carries).max(wide("m1000 ")))
+                .map(|arrow| {
+                    COLUMN_MIN / 2.0 + text_width(&arrow.why) + text_width(&arrow.carries).max(text_width("m1000 "))
+                })
                 .fold(0.0, f64::max);
             columns.push((at, at + label.max(why)));
             at += label.max(why);
@@ -68,13 +73,13 @@ impl Layout {
         let labels = labels(diagram);
         let words = labels.iter().map(|(span, _)| {
             let from = columns.get(span.from).map_or(at, |column| column.0);
-            from + wide(&fault_name(&diagram.rows[span.from].note)) + 16.0
+            from + text_width(&fault_name(&diagram.rows[span.from].note)) + 16.0
         });
         let width = words.fold(at + 24.0, f64::max);
         Self { width: width.ceil(), begin, columns, lanes: diagram.lanes.len(), labels }
     }
 
-    /// The height of the whole.
+    /// The height of the whole drawing.
     pub fn height(&self) -> f64 {
         let lines = self.labels.iter().map(|(_, line)| line + 1).max().unwrap_or(0);
         self.bottom() + 30.0 + 15.0 * f64::from(u32::try_from(lines).unwrap_or(0))
@@ -82,7 +87,7 @@ impl Layout {
 
     /// The lower edge of the lanes.
     pub fn bottom(&self) -> f64 {
-        TOP + LANE * f64::from(u32::try_from(self.lanes).unwrap_or(0))
+        LANES_TOP + LANE_HEIGHT * f64::from(u32::try_from(self.lanes).unwrap_or(0))
     }
 
     /// Where lanes begin.
@@ -112,12 +117,12 @@ impl Layout {
 
     /// The middle of the gap before a row.
     pub fn gap_x(&self, row: usize) -> f64 {
-        self.columns[row].0 - GAP / 2.0
+        self.columns[row].0 - GAP_WIDTH / 2.0
     }
 
     /// The middle of a lane.
     pub fn y(&self, lane: usize) -> f64 {
-        TOP + LANE * (f64::from(u32::try_from(lane).unwrap_or(0)) + 0.5)
+        LANES_TOP + LANE_HEIGHT * (f64::from(u32::try_from(lane).unwrap_or(0)) + 0.5)
     }
 
     /// A position on a lane: lane and row.
@@ -132,22 +137,22 @@ impl Layout {
 
     /// The line of a fault's label, from 0, so that labels never overlap.
     pub fn label_line(&self, span: &Span) -> f64 {
-        let found = self.labels.iter().find(|(other, _)| other == span).map_or(0, |(_, line)| *line);
-        f64::from(u32::try_from(found).unwrap_or(0))
+        let line = self.labels.iter().find(|(other, _)| other == span).map_or(0, |(_, line)| *line);
+        f64::from(u32::try_from(line).unwrap_or(0))
     }
 }
 
-/// The words at a mark. Those of a client say what it did, without itself and the node.
+/// The label of a mark. That of a client's op says what it did, without the names of the client and the node.
 pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
-    let deed = match kind {
-        RowKind::Event { name } | RowKind::Action { name, .. } if mark.sort == Sort::Other => return name.clone(),
-        RowKind::Client { what, server } if mark.sort == Sort::Client && mark.label.is_empty() => {
+    let action = match kind {
+        RowKind::Event { name } | RowKind::Action { name, .. } if mark.sort == MarkKind::Other => return name.clone(),
+        RowKind::Client { what, server } if mark.sort == MarkKind::Client && mark.label.is_empty() => {
             server.as_ref().map_or(what.clone(), |server| format!("{what} (served by {server})"))
         }
         _ => return mark.label.clone(),
     };
     let node = &lanes[mark.lane];
-    let deed = deed.replacen(&format!("node {node}"), node, 1);
+    let action = action.replacen(&format!("node {node}"), node, 1);
     let place = [
         format!(" at {node}"),
         format!(" from {node}"),
@@ -155,8 +160,8 @@ pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
         format!(" {node}:"),
         format!(" {node}"),
     ];
-    let place = place.iter().find(|place| deed.contains(place.as_str())).map_or("", String::as_str);
-    clipped(&harmless(&deed.replacen(place, "", 1)), LABEL_MAX)
+    let place = place.iter().find(|place| action.contains(place.as_str())).map_or("", String::as_str);
+    clipped(&harmless(&action.replacen(place, "", 1)), LABEL_MAX)
 }
 
 /// The label of a link fault.
@@ -166,6 +171,6 @@ pub fn fault_name(note: &str) -> String {
 
 /// Gives each link fault its own line.
 fn labels(diagram: &Diagram) -> Vec<(Span, usize)> {
-    let links = diagram.spans.iter().filter(|span| span.lasts == Lasts::Links);
+    let links = diagram.spans.iter().filter(|span| span.lasts == SpanKind::Links);
     links.enumerate().map(|(line, span)| (span.clone(), line)).collect()
 }

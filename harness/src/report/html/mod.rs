@@ -1,14 +1,15 @@
 //! `report.html`: a single file that shows why a run failed.
 //!
-//! The upper part is static and works without JavaScript: the verdict in a word and a sentence, the commands to repeat the run,
-//! and for each violation the drawing of its witness (`drawing`), the table "why it is wrong", and the orders or nodes
-//! concerned (`panels`). It uses the same [`crate::report::diagram::Diagram`] that `explain` draws in 80 columns.
+//! The upper part is static and works without JavaScript: the verdict in a word and a sentence, the commands to repeat
+//! the run, and for each violation the drawing of its witness (`drawing`), the table "why it is wrong", and the orders
+//! or nodes concerned (`panels`). It uses the same [`crate::report::diagram::Diagram`] that `explain` draws in 80
+//! columns.
 //!
-//! The lower part shows the whole trace (`explorer`): the lines of the run's files, compressed (`trace`), and a script that
-//! draws them. The page's policy only allows this one script, and no requests to other servers.
+//! The lower part shows the whole trace (`explorer`): the lines of the run's files, compressed (`trace`), and a script
+//! that draws them. The page's policy only allows this one script, and no requests to other servers.
 //!
-//! Text from nodes is not trusted: it is cut to a maximum length, control characters and direction marks are removed, and the
-//! template escapes it.
+//! Text from nodes is not trusted: it is cut to a maximum length, control characters and direction marks are removed,
+//! and the template escapes it.
 
 mod bars;
 mod drawing;

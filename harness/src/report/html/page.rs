@@ -1,8 +1,6 @@
 //! Assembles the HTML report of a run: the verdict, the violations with their diagrams, a table of all properties,
 //! latency charts, a viewer for the whole trace, and the environment. Sibling modules render the larger parts.
 //!
-//! A violation's *witness* is the checker's proof of it. A property has a *judgement* (whether it held) and a
-//! *standing* (whether the system promises it in this run), and is *exercised* each time that it could have failed.
 //! Text from a run is untrusted, so it goes through [`safe_text`] or [`harmless`], which escape control characters.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -171,14 +169,14 @@ impl Page<'_> {
 
     /// The violations that are not drawn. A verdict keeps only a few examples of each property.
     fn omitted_violations(&self) -> Markup {
-        let kept = violations(self.verdict).len().saturating_sub(self.violations.len()) as u64;
+        let with_witness = violations(self.verdict).len().saturating_sub(self.violations.len()) as u64;
         html! {
             @if self.more > 0 {
                 p class="faint" {
                     (counted(self.more, "more violation is", "more violations are")) " not shown"
-                    @if let (Some(command), 1..) = (self.facts.explanation(), kept) {
+                    @if let (Some(command), 1..) = (self.facts.explanation(), with_witness) {
                         "; " code { (harmless(command)) " --all" } " shows "
-                        @if kept < self.more { (kept) " of them" } @else if kept == 1 { "it" } @else { "them" }
+                        @if with_witness < self.more { (with_witness) " of them" } @else if with_witness == 1 { "it" } @else { "them" }
                     }
                     "."
                 }

@@ -1,9 +1,8 @@
 //! The tables below a violation's drawing in the HTML report: why it is wrong, the nodes' orders side by side, which
 //! nodes have a message, and quoted log lines.
 //!
-//! The *witness* is the proof of the violation: numbered *steps*, each with the *fact* that it shows. The [`Diagram`]
-//! has a *lane* for each node, and a *row* for each step and for other events around them. An order is an excerpt of
-//! what a node broadcast or delivered, whose items are *named* if their message is part of the witness.
+//! The first table has a line for each step of the witness, and for the other events in the [`Diagram`]. An order is an
+//! excerpt of what a node broadcast or delivered, in which [`Item::named`] marks the messages of the witness.
 
 use maud::{Markup, html};
 use temblor_checkers::verdict::{Step, Witness};
@@ -17,19 +16,19 @@ use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, Ord
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
 pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
-    let asides = diagram.rows.iter().enumerate().filter(|(_, row)| row.step.is_none() && !row.note.is_empty());
-    let mut asides = asides.peekable();
+    let context_rows = diagram.rows.iter().enumerate().filter(|(_, row)| row.step.is_none() && !row.note.is_empty());
+    let mut context_rows = context_rows.peekable();
 
     // Events to the left of a step in the drawing are above it in the table.
     let mut rows = Vec::new();
     for (at, step) in witness.steps.iter().enumerate() {
         let drawn_at = diagram.rows.iter().position(|row| row.step == Some(at + 1)).unwrap_or(0);
-        while let Some((position, row)) = asides.next_if(|(position, _)| *position < drawn_at) {
-            rows.push(aside(position, row, diagram));
+        while let Some((position, row)) = context_rows.next_if(|(position, _)| *position < drawn_at) {
+            rows.push(context_row(position, row, diagram));
         }
         rows.push(step_row(at, step, diagram));
     }
-    rows.extend(asides.map(|(position, row)| aside(position, row, diagram)));
+    rows.extend(context_rows.map(|(position, row)| context_row(position, row, diagram)));
 
     // The steps of another tool's history have their lines in that file.
     let line_title = if diagram.has_moved_lines(&witness.steps) { "Line of the file" } else { "Line of history.jsonl" };
@@ -52,7 +51,7 @@ fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Markup {
             th scope="row" { (number) }
             td class="n" { (diagram.cluster.times.show(step.time)) }
             td { (safe_text(&step.process)) }
-            td { (safe_text(&step.what)) (safe_text(&evidence(diagram, number))) }
+            td { (safe_text(&step.what)) (safe_text(&step_details(diagram, number))) }
             td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
             td class="n" { a href=(format!("#e={}", step.index + 1)) { (diagram.file_line(at, step)) } }
         }
@@ -60,7 +59,7 @@ fn step_row(at: usize, step: &Step, diagram: &Diagram) -> Markup {
 }
 
 /// What the drawing adds to a step: the result of an operator's command, or the node that served a request.
-fn evidence(diagram: &Diagram, step: usize) -> String {
+fn step_details(diagram: &Diagram, step: usize) -> String {
     let Some(row) = diagram.rows.iter().position(|row| row.step == Some(step)) else { return String::new() };
     match &*diagram.row_kind(row) {
         RowKind::Action { result, .. } if !result.is_empty() => format!(" ({result})"),
@@ -70,13 +69,13 @@ fn evidence(diagram: &Diagram, step: usize) -> String {
 }
 
 /// The table row of an event that is not a step.
-fn aside(at: usize, row: &Row, diagram: &Diagram) -> Markup {
+fn context_row(at: usize, row: &Row, diagram: &Diagram) -> Markup {
     let class = if row.wrong { "aside wrong" } else { "aside" };
     html! {
         tr class=(class) {
             td {}
             td class="n" { (diagram.cluster.times.show(row.time)) }
-            td { (safe_text(&who(at, row, diagram))) }
+            td { (safe_text(&subject(at, row, diagram))) }
             td colspan="2" { (safe_text(&row.note)) }
             td {}
         }
@@ -84,7 +83,7 @@ fn aside(at: usize, row: &Row, diagram: &Diagram) -> Markup {
 }
 
 /// The subject of a row: a node, a message between two nodes, or the nemesis.
-fn who(at: usize, row: &Row, diagram: &Diagram) -> String {
+fn subject(at: usize, row: &Row, diagram: &Diagram) -> String {
     let name = |lane: usize| diagram.lanes[lane].as_str();
     // The ends of an arrow are `(lane, row)`.
     let frame = diagram.arrows.iter().find(|arrow| arrow.to.1 == at || arrow.from.1 == at);
@@ -201,15 +200,15 @@ pub fn tables(diagram: &Diagram) -> Markup {
     html! { @for table in &diagram.tables { (self::table(table)) } @if let Some(advice) = &diagram.advice { p { (advice) } } }
 }
 
-/// Any table, with a column of remarks if a row has one.
+/// Any table, with a column of notes if a row has one.
 pub fn table(table: &Table) -> Markup {
-    let remarked = table.rows.iter().any(|row| !row.remark.is_empty());
+    let has_notes = table.rows.iter().any(|row| !row.remark.is_empty());
     html! {
         table tabindex="0" {
             @if !table.title.is_empty() { caption { (safe_text(&table.title)) } }
             thead { tr {
                 @for title in &table.head { th scope="col" { (safe_text(title)) } }
-                @if remarked { th scope="col" { span class="unseen" { "Remark" } } }
+                @if has_notes { th scope="col" { span class="unseen" { "Remark" } } }
             } }
             tbody {
                 @for row in &table.rows {
@@ -217,7 +216,7 @@ pub fn table(table: &Table) -> Markup {
                         @for (at, cell) in row.cells.iter().enumerate() {
                             @if at == 0 && !cell.is_empty() { th scope="row" { (safe_text(cell)) } } @else { td { (safe_text(cell)) } }
                         }
-                        @if remarked { td { (safe_text(&row.remark)) } }
+                        @if has_notes { td { (safe_text(&row.remark)) } }
                     }
                 }
             }

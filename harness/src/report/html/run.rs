@@ -1,4 +1,4 @@
-//! The page of a run: from its history to a file.
+//! Builds the HTML report of a run from its history, and writes it to a file.
 
 use std::fs::File;
 use std::io;
@@ -20,15 +20,15 @@ use crate::store::history::{History, unpacked};
 pub const REPORT: &str = "report.html";
 
 /// This many violations are shown in full.
-const IN_FULL: usize = 8;
+const IN_FULL_MAX: usize = 8;
 
-/// Of a run with more bytes only the first: each is a reading of the whole trace.
-const LARGE: u64 = 128 << 20;
+/// A run with more bytes shows only its first violation in full, because each takes a pass over the whole trace.
+const LARGE_RUN_BYTES: u64 = 128 << 20;
 
 /// The page of a run folder, as text.
 ///
 /// # Errors
-/// Its history can't be read.
+/// The run's history can't be read.
 pub fn page(folder: &Path) -> Result<String> {
     let history = History::open(folder)?;
     let verdict = history.judge(&Options::default())?;
@@ -43,7 +43,7 @@ pub fn write(history: &History, verdict: &Verdict, folder: &Path, path: &Path) -
     write_for(history, verdict, (folder, &Invocation::of(folder)), path)
 }
 
-/// The same, if the user has named the run in another way.
+/// Like [`write`](fn@write), for a run that the user has named in another way.
 pub(crate) fn write_for(
     history: &History,
     verdict: &Verdict,
@@ -56,7 +56,7 @@ pub(crate) fn write_for(
 
 pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invocation: &Invocation) -> Result<String> {
     let all = violations(verdict);
-    let in_full = if history.bytes_about() > LARGE { 1 } else { IN_FULL };
+    let in_full = if history.bytes_about() > LARGE_RUN_BYTES { 1 } else { IN_FULL_MAX };
     let shown = &all[..all.len().min(in_full)];
     let diagrams = shown.iter().map(|violation| diagram(history, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
@@ -87,7 +87,7 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
         &crate::report::reading::sentences(history),
         roster::table(history.roster()?).as_ref(),
         history.outages().as_deref(),
-        all.first().and_then(|first| violations::own_error(folder, *first)).as_deref(),
+        all.first().and_then(|first| violations::crash_error_sentence(folder, *first)).as_deref(),
     ))
 }
 
@@ -101,7 +101,7 @@ fn packed(history: &History, violations: &[violations::Violation<'_>]) -> Result
     let nodes = history.roster()?.by_role().into_iter().map(|node| node.name.clone()).collect();
     let about = TraceInfo { nodes, violations: shown.collect(), ..TraceInfo::default() };
     let messages = history.trace().map(File::open).transpose().with_context(|| history.failed())?;
-    let again = || messages.as_ref().map(unpacked).transpose();
-    let history_again = || history.bytes().map(Some).map_err(io::Error::other);
-    pack(&history_again, &again, history.bytes_about(), about).with_context(|| history.failed())
+    let open_trace = || messages.as_ref().map(unpacked).transpose();
+    let open_history = || history.bytes().map(Some).map_err(io::Error::other);
+    pack(&open_history, &open_trace, history.bytes_about(), about).with_context(|| history.failed())
 }

@@ -1,5 +1,5 @@
 //! Packs the whole run into the HTML report, for its viewer: the original lines of `history.jsonl` (ops) and
-//! `messages.jsonl` (*frames*, the messages between nodes), compressed.
+//! `messages.jsonl` (frames), compressed.
 //!
 //! A run may have millions of lines, but a page must open quickly. So a long run is sampled: every k-th line, plus all
 //! lines around the violation, all faults, and all starts and ends of nodes. The page says so.
@@ -39,15 +39,15 @@ const RAW_MAX_SAMPLED: u64 = 4 * PACKED_MAX as u64;
 /// The longest line that temblor writes; longer ones are skipped.
 const LINE_MAX: usize = 1 << 20;
 /// The number of bytes within which a line written by temblor names its process.
-const HEAD: usize = 80;
-/// The number of lines to keep on either side of each step (an op that proves a violation).
-const AROUND: u64 = 400;
+const PROCESS_SEARCH_BYTES: usize = 80;
+/// The number of lines to keep on either side of each step of a witness.
+const CONTEXT_LINES: u64 = 400;
 /// The number of frames to keep around the first violation.
-const FRAMES_WHOLE: u64 = 20_000;
+const CONTEXT_FRAMES: u64 = 20_000;
 /// How much time before its first step and after its last one belongs to a violation, in ns.
 const MARGIN_NS: u64 = 50_000_000;
 /// The number of attempts after which even faults are sampled.
-const TRIES: u32 = 4;
+const ATTEMPTS_WITH_CONTEXT: u32 = 4;
 
 /// The page's information about the whole trace.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -87,18 +87,20 @@ pub type Again<'a> = &'a (dyn Fn() -> io::Result<Option<Box<dyn Read + 'a>>> + S
 
 /// The separator after the lines of each file.
 const END: &[u8] = b"=\n";
-/// The gzip level; a sample compresses badly anyway.
-const PACKS_WHOLE: u32 = 6;
-const PACKS_SAMPLE: u32 = 3;
+/// The gzip level for a trace with all its lines.
+const GZIP_LEVEL: u32 = 6;
+/// The gzip level for a sample, which compresses badly anyway.
+const GZIP_LEVEL_SAMPLED: u32 = 3;
 
 /// Compresses a history and its messages; `bytes` is their approximate size.
 ///
 /// # Errors
-/// One of them can't be read.
+/// The history or the messages can't be read.
 pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
     for attempt in 0.. {
-        let sampler = Sampler::new(&about, if attempt < TRIES { Context::Kept } else { Context::Sampled });
+        let sampler =
+            Sampler::new(&about, if attempt < ATTEMPTS_WITH_CONTEXT { Context::Kept } else { Context::Sampled });
         let mut faults = FaultEnds::default();
         let (frames, ops) = std::thread::scope(|scope| {
             let ops = scope.spawn(|| sampler.copy_ops(history, &mut faults));
@@ -108,7 +110,7 @@ pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: Trac
         let frames = frames?;
         about.lines = (ops.lines, frames.lines);
 
-        let level = if about.every == 1 { PACKS_WHOLE } else { PACKS_SAMPLE };
+        let level = if about.every == 1 { GZIP_LEVEL } else { GZIP_LEVEL_SAMPLED };
         let mut packer = GzEncoder::new(Vec::new(), Compression::new(level));
         for part in [&ops.kept, END, &frames.kept, END] {
             packer.write_all(part)?;
@@ -176,8 +178,8 @@ struct Copied {
 }
 
 /// Copies the lines of a file that `keeps` selects by their number and content.
-fn copy(again: Again<'_>, mut keeps: impl FnMut(u64, &[u8]) -> bool) -> io::Result<Copied> {
-    let Some(input) = again()? else { return Ok(Copied::default()) };
+fn copy(open: Again<'_>, mut keeps: impl FnMut(u64, &[u8]) -> bool) -> io::Result<Copied> {
+    let Some(input) = open()? else { return Ok(Copied::default()) };
     let mut copied = Copied::default();
     let mut next = 1;
     let lines = each_line(input, |number, line| {
@@ -263,7 +265,7 @@ impl Sampler {
     /// Samples the history, and records in `faults` when the faults in the sample end.
     fn copy_ops(&self, history: Again<'_>, faults: &mut FaultEnds) -> io::Result<Copied> {
         let keeps_context = self.context == Context::Kept;
-        let margin = if keeps_context { AROUND } else { 0 };
+        let margin = if keeps_context { CONTEXT_LINES } else { 0 };
         copy(history, |number, line| {
             let mut is_kept = self.is_sampled(number) || self.steps.iter().any(|step| number.abs_diff(*step) <= margin);
             if is_landmark(line) {
@@ -278,9 +280,9 @@ impl Sampler {
         })
     }
 
-    /// Samples the frames, and keeps up to [`FRAMES_WHOLE`] more from the time of the first violation.
+    /// Samples the frames, and keeps up to [`CONTEXT_FRAMES`] more from the time of the first violation.
     fn copy_frames(&self, messages: Again<'_>) -> io::Result<Copied> {
-        let mut budget = if self.context == Context::Kept { FRAMES_WHOLE } else { 0 };
+        let mut budget = if self.context == Context::Kept { CONTEXT_FRAMES } else { 0 };
         copy(messages, |number, line| {
             if self.is_sampled(number) {
                 return true;
@@ -309,7 +311,7 @@ fn is_landmark(line: &[u8]) -> bool {
         LazyLock::new(|| [PROCESS, "\"f\":", "\"nemesis\"", "\"start\"", "\"exit\"", "\"leader\""].map(Finder::new));
 
     let [process, f, words @ ..] = &*FINDERS;
-    let Some(at) = process.find(&line[..line.len().min(HEAD)]) else {
+    let Some(at) = process.find(&line[..line.len().min(PROCESS_SEARCH_BYTES)]) else {
         return words.iter().any(|word| word.find(line).is_some());
     };
     let [nemesis, node_events @ ..] = words;

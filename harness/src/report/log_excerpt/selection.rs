@@ -1,8 +1,8 @@
 //! Chooses the few lines of a node's log that are shown with a violation.
 //!
-//! Lines with the witness's values come first, then those that tell of lost or damaged data, errors, and the lines that the description
-//! calls notable. Unusual lines stand in if there are none of these. A kind of line that comes again and again is routine, and
-//! gives way to the others. Whatever a daemon also logged while it first started is noise.
+//! Lines with the witness's values come first, then those that report lost or damaged data, errors, and the lines that
+//! the description calls notable. Unusual lines stand in if there are none of these. A kind of line that comes again
+//! and again is routine, and gives way to the others. Whatever a daemon also logged while it first started is noise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,15 @@ const BEFORE_MS: i64 = 5_000;
 /// Nodes react to the end of a fault within about this time, in ms.
 const REACTION_MS: i64 = 1_000;
 /// The most lines of each sort for each node.
-const LINES: usize = 3;
+const LINES_MAX: usize = 3;
 /// A kind of line is unusual if the most common kind appears this many times as often.
-const RARE: usize = 10;
+const RARE_RATIO: usize = 10;
 /// A kind of line is routine if a log has it this often.
-const ROUTINE: usize = 5;
+const ROUTINE_COUNT: usize = 5;
 /// The most kinds of lines to count.
 const KINDS_MAX: usize = 10_000;
-/// The beginnings of the words by which logs tell of lost or damaged data.
-const OF_LOSS: [&str; 16] = [
+/// The beginnings of the words by which logs report lost or damaged data.
+const LOSS_WORDS: [&str; 16] = [
     "corrupt",
     "torn",
     "truncat",
@@ -45,9 +45,9 @@ const OF_LOSS: [&str; 16] = [
     "overwrit",
 ];
 
-/// How much a line says by itself.
+/// How important a line is, without regard to the witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weight {
+pub(super) enum Importance {
     Error,
     Notable,
     Plain,
@@ -64,14 +64,14 @@ pub(super) struct Selection {
     started_ms: i64,
     values: BTreeSet<u64>,
     /// The kinds of lines before the main phase.
-    of_start: BTreeSet<String>,
+    startup_kinds: BTreeSet<String>,
     /// How often each kind of line is in the whole log.
     counts: BTreeMap<String, usize>,
-    lines: Vec<(Logged, Weight)>,
+    lines: Vec<(Logged, Importance)>,
 }
 
 impl Selection {
-    /// `None` for a witness without steps.
+    /// An empty selection; `None` for a witness without steps.
     pub(super) fn new(witness: &Witness, typed: &TypedSteps, started_ms: i64, focus: Focus) -> Option<Self> {
         let ms = |ns: u64| (ns / 1_000_000).cast_signed();
         let times = witness.steps.iter().map(|step| ms(step.time));
@@ -83,20 +83,20 @@ impl Selection {
         let fault_ms = focus.fault_ns.map(|(begin, end)| ms(begin)..=ms(end).saturating_add(REACTION_MS));
         // Single digits are everywhere.
         let values = values(witness, typed).split_off(&10);
-        let (of_start, counts, lines) = Default::default();
-        Some(Self { steps_ms, window_ms, fault_ms, started_ms, values, of_start, counts, lines })
+        let (startup_kinds, counts, lines) = Default::default();
+        Some(Self { steps_ms, window_ms, fault_ms, started_ms, values, startup_kinds, counts, lines })
     }
 
-    pub(super) fn take(&mut self, line: Logged, weight: Weight) {
+    pub(super) fn add(&mut self, line: Logged, importance: Importance) {
         let kind = kind(&line, usize::MAX);
         if line.time_ms < self.started_ms {
-            self.of_start.insert(kind.clone());
+            self.startup_kinds.insert(kind.clone());
         }
         if self.counts.len() < KINDS_MAX || self.counts.contains_key(&kind) {
             *self.counts.entry(kind).or_default() += 1;
         }
         if self.window_ms.contains(&line.time_ms) {
-            self.lines.push((line, weight));
+            self.lines.push((line, importance));
         }
     }
 
@@ -104,27 +104,30 @@ impl Selection {
     pub(super) fn into_lines(mut self) -> Vec<Logged> {
         let mut lines = std::mem::take(&mut self.lines);
         lines.sort_cold_by_key(|(line, _)| line.time_ms);
-        let (mut about, mut errors, mut notable, mut plain) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut with_values = Vec::new();
+        let mut errors = Vec::new();
+        let mut notable = Vec::new();
+        let mut plain = Vec::new();
         let mut losses = Vec::new();
-        for (line, weight) in lines {
-            match weight {
-                _ if tells_of_loss(&line) && !self.is_noise(&line) && !self.is_routine(&line) => losses.push(line),
-                Weight::Error => errors.push(line),
-                Weight::Notable => notable.push(line),
-                Weight::Plain if self.is_noise(&line) => {}
-                Weight::Plain if self.mentions(&line) => about.push(line),
-                Weight::Plain => plain.push(line),
+        for (line, importance) in lines {
+            match importance {
+                _ if reports_loss(&line) && !self.is_noise(&line) && !self.is_routine(&line) => losses.push(line),
+                Importance::Error => errors.push(line),
+                Importance::Notable => notable.push(line),
+                Importance::Plain if self.is_noise(&line) => {}
+                Importance::Plain if self.has_witness_value(&line) => with_values.push(line),
+                Importance::Plain => plain.push(line),
             }
         }
         let reaction = self.take_reaction(&mut plain);
         let (rare, mut plain) = split_off_rare(plain);
         let (routine, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|line| self.is_routine(line));
         // The last line about a value often says what became of it, but an unusual one says more.
-        about.sort_by_cached_key(|line| !self.is_routine(line));
-        let telling = [self.nearest(losses), self.nearest(errors), self.nearest(notable)].concat();
-        let unusual = self.nearest(rare).into_iter().take(if telling.is_empty() { LINES } else { 1 });
-        plain.retain(|line| telling.is_empty() || !self.is_routine(line));
-        let mut shown = [last(&about, LINES), &telling].concat();
+        with_values.sort_by_cached_key(|line| !self.is_routine(line));
+        let important = [self.nearest(losses), self.nearest(errors), self.nearest(notable)].concat();
+        let unusual = self.nearest(rare).into_iter().take(if important.is_empty() { LINES_MAX } else { 1 });
+        plain.retain(|line| important.is_empty() || !self.is_routine(line));
+        let mut shown = [last(&with_values, LINES_MAX), &important].concat();
         shown.extend(reaction);
         shown.extend(unusual.chain(self.nearest(routine).into_iter().take(1)));
         // A final read may come long after the moment that matters.
@@ -132,8 +135,8 @@ impl Selection {
         let moment_ms = earlier.copied().unwrap_or(self.window_ms.start() + BEFORE_MS);
         let (early, late) = plain.split_at(plain.partition_point(|line| line.time_ms <= moment_ms));
         let count = match shown.len() {
-            0 => LINES - usize::from(!early.is_empty() && !late.is_empty()),
-            1..=LINES => 1,
+            0 => LINES_MAX - usize::from(!early.is_empty() && !late.is_empty()),
+            1..=LINES_MAX => 1,
             _ => 0,
         };
         [&shown, last(early, count), last(late, count)].concat()
@@ -143,47 +146,48 @@ impl Selection {
     fn nearest(&self, mut lines: Vec<Logged>) -> Vec<Logged> {
         let distance = |line: &Logged| self.steps_ms.iter().map(|ms| ms.abs_diff(line.time_ms)).min();
         lines.sort_by_cached_key(|line| {
-            (self.is_noise(line), self.is_routine(line), !self.is_at_fault(line), distance(line))
+            (self.is_noise(line), self.is_routine(line), !self.is_during_fault(line), distance(line))
         });
         let mut kinds = BTreeSet::new();
-        lines.into_iter().filter(|line| kinds.insert(kind(line, usize::MAX))).take(LINES).collect()
+        lines.into_iter().filter(|line| kinds.insert(kind(line, usize::MAX))).take(LINES_MAX).collect()
     }
 
-    fn is_at_fault(&self, line: &Logged) -> bool {
+    fn is_during_fault(&self, line: &Logged) -> bool {
         self.fault_ms.as_ref().is_some_and(|times| times.contains(&line.time_ms))
     }
 
-    /// Takes the rarest line from the time of the likeliest cause out of these, unless it is routine.
+    /// Removes and returns the rarest line from the time of the likeliest cause, unless it is routine.
     fn take_reaction(&self, lines: &mut Vec<Logged>) -> Option<Logged> {
-        let candidates = lines.iter().enumerate().filter(|(_, line)| self.is_at_fault(line) && !self.is_routine(line));
+        let candidates =
+            lines.iter().enumerate().filter(|(_, line)| self.is_during_fault(line) && !self.is_routine(line));
         let (at, _) = candidates.min_by_key(|(_, line)| self.counts.get(&kind(line, usize::MAX)))?;
         Some(lines.remove(at))
     }
 
     fn is_noise(&self, line: &Logged) -> bool {
-        self.of_start.contains(&kind(line, usize::MAX))
+        self.startup_kinds.contains(&kind(line, usize::MAX))
     }
 
     fn is_routine(&self, line: &Logged) -> bool {
-        self.counts.get(&kind(line, usize::MAX)).is_some_and(|count| *count >= ROUTINE)
+        self.counts.get(&kind(line, usize::MAX)).is_some_and(|count| *count >= ROUTINE_COUNT)
     }
 
-    fn mentions(&self, line: &Logged) -> bool {
+    fn has_witness_value(&self, line: &Logged) -> bool {
         let mut words = line.text.split(|c: char| !c.is_alphanumeric() && c != '.');
         words.any(|word| word.parse().is_ok_and(|number| self.values.contains(&number)))
     }
 }
 
-fn tells_of_loss(line: &Logged) -> bool {
+fn reports_loss(line: &Logged) -> bool {
     let text = line.text.to_lowercase();
-    text.split(|c: char| !c.is_alphabetic()).any(|word| OF_LOSS.iter().any(|beginning| word.starts_with(beginning)))
+    text.split(|c: char| !c.is_alphabetic()).any(|word| LOSS_WORDS.iter().any(|beginning| word.starts_with(beginning)))
 }
 
 fn last(lines: &[Logged], count: usize) -> &[Logged] {
     &lines[lines.len().saturating_sub(count)..]
 }
 
-/// So many words of a line, without those that have digits.
+/// The kind of a line: its first `words` words, without those that have digits.
 fn kind(line: &Logged, words: usize) -> String {
     let all = line.text.split(|c: char| !c.is_alphanumeric());
     all.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic)).take(words).collect()
@@ -193,6 +197,6 @@ fn kind(line: &Logged, words: usize) -> String {
 pub(super) fn split_off_rare(lines: Vec<Logged>) -> (Vec<Logged>, Vec<Logged>) {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     lines.iter().for_each(|line| *counts.entry(kind(line, 2)).or_default() += 1);
-    let most = counts.values().max().copied().unwrap_or(0);
-    lines.into_iter().partition(|line| counts[&kind(line, 2)] * RARE <= most)
+    let highest_count = counts.values().max().copied().unwrap_or(0);
+    lines.into_iter().partition(|line| counts[&kind(line, 2)] * RARE_RATIO <= highest_count)
 }

@@ -1,4 +1,5 @@
-//! Two runs side by side: the differences in their facts and verdicts, and the first difference between their histories.
+//! Two runs side by side: the differences in their facts and verdicts, and the first difference between their
+//! histories.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -18,9 +19,10 @@ use crate::store::diff::Difference;
 use crate::store::history::History;
 
 /// The most bytes of a history to compare.
-const COMPARED: u64 = 256 << 20;
+const COMPARED_BYTES_MAX: u64 = 256 << 20;
 
-struct Side {
+/// One of the two runs, with the diagram of its first violation and the bytes of its history.
+struct ComparedRun {
     path: String,
     facts: Facts,
     verdict: Verdict,
@@ -33,20 +35,20 @@ struct Side {
 /// # Errors
 /// A history can't be read.
 pub fn page(root: &Path, a: &Path, b: &Path) -> Result<String> {
-    let (a, b) = (Side::read(root, a)?, Side::read(root, b)?);
+    let (a, b) = (ComparedRun::read(root, a)?, ComparedRun::read(root, b)?);
     let body = html! {
         header { h1 { "Two runs" } p { a href="/" { "All runs" } } }
         main {
             (facts(&a, &b))
             (properties(&a, &b))
-            (parting(&a, &b))
+            (first_difference(&a, &b))
             section { h2 { "What went wrong" } div class="sides" { (a.shown("a", 0)) (b.shown("b", 1)) } }
         }
     };
     Ok(document("temblor: two runs", &body))
 }
 
-impl Side {
+impl ComparedRun {
     fn read(root: &Path, folder: &Path) -> Result<Self> {
         let history = History::open(folder)?;
         let verdict = history.judge(&Options::default())?;
@@ -55,7 +57,7 @@ impl Side {
             .map(|violation| Ok::<_, anyhow::Error>((violation.0.property.clone(), diagram(&history, violation)?)));
         let first = first.transpose()?;
         let mut bytes = Vec::new();
-        history.bytes()?.take(COMPARED).read_to_end(&mut bytes).with_context(|| history.failed())?;
+        history.bytes()?.take(COMPARED_BYTES_MAX).read_to_end(&mut bytes).with_context(|| history.failed())?;
         let path = folder.strip_prefix(root).unwrap_or(folder).display().to_string();
         let facts = Facts::of(folder, first.is_some());
         Ok(Self { path, facts, verdict, first, bytes })
@@ -82,7 +84,7 @@ impl Side {
     }
 }
 
-fn facts(a: &Side, b: &Side) -> Markup {
+fn facts(a: &ComparedRun, b: &ComparedRun) -> Markup {
     let mut titles: Vec<&str> = Vec::new();
     for (title, _) in a.facts.rows.iter().chain(&b.facts.rows) {
         if !titles.contains(title) {
@@ -116,13 +118,13 @@ fn row(title: &str, a: &str, b: &str) -> Markup {
     }
 }
 
-fn properties(a: &Side, b: &Side) -> Markup {
-    let shown = |side: &Side| {
-        let worth = |property: &&PropertyVerdict| is_worth_a_line(property, &side.verdict.counts);
-        let names = side.verdict.properties.iter().filter(worth).map(|property| property.property.clone());
+fn properties(a: &ComparedRun, b: &ComparedRun) -> Markup {
+    let shown = |side: &ComparedRun| {
+        let is_listed = |property: &&PropertyVerdict| is_worth_a_line(property, &side.verdict.counts);
+        let names = side.verdict.properties.iter().filter(is_listed).map(|property| property.property.clone());
         names.collect::<BTreeSet<String>>()
     };
-    let words = |side: &Side, name: &str| {
+    let words = |side: &ComparedRun, name: &str| {
         let found = side.verdict.properties.iter().find(|property| property.property == name);
         found.map_or_else(String::new, |property| property_words(property).1)
     };
@@ -139,7 +141,7 @@ fn properties(a: &Side, b: &Side) -> Markup {
     }
 }
 
-fn parting(a: &Side, b: &Side) -> Markup {
+fn first_difference(a: &ComparedRun, b: &ComparedRun) -> Markup {
     html! {
         section {
             h2 { "Where the histories diverge" }

@@ -1,4 +1,5 @@
-//! The connections of `temblor serve`: HTTP/1.1 by hyper, with limits on their number and on how long a client may stall.
+//! The connections of `temblor serve`: HTTP/1.1 by hyper, with limits on their number and on how long a client may
+//! stall.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -23,14 +24,14 @@ const THREADS: usize = 4;
 /// The most open connections. With a file each, they fit the usual limit of 1024 open files.
 const CONNECTIONS: usize = 400;
 /// How long a client may read nothing, or take to send a request, before the server gives up.
-const PATIENCE_MS: u32 = 10_000;
+const STALL_TIMEOUT_MS: u32 = 10_000;
 /// The most bytes to read from a file at a time.
 const CHUNK: u64 = 64 * 1024;
 
-pub(super) type Answer = Response<Content>;
+pub(super) type Reply = Response<ReplyBody>;
 
 /// The body of a reply. It is read only as fast as the client takes it.
-pub(super) struct Content {
+pub(super) struct ReplyBody {
     source: Box<dyn Read + Send>,
     /// Bytes still to send. A file that grows meanwhile is sent at the length that was announced.
     left: u64,
@@ -38,41 +39,41 @@ pub(super) struct Content {
 
 /// Sets up a listener for [`serve`].
 pub(super) fn prepare(listener: &TcpListener) -> io::Result<()> {
-    // Each connection inherits it. hyper has no time limit for writing.
-    setsockopt(listener, TcpUserTimeout, &PATIENCE_MS)?;
+    // Each connection inherits this timeout. hyper has no time limit for writing.
+    setsockopt(listener, TcpUserTimeout, &STALL_TIMEOUT_MS)?;
     listener.set_nonblocking(true)
 }
 
 /// Replies to every request with `answer`, which may block, until no connection can be accepted.
 pub(super) fn serve(
     listener: &TcpListener,
-    answer: impl Fn(&Parts) -> Answer + Clone + Send + 'static,
+    answer: impl Fn(&Parts) -> Reply + Clone + Send + 'static,
 ) -> io::Result<Infallible> {
     let service = service_fn(move |request: Request<Incoming>| {
         let (answer, (head, _)) = (answer.clone(), request.into_parts());
         tokio::task::spawn_blocking(move || answer(&head))
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(Duration::from_millis(PATIENCE_MS.into()));
+    http.timer(TokioTimer::new()).header_read_timeout(Duration::from_millis(STALL_TIMEOUT_MS.into()));
     http.half_close(true).title_case_headers(true);
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(THREADS).build()?;
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::from_std(listener.try_clone()?)?;
         loop {
-            let place = Arc::clone(&places).acquire_owned().await.expect("the semaphore is never closed");
+            let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             let (stream, _) = listener.accept().await?;
             let connection = http.serve_connection(TokioIo::new(stream), service.clone());
             tokio::spawn(async move {
                 // An error ends only this connection, and its client sees that.
                 let _ = connection.await;
-                drop(place);
+                drop(permit);
             });
         }
     })
 }
 
-impl Content {
+impl ReplyBody {
     pub(super) fn text(text: String) -> Self {
         Self { left: text.len() as u64, source: Box::new(Cursor::new(text)) }
     }
@@ -83,7 +84,7 @@ impl Content {
     }
 }
 
-impl Body for Content {
+impl Body for ReplyBody {
     type Data = Bytes;
     type Error = io::Error;
 

@@ -1,5 +1,5 @@
-//! The front page of temblor's web server. It searches the results folder, and lists the *campaigns* (batches of many
-//! runs, with a report of their own) and the runs, with filters for algorithm, fault, verdict and seed.
+//! The front page of temblor's web server. It searches the results folder, and lists the campaigns and the runs, with
+//! filters for algorithm, fault, verdict and seed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::store::record::facts::RunFile;
 /// The depth of a campaign's runs below the results folder: `campaign/runs/000017/shrunk`.
 const DEPTH_MAX: usize = 4;
 /// The most runs to show.
-const SHOWN: usize = 500;
+const SHOWN_MAX: usize = 500;
 /// The most runs to read.
 const READ_MAX: usize = 20_000;
 
@@ -58,7 +58,7 @@ pub fn page(root: &Path, query: &Query) -> String {
         main {
             @if !campaigns.is_empty() {
                 section { h2 { "Campaigns" } ul {
-                    @for campaign in campaigns.iter().take(SHOWN) { li { a href=(format!("/files/{}/index.html", encoded(campaign))) { (safe_text(campaign)) } } }
+                    @for campaign in campaigns.iter().take(SHOWN_MAX) { li { a href=(format!("/files/{}/index.html", encoded(campaign))) { (safe_text(campaign)) } } }
                 } }
             }
             section { h2 { "Runs" } (filters(&runs, query)) (table(&shown)) }
@@ -159,13 +159,13 @@ fn dropdown(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> 
 fn table(runs: &[&Run]) -> Markup {
     let titles = ["a", "b", "Run", "System", "Verdict", "Faults that took effect", "On", "Seed", "Files"];
     html! {
-        p class="faint" { (runs.len()) " runs" @if runs.len() > SHOWN { ", of which the newest " (SHOWN) " are shown" } ". Choose one in each column to compare two." }
+        p class="faint" { (runs.len()) " runs" @if runs.len() > SHOWN_MAX { ", of which the newest " (SHOWN_MAX) " are shown" } ". Choose one in each column to compare two." }
         form method="get" action="/compare" {
             button { "Compare" }
             div class="scroll" tabindex="0" role="region" aria-label="Runs" {
                 table {
                     thead { tr { @for title in titles { th scope="col" { (title) } } } }
-                    tbody { @for (at, run) in runs.iter().take(SHOWN).enumerate() { (row(run, at)) } }
+                    tbody { @for (at, run) in runs.iter().take(SHOWN_MAX).enumerate() { (row(run, at)) } }
                 }
             }
         }

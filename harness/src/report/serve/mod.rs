@@ -8,14 +8,14 @@
 //! /files/PATH             what is in the folder, as it is
 //! ```
 //!
-//! The server never changes a file. It listens on 127.0.0.1, and only answers requests for its own name (a page elsewhere could
-//! point its own name here: DNS rebinding) and from its own origin. No path leads out of the folder, neither by `..` nor by a
-//! link. A run may come from a stranger, so runs with pipes or links to other places are not shown. Clients that don't read
-//! their replies don't block others.
+//! The server never changes a file. It listens on 127.0.0.1, and only answers requests for its own name (a page
+//! elsewhere could point its own name here: DNS rebinding) and from its own origin. No path leads out of the folder,
+//! neither by `..` nor by a link. A run may come from a stranger, so runs with pipes or links to other places are not
+//! shown. Clients that don't read their replies don't block others.
 //!
-//! **Why does `serve` check the name in a request?** Every page in the browser can send requests to 127.0.0.1. If its owner
-//! points a name to this address, they look like the server's own (DNS rebinding). So requests with another name or from
-//! another origin are refused.
+//! **Why does `serve` check the name in a request?** Every page in the browser can send requests to 127.0.0.1. If its
+//! owner points a name to this address, they look like the server's own (DNS rebinding). So requests with another name
+//! or from another origin are refused.
 
 mod compare;
 mod connections;
@@ -34,7 +34,7 @@ use hyper::{Method, Response, StatusCode};
 use crate::host::files::{open_regular, open_within};
 use crate::report::html::{policy, run};
 use crate::store::export;
-use connections::{Answer, Content};
+use connections::{Reply, ReplyBody};
 use paths::{Query, below, is_shown};
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -86,7 +86,7 @@ impl Site {
         Ok(Self { listener, pages: Pages { root, port } })
     }
 
-    /// Its address.
+    /// The server's URL.
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}/", self.pages.port)
     }
@@ -100,7 +100,7 @@ impl Site {
 }
 
 impl Pages {
-    fn answer(&self, request: &Parts) -> Result<Answer, Refusal> {
+    fn answer(&self, request: &Parts) -> Result<Reply, Refusal> {
         self.admit(request)?;
         let query = Query::parse(request.uri.query().unwrap_or_default());
         let path = paths::decoded(request.uri.path()).ok_or(Refusal::Absent)?;
@@ -116,7 +116,7 @@ impl Pages {
             "zip" => self.zip(rest),
             "files" => self.file(rest),
             // Browsers request it automatically.
-            "favicon.ico" => Ok(answer(StatusCode::NO_CONTENT, TEXT, Content::text(String::new()))),
+            "favicon.ico" => Ok(answer(StatusCode::NO_CONTENT, TEXT, ReplyBody::text(String::new()))),
             _ => Err(Refusal::Absent),
         }
     }
@@ -130,13 +130,14 @@ impl Pages {
             // A value that is not ASCII stays in the list, and matches no name.
             request.headers.get_all(name).iter().map(|value| value.to_str().unwrap_or_default()).collect::<Vec<_>>()
         };
-        let own = [format!("127.0.0.1:{}", self.port), format!("localhost:{}", self.port)];
+        let own_hosts = [format!("127.0.0.1:{}", self.port), format!("localhost:{}", self.port)];
         match header("Host").as_slice() {
             [host]
-                if own.iter().any(|own| own == host) && request.uri.authority().is_none_or(|named| named == host) => {}
+                if own_hosts.iter().any(|name| name == host)
+                    && request.uri.authority().is_none_or(|named| named == host) => {}
             _ => return Err(Refusal::Forbidden("the Host header does not match this server".to_owned())),
         }
-        let foreign = |origin: &&str| !own.iter().any(|own| **origin == format!("http://{own}"));
+        let foreign = |origin: &&str| !own_hosts.iter().any(|name| **origin == format!("http://{name}"));
         if header("Origin").iter().any(foreign) || header("Sec-Fetch-Site").contains(&"cross-site") {
             return Err(Refusal::Forbidden("the Origin header does not match this server".to_owned()));
         }
@@ -169,7 +170,7 @@ impl Pages {
         Ok(run::page(&folder)?)
     }
 
-    fn zip(&self, path: &str) -> Result<Answer, Refusal> {
+    fn zip(&self, path: &str) -> Result<Reply, Refusal> {
         let folder = self.folder(path)?;
         let mut file = tempfile::tempfile().context("failed to create a temporary file for the archive")?;
         export::zip(&folder, &mut file).context("failed to pack the run")?;
@@ -179,30 +180,30 @@ impl Pages {
             .unwrap_or_default()
             .to_string_lossy()
             .replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "-");
-        let content = Content::file(file).context("failed to read the archive")?;
+        let content = ReplyBody::file(file).context("failed to read the archive")?;
         let mut answer = answer(StatusCode::OK, "application/zip", content);
         set(&mut answer, header::CONTENT_DISPOSITION, &format!("attachment; filename=\"{name}.zip\""));
         Ok(answer)
     }
 
     /// An unchanged file. Browsers never run scripts in it, except in pages that temblor wrote.
-    fn file(&self, path: &str) -> Result<Answer, Refusal> {
+    fn file(&self, path: &str) -> Result<Reply, Refusal> {
         let path = below(&self.root, path).filter(|path| path.is_file() && is_shown(path)).ok_or(Refusal::Absent)?;
         let kind = match path.extension().and_then(|ending| ending.to_str()) {
             Some("html") => HTML,
             Some("json") => "application/json",
             _ => TEXT,
         };
-        let content = open_regular(&path).and_then(Content::file);
+        let content = open_regular(&path).and_then(ReplyBody::file);
         Ok(answer(StatusCode::OK, kind, content.with_context(|| format!("failed to open {}", path.display()))?))
     }
 }
 
-fn html(page: String) -> Answer {
-    answer(StatusCode::OK, HTML, Content::text(page))
+fn html(page: String) -> Reply {
+    answer(StatusCode::OK, HTML, ReplyBody::text(page))
 }
 
-fn refused(refusal: Refusal) -> Answer {
+fn refused(refusal: Refusal) -> Reply {
     let (status, text) = match refusal {
         Refusal::Absent => (StatusCode::NOT_FOUND, "There is no such run or file in this directory.\n".to_owned()),
         Refusal::Forbidden(why) => (StatusCode::FORBIDDEN, format!("Refused: {why}.\n")),
@@ -211,10 +212,10 @@ fn refused(refusal: Refusal) -> Answer {
         }
         Refusal::Broken(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n")),
     };
-    answer(status, TEXT, Content::text(text))
+    answer(status, TEXT, ReplyBody::text(text))
 }
 
-fn answer(status: StatusCode, kind: &str, content: Content) -> Answer {
+fn answer(status: StatusCode, kind: &str, content: ReplyBody) -> Reply {
     let mut answer = Response::new(content);
     *answer.status_mut() = status;
     set(&mut answer, header::CONTENT_TYPE, kind);
@@ -227,6 +228,6 @@ fn answer(status: StatusCode, kind: &str, content: Content) -> Answer {
     answer
 }
 
-fn set(answer: &mut Answer, name: HeaderName, value: &str) {
+fn set(answer: &mut Reply, name: HeaderName, value: &str) {
     answer.headers_mut().insert(name, HeaderValue::from_str(value).expect("a header of this server is ASCII"));
 }

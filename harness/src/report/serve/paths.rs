@@ -28,7 +28,8 @@ impl Query {
 /// Decodes escapes such as `%41`; `None` if the result is not UTF-8 or has a NUL.
 pub fn decoded(text: &str) -> Option<String> {
     let bytes = text.as_bytes();
-    let (mut plain, mut at) = (Vec::with_capacity(bytes.len()), 0);
+    let mut plain = Vec::with_capacity(bytes.len());
+    let mut at = 0;
     while at < bytes.len() {
         if bytes[at] == b'%' {
             let digits = std::str::from_utf8(bytes.get(at + 1..at + 3)?).ok()?;
@@ -48,7 +49,8 @@ pub fn encoded(text: &str) -> String {
     text.bytes().map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
 }
 
-/// The file for a path, if it exists and is below the root after all links are resolved. The root itself must have no links.
+/// The file for a path, if it exists and is below the root after all links are resolved. The root itself must have no
+/// links.
 pub fn below(root: &Path, path: &str) -> Option<PathBuf> {
     let relative = Path::new(path);
     if !relative.components().all(|part| matches!(part, Component::Normal(_))) {
@@ -58,8 +60,8 @@ pub fn below(root: &Path, path: &str) -> Option<PathBuf> {
     found.starts_with(root).then_some(found)
 }
 
-/// Whether a run or a campaign writes this file. Files in nodes' data directories are not shown, because a page there could act
-/// in this server's name.
+/// Whether a run or a campaign writes this file. Files in nodes' data directories are not shown, because a page there
+/// could act in this server's name.
 pub fn is_shown(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let of_nodes = path.iter().rev().skip(1).position(|part| part == "nodes");

@@ -1,4 +1,4 @@
-//! The process of a checker program: its limits of time and output, and its end.
+//! Runs the process of a custom checker within its limits of time and output, and reads its answer.
 
 use std::fs::File;
 use std::io;
@@ -13,8 +13,9 @@ use crate::host::containment::{Family, end_with_parent, status_text};
 use crate::host::stop_signals;
 use crate::host::text::{abridged, harmless, seconds};
 
-/// The most that it may print to stdout, and to stderr, in MB.
+/// The most that a checker may print to stdout, in MB.
 const STDOUT_MAX_MB: u64 = 4;
+/// The most that a checker may print to stderr, in MB.
 const STDERR_MAX_MB: u64 = 64;
 /// So much of the end of stderr is searched for its last line, in bytes.
 const TAIL: u64 = 4_096;
@@ -22,10 +23,10 @@ const TAIL: u64 = 4_096;
 const QUOTED_MAX: usize = 200;
 /// How often to look at the process.
 const PERIOD: Duration = Duration::from_millis(5);
-/// How long it may take to judge a run that was interrupted.
+/// How long a checker may take to judge a run that was interrupted.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// What it prints. With files, no child of it can keep temblor waiting.
+/// The files that a checker prints to. With pipes, a child of the checker could keep temblor waiting.
 struct Outputs {
     stdout: File,
     stderr: File,
@@ -37,7 +38,7 @@ pub(super) fn answer(mut command: Command, limit: Duration, ops: u64) -> Result<
     end_with_parent(&mut command);
     let (mut child, outputs) = start(command).map_err(|error| format!("failed to start: {error}"))?;
     let status = wait(&mut child, &outputs, limit);
-    // It may have ended already.
+    // The checker may have ended already.
     let _ = child.kill().and_then(|()| child.wait());
     family.end();
     let status = status?;
@@ -57,14 +58,15 @@ fn start(mut command: Command) -> io::Result<(Child, Outputs)> {
 }
 
 fn wait(child: &mut Child, outputs: &Outputs, limit: Duration) -> Result<ExitStatus, String> {
-    let (begun, signals) = (Instant::now(), stop_signals::count());
+    let begun = Instant::now();
+    let signals = stop_signals::count();
     loop {
         let status = child.try_wait().map_err(|error| format!("was lost: {error}"))?;
-        for (name, file, most) in
+        for (name, file, limit_mb) in
             [("stdout", &outputs.stdout, STDOUT_MAX_MB), ("stderr", &outputs.stderr, STDERR_MAX_MB)]
         {
-            if file.metadata().is_ok_and(|facts| facts.len() > most << 20) {
-                return Err(format!("printed more than {most} MB to {name}"));
+            if file.metadata().is_ok_and(|metadata| metadata.len() > limit_mb << 20) {
+                return Err(format!("printed more than {limit_mb} MB to {name}"));
             }
         }
         match status {
@@ -82,20 +84,20 @@ fn wait(child: &mut Child, outputs: &Outputs, limit: Duration) -> Result<ExitSta
 }
 
 impl Outputs {
-    /// How it ended, with its last words.
+    /// How the checker ended, with the last line of its stderr.
     fn failure(&self, status: ExitStatus) -> String {
-        let said = tail(&self.stderr, TAIL).unwrap_or_default();
-        let said = String::from_utf8_lossy(&said);
-        let last = said.lines().map(str::trim).rfind(|line| !line.is_empty());
+        let stderr = tail(&self.stderr, TAIL).unwrap_or_default();
+        let stderr = String::from_utf8_lossy(&stderr);
+        let last = stderr.lines().map(str::trim).rfind(|line| !line.is_empty());
         let last = last.map(|line| format!(" ({})", abridged(&harmless(line), QUOTED_MAX)));
         format!("ended with {}{}", status_text(status), last.unwrap_or_default())
     }
 }
 
 /// The last bytes of a file.
-fn tail(file: &File, most: u64) -> io::Result<Vec<u8>> {
+fn tail(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {
     let length = file.metadata()?.len();
-    let mut bytes = vec![0; length.min(most) as usize];
-    file.read_exact_at(&mut bytes, length.saturating_sub(most))?;
+    let mut bytes = vec![0; length.min(bytes_max) as usize];
+    file.read_exact_at(&mut bytes, length.saturating_sub(bytes_max))?;
     Ok(bytes)
 }

@@ -1,4 +1,4 @@
-//! The ops for lines about votes and leaders.
+//! Turns the log lines about votes and leaders into ops.
 
 use serde_json::{Map, Value};
 
@@ -9,7 +9,7 @@ use super::{EventLogs, Op};
 const NOBODY: [&str; 4] = ["null", "nil", "none", "undefined"];
 
 impl Fact {
-    /// Its term and its group, as the value of an op.
+    /// The line's term and group, as the value of an op.
     pub fn claim(&self) -> Value {
         let fields = [("term", self.number.map(Value::from)), ("group", self.group.clone().map(Value::from))];
         Map::from_iter(fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)))).into()
@@ -17,16 +17,16 @@ impl Fact {
 }
 
 impl EventLogs {
-    /// The op for such a line of this node, unless it says nothing.
-    pub(super) fn election_op(&mut self, node: usize, fact: &Fact) -> Option<Op> {
-        let mut value = fact.claim();
-        let Some(name) = &fact.node else { return Some(Op::other(fact.key.name(), value)) };
+    /// The op for a node's line about a vote or a leader; `None` if the line says nothing usable.
+    pub(super) fn election_op(&mut self, node: usize, matched: &Fact) -> Option<Op> {
+        let mut value = matched.claim();
+        let Some(name) = &matched.node else { return Some(Op::other(matched.key.name(), value)) };
         let other = self.node_called(name);
         let bare = name.trim_matches(|c: char| !c.is_alphanumeric());
         if other.is_none() && !NOBODY.iter().any(|nobody| nobody.eq_ignore_ascii_case(bare)) {
-            self.note_unknown(fact.key, name);
+            self.note_unknown(matched.key, name);
         }
-        match (fact.key, fact.number.and(other)) {
+        match (matched.key, matched.number.and(other)) {
             (key, Some(other)) => {
                 value[if key == Key::Vote { "for" } else { "leader" }] = self.nodes[other].name.clone().into();
                 Some(Op::other(key.name(), value))

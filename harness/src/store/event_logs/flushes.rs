@@ -1,4 +1,4 @@
-//! What the arrival of a program's lines shows about its buffering.
+//! Infers from the way a program's lines arrive whether it buffers its output.
 //!
 //! Logs are polled, so lines that were written one by one may still arrive together. The number of writes tells them
 //! apart, where it is known. A program counts as buffered only if nearly all of its lines arrive in bursts.
@@ -41,7 +41,7 @@ pub(crate) enum Batch {
     AtExit,
 }
 
-/// The batches of one program, on all its nodes.
+/// Counts how the lines of one program have arrived, on all its nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Flushes {
     alone: u64,
@@ -51,7 +51,7 @@ pub(crate) struct Flushes {
 }
 
 impl Piece {
-    /// How so many lines with this key arrived.
+    /// Classifies how `lines` lines with this key arrived in the piece.
     pub fn batch(self, key: Key, lines: usize) -> Batch {
         let Self { bytes, writes, is_last, is_of_stderr, continues_stream } = self;
         // The lines of an election come in groups by nature.

@@ -1,8 +1,8 @@
-//! Logs that lack lines although their program went on, and the signs that a log lacks its beginning.
+//! Marks where a log lacks lines although its program went on, and finds the signs that a log lacks its beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Arrival, Event, EventLogs, NodeLog, What};
+use super::{Arrival, Event, EventKind, EventLogs, NodeLog};
 
 /// Programs number their messages from 0 or from 1.
 pub(super) const FIRST_NUMBER: u64 = 1;
@@ -10,7 +10,7 @@ pub(super) const FIRST_NUMBER: u64 = 1;
 /// What shows that a log lacks its beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LateBeginning {
-    /// Its broadcasts count up by one from this number.
+    /// The log's broadcasts count up by one from this number.
     FirstBroadcast(u64),
     /// No `start` line precedes its events.
     NoStart,
@@ -21,20 +21,20 @@ pub(super) enum LateBeginning {
 }
 
 impl EventLogs {
-    /// Lines of a node are missing after those that it has by now.
+    /// Records that lines of a node are missing after those that it has by now.
     pub(super) fn add_gap(&mut self, node: usize) {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
-        if segment.events.last().is_none_or(|last| last.what != What::Gap) {
+        if segment.events.last().is_none_or(|last| last.kind != EventKind::Gap) {
             segment.events.push(Event::gap());
         }
     }
 
-    /// Lines of a node are missing before its first.
+    /// Records that lines of a node are missing before its first.
     pub(super) fn add_first_gap(&mut self, node: usize) {
         self.nodes[node].segments[0].events.insert(0, Event::gap());
     }
 
-    /// Lines of a node may be missing anywhere.
+    /// Records that lines of a node may be missing anywhere.
     pub(super) fn make_sparse(&mut self, node: usize) {
         let log = &mut self.nodes[node];
         if std::mem::replace(&mut log.is_sparse, true) {
@@ -43,33 +43,38 @@ impl EventLogs {
         // A broadcast that is in no line gets the earliest place that its number allows.
         for segment in &mut log.segments {
             for event in std::mem::replace(&mut segment.events, vec![Event::gap()]) {
-                let is_broadcast = matches!(event.what, What::Broadcast { .. });
+                let is_broadcast = matches!(event.kind, EventKind::Broadcast { .. });
                 segment.events.push(event);
-                segment.events.extend(is_broadcast.then(Event::gap));
+                if is_broadcast {
+                    segment.events.push(Event::gap());
+                }
             }
         }
     }
 
     pub(super) fn has_gap(&self, node: usize) -> bool {
-        self.nodes[node].events().any(|what| *what == What::Gap)
+        self.nodes[node].events().any(|kind| *kind == EventKind::Gap)
     }
 
-    /// One of these senders whose numbers seem to begin anew at some node: they go back across a gap, or return to a first
-    /// number that the node may have delivered before.
+    /// One of these senders whose numbers seem to begin anew at some node: they go back across a gap, or return to a
+    /// first number that the node may have delivered before.
     pub(super) fn restarted_sender(&self, senders: &BTreeSet<usize>) -> Option<usize> {
         for log in self.nodes.iter().filter(|_| self.naming.has_numbers && !senders.is_empty()) {
             // By sender: the latest number, and how many gaps came before it.
-            let (mut latest, mut gaps) = (BTreeMap::new(), 0);
+            let mut latest = BTreeMap::new();
+            let mut gaps = 0;
             let mut earliest = BTreeMap::new();
-            for what in log.events() {
-                gaps += u64::from(*what == What::Gap || log.is_sparse);
-                let What::Deliver { sender: Some(word), key } = *what else { continue };
-                let is_first_again = key <= FIRST_NUMBER && (gaps > 0 || *earliest.get(&word).unwrap_or(&key) <= key);
-                earliest.entry(word).or_insert(key);
-                if let Some((previous, earlier_gaps)) = latest.insert(word, (key, gaps))
+            for kind in log.events() {
+                if *kind == EventKind::Gap || log.is_sparse {
+                    gaps += 1;
+                }
+                let EventKind::Deliver { sender: Some(symbol), key } = *kind else { continue };
+                let is_first_again = key <= FIRST_NUMBER && (gaps > 0 || *earliest.get(&symbol).unwrap_or(&key) <= key);
+                earliest.entry(symbol).or_insert(key);
+                if let Some((previous, earlier_gaps)) = latest.insert(symbol, (key, gaps))
                     && key <= previous
                     && (is_first_again || earlier_gaps < gaps)
-                    && let Some(sender) = self.node_called(&self.words.texts[word as usize])
+                    && let Some(sender) = self.node_called(&self.strings.texts[symbol as usize])
                     && senders.contains(&sender)
                 {
                     return Some(sender);
@@ -80,17 +85,18 @@ impl EventLogs {
     }
 
     /// Whether a log without a first `start` line may still be whole, because that pattern may only match restarts.
-    pub(super) fn may_begin_with_first_life(&self, node: usize) -> bool {
-        let first_number = self.nodes[node].events().find_map(What::broadcast);
+    pub(super) fn may_begin_with_first_incarnation(&self, node: usize) -> bool {
+        let first_number = self.nodes[node].events().find_map(EventKind::broadcast);
         !(0..self.nodes.len()).any(|other| self.begins_with_start(other))
             && (!self.naming.has_broadcasts || first_number.is_some_and(|number| number <= FIRST_NUMBER))
     }
 
     fn begins_with_start(&self, node: usize) -> bool {
-        self.nodes[node].events().find(|what| **what != What::Gap) == Some(&What::Start)
+        self.nodes[node].events().find(|kind| **kind != EventKind::Gap) == Some(&EventKind::Start)
     }
 
-    /// Those of these nodes whose logs show that they lack their beginning. `logs_starts`: a node has a `start` pattern.
+    /// The nodes among `nodes` whose logs show that they lack their beginning. `logs_starts` says whether a node has a
+    /// `start` pattern.
     pub(super) fn late_beginnings(
         &self,
         nodes: &[usize],
@@ -119,7 +125,7 @@ impl EventLogs {
 
     /// Whether all senders take their numbers from one counter.
     fn has_common_counter(&self) -> bool {
-        let mut numbers = Vec::from_iter(self.nodes.iter().flat_map(NodeLog::events).filter_map(What::broadcast));
+        let mut numbers = Vec::from_iter(self.nodes.iter().flat_map(NodeLog::events).filter_map(EventKind::broadcast));
         numbers.sort_unstable();
         numbers[0] <= FIRST_NUMBER && numbers.windows(2).all(|pair| pair[1] - pair[0] == 1)
     }
@@ -128,10 +134,12 @@ impl EventLogs {
         let mut counts_up = false;
         for log in &self.nodes {
             let mut latest = BTreeMap::new();
-            for what in log.events() {
-                match *what {
-                    What::Broadcast { key } | What::Deliver { key, .. } if key <= FIRST_NUMBER => return false,
-                    What::Deliver { sender, key } => counts_up |= latest.insert(sender, key) == Some(key - 1),
+            for kind in log.events() {
+                match *kind {
+                    EventKind::Broadcast { key } | EventKind::Deliver { key, .. } if key <= FIRST_NUMBER => {
+                        return false;
+                    }
+                    EventKind::Deliver { sender, key } => counts_up |= latest.insert(sender, key) == Some(key - 1),
                     _ => {}
                 }
             }
@@ -141,14 +149,14 @@ impl EventLogs {
 }
 
 impl NodeLog {
-    pub(super) fn events(&self) -> impl Iterator<Item = &What> {
-        self.segments.iter().flat_map(|segment| &segment.events).map(|event| &event.what)
+    pub(super) fn events(&self) -> impl Iterator<Item = &EventKind> {
+        self.segments.iter().flat_map(|segment| &segment.events).map(|event| &event.kind)
     }
 
-    /// Its first number, if that is not a program's first, and the later ones skip none.
+    /// The log's first number, if that is above the one at which programs start, and the later ones skip none.
     fn late_number(&self) -> Option<u64> {
-        let from_first = self.events().skip_while(|what| what.broadcast().is_none());
-        let mut numbers = from_first.take_while(|what| **what != What::Gap).filter_map(What::broadcast);
+        let from_first = self.events().skip_while(|kind| kind.broadcast().is_none());
+        let mut numbers = from_first.take_while(|kind| **kind != EventKind::Gap).filter_map(EventKind::broadcast);
         let first = numbers.next().filter(|first| *first > FIRST_NUMBER)?;
         numbers.try_fold(first, |last, next| (next.saturating_sub(last) <= 1).then_some(last.max(next))).map(|_| first)
     }
@@ -156,11 +164,11 @@ impl NodeLog {
 
 impl Event {
     fn gap() -> Self {
-        Self { at: Arrival::default(), stream: 0, group: None, what: What::Gap }
+        Self { at: Arrival::default(), stream: 0, group: None, kind: EventKind::Gap }
     }
 }
 
-impl What {
+impl EventKind {
     pub(super) fn broadcast(&self) -> Option<u64> {
         if let Self::Broadcast { key } = self { Some(*key) } else { None }
     }

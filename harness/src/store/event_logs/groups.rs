@@ -1,20 +1,21 @@
-//! Logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
+//! Handles logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
 
 use super::texts::Key;
-use super::{Event, EventLogs, HashMap, HashSet, What};
+use super::{Event, EventKind, EventLogs, HashMap, HashSet};
 
 impl EventLogs {
-    /// If one id or number occurs in two groups, names every message by its group too: `a/1`. Numbers then count as ids.
+    /// If one id or number occurs in two groups, names every message by its group too: `a/1`. Numbers then count as
+    /// ids.
     pub(super) fn qualify_reused_names(&mut self, has_requests: bool) {
         if !self.has_name_in_two_groups() {
             return;
         }
 
         let without_group = self.all_events().find(|(_, event)| event.key().is_some() && event.group.is_none());
-        let without_group = without_group.map(|(_, event)| &event.what);
+        let without_group = without_group.map(|(_, event)| &event.kind);
         if without_group.is_some() || has_requests {
             let advice = match without_group {
-                Some(What::Send { .. }) => "add <group> to the patterns for outcomes",
+                Some(EventKind::Send { .. }) => "add <group> to the patterns for outcomes",
                 Some(_) => "add <group> to the `deliver` pattern",
                 None => "log the number from each request",
             };
@@ -24,13 +25,15 @@ impl EventLogs {
         let segments = self.nodes.iter_mut().flat_map(|node| &mut node.segments);
         for event in segments.flat_map(|segment| &mut segment.events) {
             let (Some(key), Some(group)) = (event.key(), event.group) else { continue };
-            let name = if self.naming.has_numbers { &key.to_string() } else { &self.words.texts[key as usize] };
-            let qualified = format!("{}/{name}", self.words.texts[group as usize]);
+            let name = if self.naming.has_numbers { &key.to_string() } else { &self.strings.texts[key as usize] };
+            let qualified = format!("{}/{name}", self.strings.texts[group as usize]);
 
-            let word = self.words.intern(&qualified);
-            match &mut event.what {
-                What::Broadcast { key } | What::Send { key, .. } | What::Deliver { key, .. } => *key = word.into(),
-                What::Applied(applied) => applied.id = Some(word),
+            let symbol = self.strings.intern(&qualified);
+            match &mut event.kind {
+                EventKind::Broadcast { key } | EventKind::Send { key, .. } | EventKind::Deliver { key, .. } => {
+                    *key = symbol.into()
+                }
+                EventKind::Applied(applied) => applied.id = Some(symbol),
                 _ => unreachable!("no other event names a message"),
             }
         }
@@ -39,15 +42,15 @@ impl EventLogs {
 
     fn has_name_in_two_groups(&self) -> bool {
         // A message that has a `broadcast` line may be delivered in several groups, such as a dead-letter topic.
-        let broadcast: HashSet<u64> = self.all_events().filter_map(|(_, event)| event.what.broadcast()).collect();
+        let broadcast: HashSet<u64> = self.all_events().filter_map(|(_, event)| event.kind.broadcast()).collect();
 
         let mut groups = HashMap::default();
         self.all_events().any(|(node, event)| {
             let (Some(key), Some(group)) = (event.key(), event.group) else { return false };
-            let scope = match &event.what {
-                What::Deliver { .. } if broadcast.contains(&key) => return false,
-                What::Deliver { sender, .. } => Scope::Deliveries { node, sender: *sender },
-                What::Applied(applied) => Scope::Deliveries { node, sender: applied.sender },
+            let scope = match &event.kind {
+                EventKind::Deliver { .. } if broadcast.contains(&key) => return false,
+                EventKind::Deliver { sender, .. } => Scope::Deliveries { node, sender: *sender },
+                EventKind::Applied(applied) => Scope::Deliveries { node, sender: applied.sender },
                 _ => Scope::Broadcasts { node: self.naming.has_senders.then_some(node) },
             };
             *groups.entry((scope, key)).or_insert(group) != group
@@ -69,11 +72,11 @@ enum Scope {
 }
 
 impl Event {
-    /// The number of its message, or the word of its id.
+    /// The number of the event's message, or the symbol of its id.
     fn key(&self) -> Option<u64> {
-        match &self.what {
-            What::Broadcast { key } | What::Send { key, .. } | What::Deliver { key, .. } => Some(*key),
-            What::Applied(applied) => applied.id.map(u64::from),
+        match &self.kind {
+            EventKind::Broadcast { key } | EventKind::Send { key, .. } | EventKind::Deliver { key, .. } => Some(*key),
+            EventKind::Applied(applied) => applied.id.map(u64::from),
             _ => None,
         }
     }

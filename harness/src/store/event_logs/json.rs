@@ -13,6 +13,7 @@ use super::texts::{Fact, Key};
 /// The fields of a line. They stay as they are written, so that no long number is rounded.
 pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
+/// A pattern that is a JSON object: the name of each field, with a pattern for its value.
 #[derive(Debug)]
 pub(super) struct ObjectPattern(Vec<(String, FieldPattern)>);
 
@@ -47,7 +48,7 @@ impl ObjectPattern {
         Some(Self(fields.iter().map(|(name, value)| (name.clone(), field(value))).collect()))
     }
 
-    /// Whether a text has the names of all its fields, and their plain words.
+    /// Whether a text has the names of all fields of the pattern, and their plain words.
     pub fn resembles(&self, text: &str) -> bool {
         self.0.iter().all(|(name, pattern)| {
             let has_value = match pattern {
@@ -58,14 +59,14 @@ impl ObjectPattern {
         })
     }
 
-    pub fn matches(&self, fields: &Fields<'_>, fact: &mut Fact) -> bool {
+    pub fn matches(&self, fields: &Fields<'_>, matched: &mut Fact) -> bool {
         self.0.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
             (None, _) => false,
             (Some(value), FieldPattern::Text(pattern)) => {
-                pattern.cover(text_of(value).trim_end_matches(['\r', '\n']), fact)
+                pattern.match_whole(text_of(value).trim_end_matches(['\r', '\n']), matched)
             }
             (Some(value), FieldPattern::Object(pattern)) => {
-                serde_json::from_str(value.get()).is_ok_and(|inner| pattern.matches(&inner, fact))
+                serde_json::from_str(value.get()).is_ok_and(|inner| pattern.matches(&inner, matched))
             }
         })
     }

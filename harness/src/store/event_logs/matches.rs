@@ -1,14 +1,16 @@
-//! How often each pattern has matched, and the closest line for one that never has.
+//! Counts how often each of the user's patterns has matched, and finds the closest line for one that never has.
 
 use std::collections::BTreeMap;
 
 use super::texts::{ANY, Key};
 use crate::host::text::{clipped, counted};
 
-/// The closest line is looked for among so many, and in so many of their characters.
+/// The most lines to search for the closest one.
 const LINES_MAX: u64 = 500_000;
+/// The most characters of a line to compare.
 const WIDTH: usize = 500;
 
+/// The number of matches of each pattern, and of lines, by node.
 #[derive(Debug, Default)]
 pub(crate) struct Matches {
     patterns: Vec<PatternMatches>,
@@ -16,14 +18,15 @@ pub(crate) struct Matches {
     compared: u64,
 }
 
+/// The counts of one pattern.
 #[derive(Debug)]
 struct PatternMatches {
     key: Key,
     text: String,
     by_node: BTreeMap<usize, u64>,
-    /// Its plain words, in lower case.
+    /// The pattern's plain words, in lower case.
     words: Vec<String>,
-    /// The line that has most of them, with their total length.
+    /// The line that has most of those words, with their total length.
     closest: (usize, String),
 }
 
@@ -46,7 +49,7 @@ impl Matches {
         *self.patterns[pattern].by_node.entry(node).or_default() += 1;
     }
 
-    /// Takes a line, with its node if that is known.
+    /// Counts a line, with its node if that is known, and compares it with the patterns that have not matched yet.
     pub fn take_line(&mut self, node: Option<usize>, line: &str) {
         if let Some(node) = node {
             *self.lines_by_node.entry(node).or_default() += 1;

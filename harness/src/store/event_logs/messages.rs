@@ -1,16 +1,13 @@
 //! Turns the events in programs' logs into the ops of a broadcast history, by deciding which message each line means.
 //!
-//! A line names a message by a *key*: an id, or a number that its sender counts up. That may be ambiguous, because a
-//! restarted sender can begin its numbers anew. A *segment* is what a node logged from one start to the next, and an
-//! *epoch* is a range of segments that share one series of numbers. Strings from the logs are interned as *words*, and
-//! a message's *position* is its index in `messages`. An `Arrival` says when a line was read.
+//! A line names a message by a `key`: an id, or a number that its sender counts up. A number may be ambiguous, because
+//! a restarted sender can begin its numbers anew. Each series of numbers is an epoch ([`Sender::epochs`]). For example,
+//! if n2 logs the broadcasts 1, 2, restarts, and logs 1 again, it has two epochs, and a later delivery of "1 from n2"
+//! fits both. Once a message is identified, its position in `messages` stands for it.
 //!
 //! There are three passes: name all broadcasts, match the deliveries with them, and assemble each node's ops
 //! (`assembly`). A delivery without a logged broadcast is handled in `unlogged`. What stays uncertain goes into the
 //! logs' `summary`, which the checker reads.
-//!
-//! For example, if n2 logs the broadcasts 1, 2, restarts, and logs 1 again, it has two epochs, and a later delivery of
-//! "1 from n2" fits both. `naming` says what the user's patterns capture: numbers, senders, or *groups* (topics).
 
 mod assembly;
 mod unlogged;
@@ -26,47 +23,48 @@ use temblor_checkers::options::FifoGaps;
 use super::senders::Sender;
 use super::sends::mark_retries;
 use super::texts::Key;
-use super::{Arrival, Ending, Event, EventLogs, HashMap, HashSet, Op, Promised, Segment, What};
+use super::{Arrival, Ending, Event, EventKind, EventLogs, HashMap, HashSet, LogSegment, Op, OrderPromises};
 
-/// What tells one message from another.
+/// What identifies a message: its key, and the scope in which that is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Name {
+pub(super) struct MessageName {
     origin: Origin,
     key: u64,
 }
 
+/// The scope in which a message's key is unique.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Origin {
     /// The id is unique by itself.
     Any,
     /// The key is unique within this epoch of this sender.
     Node { node: u16, epoch: u32 },
-    /// A word that names no node.
+    /// The symbol of a sender's name that means no known node.
     Unknown(u32),
 }
 
 /// The ops of all logs.
-pub(super) struct Resolved {
+pub(super) struct ResolvedOps {
     /// The ops of each node, in order.
     pub ops: Vec<VecDeque<(Arrival, Op)>>,
-    pub messages: Vec<Name>,
-    /// By message: the word of its group.
+    pub messages: Vec<MessageName>,
+    /// By message: the symbol of its group.
     pub groups: HashMap<u32, u32>,
 }
 
 /// The state that the three passes share.
-struct Resolver<'a> {
+struct MessageResolver<'a> {
     logs: &'a mut EventLogs,
     /// The guarantees under test, which narrow down what a number can mean.
-    promised: Promised,
+    promised: OrderPromises,
     /// Whether clients name the messages, so that logs need not.
     has_requests: bool,
     /// By node: what its log shows about its numbers.
     senders: Vec<Sender>,
-    /// The node that each word names.
-    called: HashMap<u32, Option<usize>>,
-    positions: HashMap<Name, u32>,
-    messages: Vec<Name>,
+    /// By symbol: the node that a sender's name means.
+    nodes_by_symbol: HashMap<u32, Option<usize>>,
+    positions: HashMap<MessageName, u32>,
+    messages: Vec<MessageName>,
     /// The messages whose `broadcast` line has been named. The line of an outcome may come first.
     has_broadcast: HashSet<u32>,
     groups: HashMap<u32, u32>,
@@ -75,7 +73,7 @@ struct Resolver<'a> {
     /// Whether some delivery has no broadcast, and missing lines can't explain that.
     has_invention: bool,
     /// The messages whose broadcast may be among missing lines, though it is unknown where.
-    anonymous: BTreeSet<u32>,
+    unplaced: BTreeSet<u32>,
     /// The messages of earlier segments that were broadcast again in a segment which did not end in a kill. They carry
     /// their sender's order across its restart.
     resent: BTreeSet<u32>,
@@ -84,7 +82,12 @@ struct Resolver<'a> {
 impl EventLogs {
     /// Turns all events into ops. The flags say what the history has already: clients' requests to broadcast, and the
     /// claims to lead from before the final SIGTERM.
-    pub(super) fn resolve(&mut self, mut promised: Promised, has_requests: bool, records_leaders: bool) -> Resolved {
+    pub(super) fn resolve(
+        &mut self,
+        mut promised: OrderPromises,
+        has_requests: bool,
+        records_leaders: bool,
+    ) -> ResolvedOps {
         let forbids_gaps = promised.fifo == Some(FifoGaps::Forbidden);
         if self.naming.has_groups {
             // A sender's numbers may arrive in any order, if they are of different groups.
@@ -97,36 +100,37 @@ impl EventLogs {
         }
 
         let naming = self.naming;
-        let mut all = self.take_segments(records_leaders);
+        let mut segments_by_node = self.take_segments(records_leaders);
         // Without broadcast lines, the order between a node's broadcasts and its deliveries is unknown.
         self.summary.separate_streams |= naming.has_numbers && !naming.has_broadcasts;
-        let senders =
-            Vec::from_iter(all.iter().zip(&self.nodes).map(|(log, node)| Sender::new(log, naming, node.is_flushed)));
-        // Leave validity or agreement undecided if a receiver lacks a message of a sender whose numbers began anew.
-        self.compare_reused_numbers(&all, &senders);
+        let senders = Vec::from_iter(
+            segments_by_node.iter().zip(&self.nodes).map(|(log, node)| Sender::new(log, naming, node.is_flushed)),
+        );
+        // Leave validity or agreement unknown if a receiver lacks a message of a sender whose numbers began anew.
+        self.compare_reused_numbers(&segments_by_node, &senders);
 
-        let mut resolver = Resolver {
+        let mut resolver = MessageResolver {
             logs: self,
             promised,
             has_requests,
             senders,
-            called: HashMap::default(),
+            nodes_by_symbol: HashMap::default(),
             positions: HashMap::default(),
             messages: Vec::new(),
             has_broadcast: HashSet::default(),
             unlogged: BTreeMap::new(),
             has_invention: false,
-            anonymous: BTreeSet::new(),
+            unplaced: BTreeSet::new(),
             resent: BTreeSet::new(),
             groups: HashMap::default(),
         };
         // Each pass needs the results of the previous one for all nodes.
-        for (node, segments) in all.iter_mut().enumerate() {
+        for (node, segments) in segments_by_node.iter_mut().enumerate() {
             resolver.name_broadcasts(node, segments);
             resolver.logs.decide_sends(node, segments);
         }
         let mut drafts = Vec::new();
-        for (node, segments) in all.iter_mut().enumerate() {
+        for (node, segments) in segments_by_node.iter_mut().enumerate() {
             drafts.push(resolver.translate(node, segments));
         }
         if forbids_gaps && !has_requests {
@@ -136,19 +140,20 @@ impl EventLogs {
         let mut is_pending = vec![false; resolver.messages.len()];
         let mut ops = Vec::new();
         for (node, drafts) in drafts.into_iter().enumerate() {
-            ops.push(resolver.assemble(node, &all[node], drafts, &mut is_pending));
+            ops.push(resolver.assemble(node, &segments_by_node[node], drafts, &mut is_pending));
         }
 
         let summary = &mut resolver.logs.summary;
-        // `anonymous` tells the checker that a delivery may lack a broadcast op. That must not excuse an invention.
+        // `anonymous` tells the checker that a delivery may lack a broadcast op. That must not excuse a message that
+        // was provably never sent.
         summary.anonymous &= !resolver.has_invention;
         summary.has_invention = resolver.has_invention;
-        Resolved { ops, messages: resolver.messages, groups: resolver.groups }
+        ResolvedOps { ops, messages: resolver.messages, groups: resolver.groups }
     }
 
     /// Takes the segments of each node, without the events that would appear twice in the history.
-    fn take_segments(&mut self, records_leaders: bool) -> Vec<Vec<Segment>> {
-        let mut all = Vec::new();
+    fn take_segments(&mut self, records_leaders: bool) -> Vec<Vec<LogSegment>> {
+        let mut segments_by_node = Vec::new();
         for node in &mut self.nodes {
             let mut segments = std::mem::take(&mut node.segments);
             for segment in &mut segments {
@@ -159,7 +164,8 @@ impl EventLogs {
                 // The history has all claims to lead, except those read after the final SIGTERM (`AFTER_STOP`).
                 if records_leaders {
                     segment.events.retain(|event| {
-                        let is_claim = matches!(&event.what, What::Election(fact) if fact.key == Key::Leader);
+                        let is_claim =
+                            matches!(&event.kind, EventKind::Election(matched) if matched.key == Key::Leader);
                         !is_claim || event.at.ops == Arrival::AFTER_STOP
                     });
                 }
@@ -168,29 +174,29 @@ impl EventLogs {
             mark_retries(&mut segments, self.naming.has_numbers, node.logs_acknowledgements);
             // Numbers that begin anew reveal a restart that nothing else has shown.
             if self.naming.has_numbers {
-                segments = segments.into_iter().flat_map(Segment::split_at_restarts).collect();
+                segments = segments.into_iter().flat_map(LogSegment::split_at_restarts).collect();
             }
-            all.push(segments);
+            segments_by_node.push(segments);
         }
-        all
+        segments_by_node
     }
 
     /// A message's id in the history: `n2:7`, or `n2/3:7` once its sender's numbers have begun for the third time.
-    pub(super) fn id_of(&self, Name { origin, key }: Name) -> String {
-        let key = if self.naming.has_numbers { &key.to_string() } else { &self.words.texts[key as usize] };
+    pub(super) fn id_of(&self, MessageName { origin, key }: MessageName) -> String {
+        let key = if self.naming.has_numbers { &key.to_string() } else { &self.strings.texts[key as usize] };
         match origin {
             Origin::Any => key.clone(),
             Origin::Node { node, epoch: 0 } => format!("{}:{key}", self.nodes[usize::from(node)].name),
             Origin::Node { node, epoch } => format!("{}/{}:{key}", self.nodes[usize::from(node)].name, epoch + 1),
-            Origin::Unknown(word) => format!("{}:{key}", self.words.texts[word as usize]),
+            Origin::Unknown(symbol) => format!("{}:{key}", self.strings.texts[symbol as usize]),
         }
     }
 }
 
-impl Resolver<'_> {
-    fn name(&self, node: usize, epoch: usize, key: u64) -> Name {
+impl MessageResolver<'_> {
+    fn name(&self, node: usize, epoch: usize, key: u64) -> MessageName {
         let origin = Origin::Node { node: node as u16, epoch: epoch as u32 };
-        Name { origin: if self.has_senders() { origin } else { Origin::Any }, key }
+        MessageName { origin: if self.has_senders() { origin } else { Origin::Any }, key }
     }
 
     /// Whether the sender is part of a message's name. Ids that clients have chosen are unique without it.
@@ -199,7 +205,7 @@ impl Resolver<'_> {
     }
 
     /// The position of a message, and whether it is new.
-    fn position(&mut self, name: Name) -> (u32, bool) {
+    fn position(&mut self, name: MessageName) -> (u32, bool) {
         let next = self.messages.len() as u32;
         let position = *self.positions.entry(name).or_insert(next);
         let is_new = position == next;
@@ -210,14 +216,14 @@ impl Resolver<'_> {
     }
 
     /// Replaces the key of each broadcast by the position of its message, and drops repeated ones.
-    fn name_broadcasts(&mut self, node: usize, segments: &mut [Segment]) {
+    fn name_broadcasts(&mut self, node: usize, segments: &mut [LogSegment]) {
         for (nth, segment) in segments.iter_mut().enumerate() {
             let epoch = self.senders[node].epoch_of(nth);
             let first_of_segment = self.messages.len() as u32;
             segment.events.retain_mut(|event| {
-                let key = match &mut event.what {
-                    What::Broadcast { key } => key,
-                    What::Send { key, .. } => {
+                let key = match &mut event.kind {
+                    EventKind::Broadcast { key } => key,
+                    EventKind::Send { key, .. } => {
                         let (position, _) = self.position(self.name(node, epoch, *key));
                         self.assign_group(position, event.group);
                         *key = position.into();
@@ -246,19 +252,19 @@ impl Resolver<'_> {
     }
 
     /// Records the first id that may stand for two different messages.
-    fn note_reused_id(&mut self, name: Name) {
+    fn note_reused_id(&mut self, name: MessageName) {
         if self.logs.summary.reused.is_some() {
             return;
         }
         let id = self.logs.id_of(name);
         if self.logs.naming.has_groups {
-            // Leave undecided all that depends on broadcast lines. A `Key` is a kind of line, not a message's key.
+            // Leave unknown all that depends on broadcast lines. A `Key` is a kind of line, not a message's key.
             self.logs.skip(Key::Broadcast, format!("{id:?} was broadcast twice (give each message a unique <id>)"));
         }
         self.logs.summary.reused = Some(id);
     }
 
-    /// Gives a message the group (its topic) that its first line names.
+    /// Gives a message the group that its first line names.
     fn assign_group(&mut self, position: u32, group: Option<u32>) {
         if let Some(group) = group {
             self.groups.entry(position).or_insert(group);
@@ -268,19 +274,19 @@ impl Resolver<'_> {
     /// Gives a delivery the group that its line names.
     fn in_group(&mut self, op: Op, group: Option<u32>) -> Op {
         let Some((position, group)) = op.delivered().zip(group) else { return op };
-        let known = *self.groups.entry(position).or_insert(group);
-        if known != group && matches!(op, Op::Deliver(_)) { Op::Reroute(position, group) } else { op }
+        let first_group = *self.groups.entry(position).or_insert(group);
+        if first_group != group && matches!(op, Op::Deliver(_)) { Op::Reroute(position, group) } else { op }
     }
 
     /// The node that a delivery names as its sender, if senders matter and the name is known.
-    fn sender(&mut self, word: Option<u32>) -> Option<usize> {
+    fn sender(&mut self, symbol: Option<u32>) -> Option<usize> {
         if !self.has_senders() {
             return None;
         }
-        let word = word?;
+        let symbol = symbol?;
         let logs = &mut *self.logs;
-        *self.called.entry(word).or_insert_with(|| {
-            let name = logs.words.texts[word as usize].clone();
+        *self.nodes_by_symbol.entry(symbol).or_insert_with(|| {
+            let name = logs.strings.texts[symbol as usize].clone();
             let node = logs.node_called(&name);
             if node.is_none() {
                 logs.note_unknown(Key::Deliver, &name);
@@ -290,46 +296,48 @@ impl Resolver<'_> {
     }
 
     /// Turns the events of a node into a draft of its ops, one list for each segment.
-    fn translate(&mut self, node: usize, segments: &mut [Segment]) -> Vec<Vec<(Arrival, Op)>> {
+    fn translate(&mut self, node: usize, segments: &mut [LogSegment]) -> Vec<Vec<(Arrival, Op)>> {
         let mut drafts = Vec::new();
         let mut has_ambiguous_op = false;
         for (nth, segment) in segments.iter_mut().enumerate() {
             // Only in a first segment without missing lines are all of the node's deliveries so far known.
             let is_whole = nth == 0 && !self.senders[node].has_gaps();
-            let mut refuted = self.refutations(segment, is_whole);
+            let mut out_of_order = self.out_of_order_senders(segment, is_whole);
             let mut ops = Vec::with_capacity(segment.events.len());
 
             // A restarted node may get any earlier message again, so its numbers may look out of order.
-            if nth > 0 && !self.promised.at_most_once && !refuted.is_empty() {
-                refuted.clear();
-                let fact = format!("{} delivered numbers out of order after its restart", self.logs.nodes[node].name);
-                self.logs.leave_undecided(&["fifo-order", "causal-order"], &fact);
+            if nth > 0 && !self.promised.at_most_once && !out_of_order.is_empty() {
+                out_of_order.clear();
+                let reason = format!("{} delivered numbers out of order after its restart", self.logs.nodes[node].name);
+                self.logs.leave_unknown(&["fifo-order", "causal-order"], &reason);
             }
 
-            for Event { at, what, group, .. } in std::mem::take(&mut segment.events) {
-                let op = match what {
-                    What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
-                    What::Send { key, step } => Some(Op::Send(key as u32, step)),
-                    What::Start => Some(Op::other(START, json!({}))),
+            for Event { at, kind, group, .. } in std::mem::take(&mut segment.events) {
+                let op = match kind {
+                    EventKind::Broadcast { key } => Some(Op::Broadcast(key as u32)),
+                    EventKind::Send { key, step } => Some(Op::Send(key as u32, step)),
+                    EventKind::Start => Some(Op::other(START, json!({}))),
                     // The node subscribes anew, or enters a new view.
-                    What::Session { is_confirmed } => {
-                        let mut value =
-                            group.map_or(json!({}), |word| json!({ "group": self.logs.words.texts[word as usize] }));
+                    EventKind::Session { is_confirmed } => {
+                        let mut value = group
+                            .map_or(json!({}), |symbol| json!({ "group": self.logs.strings.texts[symbol as usize] }));
                         if is_confirmed {
                             value["confirmed"] = true.into();
                         }
                         Some(Op::other(SESSION, value))
                     }
                     // Lines are missing here or, in a sparse log, anywhere.
-                    What::Gap => Some(Op::Gap { is_anywhere: self.logs.nodes[node].is_sparse }),
+                    EventKind::Gap => Some(Op::Gap { is_anywhere: self.logs.nodes[node].is_sparse }),
                     // An entry, a snapshot or a state at an index of a replicated log.
-                    What::Applied(applied) => {
-                        let name =
-                            applied.id.and_then(|id| self.delivered_name(applied.sender, id.into(), at, &mut refuted));
+                    EventKind::Applied(applied) => {
+                        let name = applied
+                            .id
+                            .and_then(|id| self.delivered_name(applied.sender, id.into(), at, &mut out_of_order));
                         Some(Op::Applied(name.map(|name| self.delivered(name, at)), applied))
                     }
-                    What::Election(fact) => self.logs.election_op(node, &fact),
-                    What::Deliver { sender, key } => match self.delivered_name(sender, key, at, &mut refuted) {
+                    EventKind::Election(matched) => self.logs.election_op(node, &matched),
+                    EventKind::Deliver { sender, key } => match self.delivered_name(sender, key, at, &mut out_of_order)
+                    {
                         // `delivered` returns the message's position, and infers an unlogged broadcast if it can.
                         Some(name) => Some(Op::Deliver(self.delivered(name, at))),
                         None => {
@@ -353,42 +361,42 @@ impl Resolver<'_> {
     /// Finds the restarted senders whose messages this segment delivers out of order, whichever epochs they are from.
     /// For each, returns the most favourable epoch of every delivery, so that the checker can show the violation.
     /// `is_first` means that the segment has all of its node's deliveries from the beginning.
-    fn refutations(&mut self, segment: &Segment, is_first: bool) -> BTreeMap<usize, VecDeque<usize>> {
+    fn out_of_order_senders(&mut self, segment: &LogSegment, is_first: bool) -> BTreeMap<usize, VecDeque<usize>> {
         let mut numbers: BTreeMap<usize, Vec<(u64, Arrival)>> = BTreeMap::new();
         if self.senders.iter().any(|sender| sender.epochs.len() > 1) {
             for event in &segment.events {
-                if let What::Deliver { sender, key } = event.what
+                if let EventKind::Deliver { sender, key } = event.kind
                     && let Some(sender) = self.sender(sender).filter(|sender| self.senders[*sender].epochs.len() > 1)
                 {
                     numbers.entry(sender).or_default().push((key, event.at));
                 }
             }
         }
-        let mut refuted = BTreeMap::new();
+        let mut out_of_order = BTreeMap::new();
         for (sender, numbers) in numbers {
-            if let Some(epochs) = self.senders[sender].refutation(&numbers, self.promised, is_first) {
-                refuted.insert(sender, epochs.into());
+            if let Some(epochs) = self.senders[sender].epochs_if_out_of_order(&numbers, self.promised, is_first) {
+                out_of_order.insert(sender, epochs.into());
             }
         }
-        refuted
+        out_of_order
     }
 
     /// The message that a delivery names; `None` if it fits several epochs of its sender.
     fn delivered_name(
         &mut self,
-        word: Option<u32>,
+        symbol: Option<u32>,
         key: u64,
         at: Arrival,
-        refuted: &mut BTreeMap<usize, VecDeque<usize>>,
-    ) -> Option<Name> {
-        let Some(sender) = self.sender(word) else {
-            let origin = match word {
-                Some(word) if self.has_senders() => Origin::Unknown(word),
+        out_of_order: &mut BTreeMap<usize, VecDeque<usize>>,
+    ) -> Option<MessageName> {
+        let Some(sender) = self.sender(symbol) else {
+            let origin = match symbol {
+                Some(symbol) if self.has_senders() => Origin::Unknown(symbol),
                 _ => Origin::Any,
             };
-            return Some(Name { origin, key });
+            return Some(MessageName { origin, key });
         };
-        let epoch = match refuted.get_mut(&sender) {
+        let epoch = match out_of_order.get_mut(&sender) {
             Some(epochs) => epochs.pop_front()?,
             // Only the sender's first epoch had begun when this line was read.
             None if self.senders[sender].epochs_by(at) == 1 => 0,

@@ -1,7 +1,7 @@
 //! Turns the logs of programs into ops of a history (`harness/docs/order-and-leaders.md`).
 //!
-//! What a line means can depend on later lines of any node: whether numbers began anew, or whether a broadcast was ever logged.
-//! So events are collected first, and become ops once all logs have ended.
+//! What a line means can depend on later lines of any node: whether numbers began anew, or whether a broadcast was ever
+//! logged. So events are collected first, and become ops once all logs have ended.
 
 mod elections;
 pub(crate) mod files;
@@ -45,33 +45,36 @@ pub(crate) struct EventLogs {
     nodes: Vec<NodeLog>,
     naming: Naming,
     pub subscriptions: Subscriptions,
-    /// The ids of messages and the names of nodes, as logs have them.
-    words: Interner,
-    /// The node that each such name means.
+    /// The strings from the logs, such as the ids of messages and the names of nodes.
+    strings: Interner,
+    /// By symbol: the node that a name in the logs means.
     aliases: HashMap<u32, usize>,
+    /// The number of events so far.
     count: usize,
     /// The index of the heal, in the history of a run.
     heal: Option<u32>,
+    /// What the logs leave open, for the checker.
     summary: Summary,
     /// For each key whose lines are in several streams: a node, and the number of a quote that shows it.
     stray_lines: std::collections::BTreeMap<Key, (String, u32)>,
 }
 
+/// The events in the logs of one node.
 #[derive(Clone, Debug)]
 struct NodeLog {
     name: String,
-    segments: Vec<Segment>,
+    segments: Vec<LogSegment>,
     /// Whether lines may be missing before and after each of its lines.
     is_sparse: bool,
-    /// Whether it has a pattern for acknowledgements, so that a send without one is not owed.
+    /// Whether the node has a pattern for acknowledgements, so that a send without one is not owed.
     logs_acknowledgements: bool,
-    /// Whether it is declared to log each send before it makes it.
+    /// Whether the node is declared to log each send before it makes it.
     is_flushed: bool,
 }
 
-/// What a node logged between one start of its program and the next.
+/// What a node logged between one start of its program and the next. A kill may lose the lines at its end.
 #[derive(Clone, Debug)]
-struct Segment {
+struct LogSegment {
     events: Vec<Event>,
     began: Arrival,
     ended: Arrival,
@@ -81,7 +84,7 @@ struct Segment {
     busy_threads: Option<u64>,
 }
 
-/// The lines that a cut spares, because another daemon of the node writes them.
+/// The kinds of lines that the exit of one daemon can't lose, because another daemon of the node writes them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Intact {
     pub broadcasts: bool,
@@ -89,15 +92,16 @@ pub(crate) struct Intact {
     pub claims: bool,
 }
 
-/// Whether a log has all that its program did.
+/// How a program ended, which decides whether its last lines may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ending {
+    /// No lines are missing.
     Complete,
-    /// A signal ended it at the end of the run, but it had flushed each line at once.
+    /// A signal ended the program at the end of the run, but it had flushed each line at once.
     Flushed,
-    /// The same, and it may have had lines in a buffer.
+    /// A signal ended the program at the end of the run, and it may have had lines in a buffer.
     Unflushed,
-    /// It ended during the run.
+    /// The program ended during the run.
     Killed,
 }
 
@@ -106,23 +110,24 @@ pub(crate) enum Ending {
 pub(crate) struct Arrival {
     /// The number of ops in the history by then.
     pub ops: u32,
-    /// Its number among the [`quotes::Quotes`]; 0 for an event without a line.
+    /// The line's number among the [`quotes::Quotes`]; 0 for an event without a line.
     pub quote: u32,
     pub ns: u64,
 }
 
+/// What one log line says, with its strings interned.
 #[derive(Clone, Debug)]
 struct Event {
     at: Arrival,
     stream: u8,
-    /// The word of its group of messages.
+    /// The symbol of the message's group.
     group: Option<u32>,
-    what: What,
+    kind: EventKind,
 }
 
-/// `key` is a message's number, or the word of its id.
+/// The kinds of events. `key` is a message's number, or the symbol of its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum What {
+enum EventKind {
     Broadcast {
         key: u64,
     },
@@ -130,7 +135,7 @@ enum What {
         sender: Option<u32>,
         key: u64,
     },
-    /// A later step of a send.
+    /// A retry or the outcome of a send.
     Send {
         key: u64,
         step: Step,
@@ -145,7 +150,7 @@ enum What {
     Gap,
 }
 
-/// An entry, a snapshot or a state at an index of a replicated log. Its texts are words of the logs.
+/// An entry, a snapshot or a state at an index of a replicated log. Its strings are symbols.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Applied {
     key: Key,
@@ -157,7 +162,7 @@ struct Applied {
     group: Option<u32>,
 }
 
-/// A node's op. Messages are positions in a list of names.
+/// A node's op. A message is its position in `ResolvedOps::messages`.
 #[derive(Debug)]
 enum Op {
     Broadcast(u32),
@@ -167,7 +172,7 @@ enum Op {
         is_anywhere: bool,
     },
     Deliver(u32),
-    /// A delivery under another group than that of its message, with the word of that group.
+    /// A delivery under another group than that of its message, with the symbol of that group.
     Reroute(u32, u32),
     Applied(Option<u32>, Box<Applied>),
     Other(Box<(&'static str, Value)>),
@@ -175,11 +180,12 @@ enum Op {
 
 /// What was promised, as far as it narrows down which message a number means.
 #[derive(Clone, Copy, Debug)]
-struct Promised {
+struct OrderPromises {
     fifo: Option<FifoGaps>,
     at_most_once: bool,
 }
 
+/// Gives each distinct string a number, its symbol.
 #[derive(Clone, Debug, Default)]
 struct Interner {
     positions: HashMap<String, u32>,
@@ -192,11 +198,12 @@ impl Arrival {
 }
 
 impl EventLogs {
-    /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged everything.
+    /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged
+    /// everything.
     pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
-        let (nodes, words, aliases, summary, subscriptions, stray_lines) = Default::default();
+        let (nodes, strings, aliases, summary, subscriptions, stray_lines) = Default::default();
         let mut logs =
-            Self { nodes, naming, subscriptions, words, aliases, count: 0, heal: None, summary, stray_lines };
+            Self { nodes, naming, subscriptions, strings, aliases, count: 0, heal: None, summary, stray_lines };
         logs.summary.settled = is_settled;
         names.iter().for_each(|name| logs.add_node(name));
         logs
@@ -213,22 +220,23 @@ impl EventLogs {
         });
     }
 
-    /// Whether it takes no more events.
+    /// Whether the limit of events has been reached.
     pub fn is_full(&self) -> bool {
         self.summary.truncated
     }
 
-    /// A line that matches this key can't be used, so what rests on the key is unknown.
+    /// Records that a line which matches this key can't be used, so that the properties which rest on the key are
+    /// unknown.
     pub fn skip(&mut self, key: Key, why: String) {
         self.summary.skipped.entry(key.name().to_owned()).or_insert(why);
     }
 
-    /// A program has not shown that it flushes each line.
+    /// Records that a program has not shown that it flushes each line.
     pub fn note_buffering(&mut self) {
         self.summary.may_be_buffered = true;
     }
 
-    /// The nodes with these names have a pattern for acknowledgements.
+    /// Records which nodes have a pattern for acknowledgements.
     pub fn expect_acknowledgements(&mut self, names: &[String]) {
         for node in &mut self.nodes {
             node.logs_acknowledgements = names.contains(&node.name);
@@ -252,15 +260,15 @@ impl EventLogs {
         self.count
     }
 
-    /// Logs may call a node by this name. It no longer means another one.
+    /// Lets logs call a node by this name, which then no longer means another node.
     pub fn alias(&mut self, node: usize, name: &str) {
-        self.aliases.insert(self.words.intern(name), node);
+        self.aliases.insert(self.strings.intern(name), node);
     }
 
-    /// A node's program starts.
+    /// Records that a node's program starts.
     pub fn begin(&mut self, node: usize, at: Arrival) {
         let ended = Arrival { ops: Arrival::AFTER_STOP, ..at };
-        let segment = Segment {
+        let segment = LogSegment {
             events: Vec::new(),
             began: at,
             ended,
@@ -271,7 +279,7 @@ impl EventLogs {
         self.nodes[node].segments.push(segment);
     }
 
-    /// It has ended, and its log has been read.
+    /// Records that a node's program has ended, and its log has been read.
     pub fn end(&mut self, node: usize, at: Arrival, ending: Ending) {
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it ends");
         segment.ended = at;
@@ -285,57 +293,57 @@ impl EventLogs {
         };
     }
 
-    /// One daemon of a node may have lost lines here, and more will follow.
+    /// Records that one daemon of a node may have lost lines here, and that more lines will follow.
     pub fn cut(&mut self, node: usize, at: Arrival, intact: Intact) {
         self.end(node, at, Ending::Killed);
         self.nodes[node].segments.last_mut().expect("it has just ended").intact = intact;
         self.begin(node, at);
     }
 
-    /// Takes what a line in one of a node's streams says.
-    pub fn push(&mut self, node: usize, stream: u8, at: Arrival, fact: Fact) {
+    /// Adds the event of a line in one of a node's output streams.
+    pub fn push(&mut self, node: usize, stream: u8, at: Arrival, matched: Fact) {
         self.count += 1;
         if self.count > EVENTS_MAX {
             self.summary.truncated = true;
             return;
         }
-        if let (Key::Identity | Key::Broadcast, Some(name)) = (fact.key, &fact.node) {
+        if let (Key::Identity | Key::Broadcast, Some(name)) = (matched.key, &matched.node) {
             self.alias(node, name);
         }
-        let mut word = |text: &Option<String>| text.as_ref().map(|text| self.words.intern(text));
-        let id = word(&fact.id);
-        let group = word(&fact.group);
-        let key = id.map(u64::from).or(fact.number).unwrap_or_default();
-        let what = match (fact.key, fact.index) {
-            (key, Some(index)) => What::Applied(Box::new(Applied {
+        let mut intern = |text: &Option<String>| text.as_ref().map(|text| self.strings.intern(text));
+        let id = intern(&matched.id);
+        let group = intern(&matched.group);
+        let key = id.map(u64::from).or(matched.number).unwrap_or_default();
+        let kind = match (matched.key, matched.index) {
+            (key, Some(index)) => EventKind::Applied(Box::new(Applied {
                 key,
                 index,
                 id,
-                sender: word(&fact.node),
-                entry: word(&fact.entry),
-                hash: word(&fact.hash),
+                sender: intern(&matched.node),
+                entry: intern(&matched.entry),
+                hash: intern(&matched.hash),
                 group,
             })),
             (Key::Identity | Key::Term, _) => return,
-            (Key::Start, _) => What::Start,
-            (Key::Session | Key::Subscribed, _) => What::Session { is_confirmed: fact.key == Key::Subscribed },
-            (Key::Broadcast, _) => What::Broadcast { key },
-            (Key::Acknowledged, _) => What::Send { key, step: Step::Acknowledged },
-            (Key::Refused, _) => What::Send { key, step: Step::Refused },
-            (Key::Abandoned, _) => What::Send { key, step: Step::Abandoned },
-            (Key::Deliver, _) => What::Deliver { sender: word(&fact.node), key },
-            _ => What::Election(Box::new(fact)),
+            (Key::Start, _) => EventKind::Start,
+            (Key::Session | Key::Subscribed, _) => EventKind::Session { is_confirmed: matched.key == Key::Subscribed },
+            (Key::Broadcast, _) => EventKind::Broadcast { key },
+            (Key::Acknowledged, _) => EventKind::Send { key, step: Step::Acknowledged },
+            (Key::Refused, _) => EventKind::Send { key, step: Step::Refused },
+            (Key::Abandoned, _) => EventKind::Send { key, step: Step::Abandoned },
+            (Key::Deliver, _) => EventKind::Deliver { sender: intern(&matched.node), key },
+            _ => EventKind::Election(Box::new(matched)),
         };
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
-        segment.events.push(Event { at, stream, group, what });
+        segment.events.push(Event { at, stream, group, kind });
     }
 
-    /// The node that a log calls so, perhaps with a port, leading zeros or punctuation.
+    /// The node that a name in a log means, perhaps with a port, leading zeros or punctuation.
     fn node_called(&self, name: &str) -> Option<usize> {
         let bare = name.trim_matches(|c: char| !c.is_alphanumeric());
         let host = bare.rsplit_once(':').map_or(bare, |(host, _)| host.trim_end_matches(']'));
         let mut forms = [name, bare, host, bare.trim_start_matches('0')].into_iter();
-        forms.find_map(|form| self.aliases.get(self.words.positions.get(form)?).copied())
+        forms.find_map(|form| self.aliases.get(self.strings.positions.get(form)?).copied())
     }
 
     fn note_unknown(&mut self, key: Key, name: &str) {
@@ -343,8 +351,9 @@ impl EventLogs {
     }
 }
 
-impl Segment {
-    /// The op that says that lines may be missing at its end. `resent` counts back to the broadcasts that the last life repeats.
+impl LogSegment {
+    /// The `cut` op, which says that lines may be missing at the segment's end. `resent` counts back to the broadcasts
+    /// that the last incarnation repeats.
     fn cut(&self, resent: &[usize]) -> Option<Op> {
         let mut value = match self.ending {
             Ending::Complete | Ending::Flushed => return None,
@@ -372,7 +381,7 @@ impl Segment {
 }
 
 impl Op {
-    /// The message that it delivers.
+    /// The message that the op delivers.
     fn delivered(&self) -> Option<u32> {
         match self {
             Self::Deliver(message) | Self::Reroute(message, _) => Some(*message),
@@ -386,7 +395,7 @@ impl Op {
     }
 }
 
-impl Promised {
+impl OrderPromises {
     fn of(header: &Header) -> Self {
         let has_order = judges(header, "fifo-order") || judges(header, "causal-order");
         Self {
@@ -396,7 +405,7 @@ impl Promised {
     }
 }
 
-/// Whether a property counts in a history with this first line.
+/// Whether a property is checked in a history with this header.
 pub(crate) fn judges(header: &Header, property: &str) -> bool {
     header
         .require

@@ -1,9 +1,10 @@
-//! Numbers as programs print them. A number is read whole, or not at all.
+//! Parses numbers as programs print them: decimal or hexadecimal, with or without separators. A number is read whole,
+//! or not at all.
 
 /// A number in a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Number {
-    /// Where it ends, in bytes.
+    /// Where the number ends, in bytes.
     pub end: usize,
     /// `None` if it is no whole number of 64 bits: `3.1`, `1e+06`, or `1f` without `0x`.
     pub value: Option<u64>,
@@ -77,7 +78,8 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
     Some(Number { end, value })
 }
 
-/// A word such as `a` or `f3`, which probably is hexadecimal. It has no value, so that its line is not dropped in silence.
+/// A word such as `a` or `f3`, which probably is hexadecimal. It has no value, so that its line is not dropped in
+/// silence.
 pub(super) fn unmarked_hex(line: &str, at: usize) -> Option<Number> {
     let word = &line[at..read(line, at, true, "")?.end];
     let is_number = word.len() <= 2 && word != "be" || word.len() <= 16 && word.contains(|c: char| c.is_ascii_digit());

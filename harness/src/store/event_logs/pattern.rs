@@ -1,11 +1,10 @@
 //! Matches one of the user's patterns, such as `became leader at term <term>`, against a log line.
 //!
-//! The values of the placeholders go into a `Fact`. A pattern's `Key` is the kind of event that it stands for, and
-//! decides which placeholders it may have. A match is *open-ended* if a value reaches the end of the line, so that it
-//! would be wrong if the line was cut off.
+//! The values of the placeholders go into a [`Fact`]. A pattern's [`Key`] is the kind of event that it stands for, and
+//! decides which placeholders it may have.
 //!
 //! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each
-//! part remembers where it has failed, so a line takes linear time.
+//! token remembers where it has failed, so a line takes linear time.
 
 use std::cell::OnceCell;
 use std::ops::Range;
@@ -19,9 +18,10 @@ use crate::host::info;
 /// The longest name, id or entry that is kept whole, in characters.
 const WORD_MAX: usize = 1_000;
 
+/// A compiled pattern.
 #[derive(Debug)]
 pub(super) struct Pattern {
-    parts: Vec<Part>,
+    tokens: Vec<Token>,
     /// The pattern's longest plain word, which rules out most lines quickly.
     pub keyword: String,
     finder: Finder<'static>,
@@ -29,13 +29,14 @@ pub(super) struct Pattern {
     begins_word: bool,
     /// Whether no digit may follow a match: `n1` is not in `n10`.
     ends_number: bool,
-    /// Whether the last possible start of a match is preferred. That is so if `<group>` is enclosed by other parts, and
-    /// may therefore contain spaces: from an earlier start, it could swallow a timestamp.
+    /// Whether the last possible start of a match is preferred. That is so if `<group>` is enclosed by other tokens,
+    /// and may therefore contain spaces: from an earlier start, it could swallow a timestamp.
     begins_late: bool,
 }
 
+/// A piece of a pattern.
 #[derive(Debug, PartialEq, Eq)]
-enum Part {
+enum Token {
     Literal(String),
     /// One or more spaces or tabs, since programs pad their columns.
     Space,
@@ -52,13 +53,13 @@ enum Part {
 }
 
 /// One attempt to match a line.
-struct Search<'a> {
+struct MatchAttempt<'a> {
     pattern: &'a Pattern,
     line: &'a str,
     /// Whether the pattern has to cover the whole line.
     is_whole: bool,
-    fact: &'a mut Fact,
-    /// For each part, starts that are known to fail.
+    matched: &'a mut Fact,
+    /// For each token, starts that are known to fail.
     failed: Vec<Range<usize>>,
     /// The positions of the quotes that open or close a string.
     quotes: OnceCell<Vec<usize>>,
@@ -67,15 +68,17 @@ struct Search<'a> {
 impl Pattern {
     /// Compiles a pattern. `written` is the user's version, and `text` has variables such as `{name}` filled in.
     pub fn new(key: Key, written: &str, text: &str) -> Self {
-        let mut parts = parse(text, key);
+        let mut tokens = parse(text, key);
         // `<group>` may contain spaces if the pattern begins with plain text, and goes on after it.
-        let group = parts.iter().position(|part| *part == Part::Word("<group>"));
-        let enclosed = group.filter(|at| matches!(parts[0], Part::Literal(_) | Part::Space) && at + 1 < parts.len());
+        let group = tokens.iter().position(|token| *token == Token::Word("<group>"));
+        let enclosed =
+            group.filter(|at| matches!(tokens[0], Token::Literal(_) | Token::Space) && at + 1 < tokens.len());
         if let Some(at) = enclosed {
-            parts[at] = Part::Phrase("<group>");
+            tokens[at] = Token::Phrase("<group>");
         }
 
-        let literals = parts.iter().filter_map(|part| if let Part::Literal(text) = part { Some(text) } else { None });
+        let literals =
+            tokens.iter().filter_map(|token| if let Token::Literal(text) = token { Some(text) } else { None });
         let keyword = literals.max_by_key(|text| text.len()).cloned().unwrap_or_default();
         Self {
             finder: Finder::new(&keyword).into_owned(),
@@ -85,7 +88,7 @@ impl Pattern {
                 && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
             ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
             begins_late: enclosed.is_some(),
-            parts,
+            tokens,
         }
     }
 
@@ -93,26 +96,26 @@ impl Pattern {
         self.finder.find(line.as_bytes()).is_some()
     }
 
-    /// Looks for the pattern anywhere in a line, and puts its placeholders into `fact`.
-    pub fn find(&self, line: &str, fact: &mut Fact) -> bool {
+    /// Looks for the pattern anywhere in a line, and puts its placeholders into `matched`.
+    pub fn find(&self, line: &str, matched: &mut Fact) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
         // `false`: the match need not cover the whole line.
-        let mut search = Search::new(self, line, false, fact);
+        let mut attempt = MatchAttempt::new(self, line, false, matched);
         // The keyword's first occurrence is the earliest start, if the pattern begins with it.
-        let begins_with_keyword = matches!(self.parts.first(), Some(Part::Literal(text)) if *text == self.keyword);
+        let begins_with_keyword = matches!(self.tokens.first(), Some(Token::Literal(text)) if *text == self.keyword);
         let earliest = if begins_with_keyword { keyword } else { 0 };
         let mut starts = (earliest..line.len()).filter(|at| self.may_match(0, line, *at));
-        let matches = |at: usize| !(self.begins_word && is_within_word(line, at)) && search.matches(0, at);
+        let matches = |at: usize| !(self.begins_word && is_within_word(line, at)) && attempt.matches(0, at);
         if self.begins_late { starts.rev().any(matches) } else { starts.any(matches) }
     }
 
-    /// Whether a part can begin at this byte. That rules out most places without a call.
+    /// Whether a token can begin at this byte. That rules out most places without a call.
     #[inline]
-    fn may_match(&self, part: usize, line: &str, at: usize) -> bool {
+    fn may_match(&self, token: usize, line: &str, at: usize) -> bool {
         let byte = line.as_bytes().get(at);
-        match self.parts.get(part) {
-            Some(Part::Literal(text)) => byte == text.as_bytes().first(),
-            Some(Part::Space) => matches!(byte, Some(b' ' | b'\t')),
+        match self.tokens.get(token) {
+            Some(Token::Literal(text)) => byte == text.as_bytes().first(),
+            Some(Token::Space) => matches!(byte, Some(b' ' | b'\t')),
             _ => line.is_char_boundary(at),
         }
     }
@@ -121,28 +124,28 @@ impl Pattern {
     /// one that a kill cut off. A lone word of up to 6 bytes could occur by chance, and doesn't count. Only the first 4
     /// occurrences of the pattern's first word are tried as starts.
     pub fn is_appended_in(&self, line: &str) -> bool {
-        let Some(Part::Literal(first)) = self.parts.first() else { return false };
-        let is_distinct = self.parts.len() > 1 || first.len() > 6;
+        let Some(Token::Literal(first)) = self.tokens.first() else { return false };
+        let is_distinct = self.tokens.len() > 1 || first.len() > 6;
         is_distinct && line.match_indices(first).take(4).any(|(at, _)| self.find(&line[at..], &mut Fact::default()))
     }
 
     /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it. Only `<entry>`, the
     /// content of an entry in a replicated log, may be empty.
-    pub fn cover(&self, value: &str, fact: &mut Fact) -> bool {
-        if let [Part::Word(placeholder) | Part::Phrase(placeholder)] = self.parts[..]
+    pub fn match_whole(&self, value: &str, matched: &mut Fact) -> bool {
+        if let [Token::Word(placeholder) | Token::Phrase(placeholder)] = self.tokens[..]
             && (!value.is_empty() || placeholder == "<entry>")
         {
-            fact.set_word(placeholder, value);
+            matched.set_word(placeholder, value);
             return true;
         }
         // An object or array in place of a number matches, and is reported as unusable.
-        if let [Part::Number { placeholder, .. }] = self.parts[..]
+        if let [Token::Number { placeholder, .. }] = self.tokens[..]
             && value.starts_with(['{', '['])
         {
-            fact.set_number(placeholder, None, value);
+            matched.set_number(placeholder, None, value);
             return true;
         }
-        Search::new(self, value, true, fact).matches(0, 0)
+        MatchAttempt::new(self, value, true, matched).matches(0, 0)
     }
 }
 
@@ -150,9 +153,9 @@ fn is_within_word(line: &str, at: usize) -> bool {
     line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// The parts of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
-fn parse(mut text: &str, key: Key) -> Vec<Part> {
-    let mut parts = Vec::new();
+/// The tokens of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
+fn parse(mut text: &str, key: Key) -> Vec<Token> {
+    let mut tokens = Vec::new();
     let mut unused = key.placeholders().to_vec();
     while let Some(first) = text.chars().next() {
         let tag = if first == '<' { text.split_inclusive('>').next().unwrap_or_default() } else { "" };
@@ -161,99 +164,99 @@ fn parse(mut text: &str, key: Key) -> Vec<Part> {
         let mut length = tag.len();
 
         if let Some(at) = unused.iter().position(|placeholder| *placeholder == name) {
-            parts.push(match unused.remove(at) {
-                placeholder @ ("<term>" | "<number>" | "<pos>") => Part::Number { placeholder, is_hex },
-                placeholder @ "<entry>" => Part::Phrase(placeholder),
-                placeholder => Part::Word(placeholder),
+            tokens.push(match unused.remove(at) {
+                placeholder @ ("<term>" | "<number>" | "<pos>") => Token::Number { placeholder, is_hex },
+                placeholder @ "<entry>" => Token::Phrase(placeholder),
+                placeholder => Token::Word(placeholder),
             });
         } else if tag == ANY {
-            parts.push(Part::Any);
+            tokens.push(Token::Any);
         } else {
             length = first.len_utf8();
-            match (first, parts.last_mut()) {
-                (' ' | '\t', Some(Part::Space)) => {}
-                (' ' | '\t', _) => parts.push(Part::Space),
-                (_, Some(Part::Literal(literal))) => literal.push(first),
-                _ => parts.push(Part::Literal(first.into())),
+            match (first, tokens.last_mut()) {
+                (' ' | '\t', Some(Token::Space)) => {}
+                (' ' | '\t', _) => tokens.push(Token::Space),
+                (_, Some(Token::Literal(literal))) => literal.push(first),
+                _ => tokens.push(Token::Literal(first.into())),
             }
         }
         text = &text[length..];
     }
-    parts
+    tokens
 }
 
-impl<'a> Search<'a> {
-    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, fact: &'a mut Fact) -> Self {
-        Self { pattern, line, is_whole, fact, failed: vec![0..0; pattern.parts.len()], quotes: OnceCell::new() }
+impl<'a> MatchAttempt<'a> {
+    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, matched: &'a mut Fact) -> Self {
+        Self { pattern, line, is_whole, matched, failed: vec![0..0; pattern.tokens.len()], quotes: OnceCell::new() }
     }
 
-    /// Whether the parts from `part` on match the line from the byte `at` on.
-    fn matches(&mut self, part: usize, at: usize) -> bool {
+    /// Whether the tokens from `token` on match the line from the byte `at` on.
+    fn matches(&mut self, token: usize, at: usize) -> bool {
         let rest = &self.line[at..];
-        let Some(wanted) = self.pattern.parts.get(part) else {
-            // All parts have matched.
-            self.fact.is_open_ended |= self.pattern.ends_number && rest.is_empty();
-            self.fact.end = Some(at);
+        let Some(wanted) = self.pattern.tokens.get(token) else {
+            // All tokens have matched.
+            self.matched.is_open_ended |= self.pattern.ends_number && rest.is_empty();
+            self.matched.end = Some(at);
             let is_longer_number = self.pattern.ends_number && rest.starts_with(|c: char| c.is_ascii_digit());
             return rest.is_empty() || !self.is_whole && !is_longer_number;
         };
 
-        if self.failed[part].contains(&at) {
+        if self.failed[token].contains(&at) {
             return false;
         }
 
         match *wanted {
-            Part::Literal(ref text) => rest.starts_with(text) && self.matches(part + 1, at + text.len()),
-            Part::Space => {
+            Token::Literal(ref text) => rest.starts_with(text) && self.matches(token + 1, at + text.len()),
+            Token::Space => {
                 let end = self.line.len() - rest.trim_start_matches([' ', '\t']).len();
-                self.failed[part] = at..end;
-                (at + 1..=end).rev().any(|end| self.matches(part + 1, end))
+                self.failed[token] = at..end;
+                (at + 1..=end).rev().any(|end| self.matches(token + 1, end))
             }
-            Part::Any => self.first_end(part, at, at..self.line.len()).is_some(),
-            Part::Word(placeholder) => self.capture(placeholder, part, at..self.end_of_word(part, at)),
-            Part::Phrase(placeholder) if self.is_last(part) => {
-                self.capture(placeholder, part, at..self.end_of_last_phrase(at).max(at))
+            Token::Any => self.first_end(token, at, at..self.line.len()).is_some(),
+            Token::Word(placeholder) => self.capture(placeholder, token, at..self.end_of_word(token, at)),
+            Token::Phrase(placeholder) if self.is_last(token) => {
+                self.capture(placeholder, token, at..self.end_of_last_phrase(at).max(at))
             }
-            Part::Phrase(placeholder) => self.capture(placeholder, part, at..self.line.len()),
-            Part::Number { placeholder, is_hex } => self.number(placeholder, is_hex, part, at),
+            Token::Phrase(placeholder) => self.capture(placeholder, token, at..self.line.len()),
+            Token::Number { placeholder, is_hex } => self.number(placeholder, is_hex, token, at),
         }
     }
 
     /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
-    fn capture(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
+    fn capture(&mut self, placeholder: &str, token: usize, room: Range<usize>) -> bool {
         // Only an `<entry>` at the end of the pattern may be empty.
-        if room.is_empty() && !(placeholder == "<entry>" && self.is_last(part)) {
+        if room.is_empty() && !(placeholder == "<entry>" && self.is_last(token)) {
             return false;
         }
-        let shortest = if self.is_last(part) { room.end } else { room.start + 1 };
-        let Some(end) = self.first_end(part, room.start, shortest..room.end) else { return false };
-        self.fact.set_word(placeholder, &self.line[room.start..end]);
-        self.fact.is_open_ended |= end == self.line.len();
+        let shortest = if self.is_last(token) { room.end } else { room.start + 1 };
+        let Some(end) = self.first_end(token, room.start, shortest..room.end) else { return false };
+        self.matched.set_word(placeholder, &self.line[room.start..end]);
+        self.matched.is_open_ended |= end == self.line.len();
         true
     }
 
-    /// The first end, up to and including `ends.end`, after which the other parts match.
-    fn first_end(&mut self, part: usize, at: usize, ends: Range<usize>) -> Option<usize> {
+    /// The first end, up to and including `ends.end`, after which the other tokens match.
+    fn first_end(&mut self, token: usize, at: usize, ends: Range<usize>) -> Option<usize> {
         // If a later start has failed with the same limit, the ends beyond that start need not be tried again.
-        let tried = &self.failed[part];
+        let tried = &self.failed[token];
         let last = if tried.end == ends.end && at < tried.start { tried.start } else { ends.end };
-        let found = (ends.start..last + 1)
-            .find(|end| self.pattern.may_match(part + 1, self.line, *end) && self.matches(part + 1, *end));
-        self.failed[part] = at..ends.end;
-        found
+        let matching_end = (ends.start..last + 1)
+            .find(|end| self.pattern.may_match(token + 1, self.line, *end) && self.matches(token + 1, *end));
+        self.failed[token] = at..ends.end;
+        matching_end
     }
 
-    /// Matches a placeholder for a number at the byte `at`, and the parts after it.
-    fn number(&mut self, placeholder: &str, is_hex: bool, part: usize, at: usize) -> bool {
-        let parts = &self.pattern.parts;
+    /// Matches a placeholder for a number at the byte `at`, and the tokens after it.
+    fn number(&mut self, placeholder: &str, is_hex: bool, token: usize, at: usize) -> bool {
+        let tokens = &self.pattern.tokens;
         // Unless the pattern fixes where the number starts, it must not start inside another number.
-        let has_fixed_start = part > 0 && matches!(parts[part - 1], Part::Literal(_) | Part::Space);
+        let has_fixed_start = token > 0 && matches!(tokens[token - 1], Token::Literal(_) | Token::Space);
         let is_in_word = is_hex && self.line[..at].ends_with(|c: char| c.is_ascii_alphanumeric());
         if !has_fixed_start && (is_in_word || numbers::is_tail(self.line, at)) {
             return false;
         }
 
-        let next = if let Some(Part::Literal(text)) = parts.get(part + 1) { text.as_str() } else { "" };
+        let next = if let Some(Token::Literal(text)) = tokens.get(token + 1) { text.as_str() } else { "" };
         // First let the pattern's next text end the number, then read as far as possible. In `1,001, done`, the comma
         // of the pattern `<term>, done` is the second one.
         for next in [next, ""] {
@@ -264,10 +267,10 @@ impl<'a> Search<'a> {
                 number = numbers::unmarked_hex(self.line, at);
             }
             let Some(number) = number else { return false };
-            if self.matches(part + 1, number.end) {
-                self.fact.set_number(placeholder, number.value, &self.line[at..number.end]);
+            if self.matches(token + 1, number.end) {
+                self.matched.set_number(placeholder, number.value, &self.line[at..number.end]);
                 // A final comma may be a thousands separator: `1,` could be what is left of `1,001`.
-                self.fact.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
+                self.matched.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
                 return true;
             }
         }
@@ -284,12 +287,12 @@ impl<'a> Search<'a> {
     }
 
     /// The latest end of a word that begins here.
-    fn end_of_word(&self, part: usize, at: usize) -> usize {
+    fn end_of_word(&self, token: usize, at: usize) -> usize {
         let rest = &self.line[at..];
         let before = &self.line[..at];
         let closing_quote = self.end_of_string(at);
         // The last placeholder takes a whole quoted string, even with spaces.
-        if self.is_last(part)
+        if self.is_last(token)
             && rest.starts_with('"')
             && closing_quote.is_none()
             && let Some(end) = self.end_of_string(at + 1)
@@ -301,7 +304,7 @@ impl<'a> Search<'a> {
             return self.line[at..end].find(char::is_whitespace).map_or(end, |length| at + length);
         }
         // A quoted name such as `"n1"` keeps its quotes, where no text of the pattern precedes it.
-        let has_free_start = part == 0 || self.pattern.parts[part - 1] == Part::Any;
+        let has_free_start = token == 0 || self.pattern.tokens[token - 1] == Token::Any;
         if has_free_start
             && rest.starts_with('"')
             && let Some(end) = self.end_of_string(at + 1)
@@ -311,7 +314,7 @@ impl<'a> Search<'a> {
             return end + 1;
         }
         // Otherwise whitespace ends the word, or the punctuation of the JSON around it.
-        let is_last_json_value = self.is_last(part) && before.trim_end_matches(' ').ends_with("\":");
+        let is_last_json_value = self.is_last(token) && before.trim_end_matches(' ').ends_with("\":");
         let length = rest
             .find(|c: char| c.is_whitespace() || is_last_json_value && ",}".contains(c) || has_free_start && c == '"');
         at + length.unwrap_or(rest.len())
@@ -327,8 +330,8 @@ impl<'a> Search<'a> {
         if earlier % 2 == 1 { quotes.get(earlier).copied() } else { None }
     }
 
-    fn is_last(&self, part: usize) -> bool {
-        part + 1 == self.pattern.parts.len()
+    fn is_last(&self, token: usize) -> bool {
+        token + 1 == self.pattern.tokens.len()
     }
 }
 
@@ -355,7 +358,7 @@ impl Fact {
         });
     }
 
-    /// Stores a number. If `text` has no value, the fact gets a *flaw*: the reason why its line can't be used.
+    /// Stores a number. If `text` has no value, the match gets a `flaw`: the reason why its line can't be used.
     fn set_number(&mut self, placeholder: &str, value: Option<u64>, text: &str) {
         match (placeholder, value) {
             ("<pos>", Some(_)) => self.index = value,

@@ -1,4 +1,5 @@
-//! The log lines that ops were made from, so that `explain` can quote them. A pipe or a rotated file can't be read again.
+//! Keeps the log lines that ops were made from, so that `explain` can quote them. A pipe or a rotated file can't be
+//! read again.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,11 +15,11 @@ pub(crate) const FILE: &str = "log-lines.txt";
 /// How much of a line is kept, in characters.
 const WIDTH: usize = 400;
 
-/// A line of a log. It is a stranger's text.
+/// A line of a log. Its text is untrusted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Quote {
     pub file: String,
-    /// From 1.
+    /// The line's number, from 1.
     pub line: u64,
     pub text: String,
 }
@@ -27,7 +28,7 @@ pub(crate) struct Quote {
 #[derive(Debug, Default)]
 pub(crate) struct Quotes {
     spool: Option<BufWriter<File>>,
-    /// Where each begins, in bytes.
+    /// Where each line begins in that file, in bytes.
     offsets: Vec<u64>,
     length: u64,
     /// The latest `term` line of each node and group, and that of each line which has used one.
@@ -54,13 +55,13 @@ impl Quotes {
         Ok(self.offsets.len() as u32)
     }
 
-    /// Follows which `term` line the line with this number rests on.
-    pub fn link_term(&mut self, number: u32, node: usize, fact: &Fact) {
-        if fact.key == Key::Term {
-            self.latest_terms.insert((node, fact.group.clone()), number);
-        } else if fact.has_earlier_term
+    /// Records which `term` line the line with this number takes its term from.
+    pub fn link_term(&mut self, number: u32, node: usize, matched: &Fact) {
+        if matched.key == Key::Term {
+            self.latest_terms.insert((node, matched.group.clone()), number);
+        } else if matched.has_earlier_term
             && let Some(term) =
-                self.latest_terms.get(&(node, fact.group.clone())).or(self.latest_terms.get(&(node, None)))
+                self.latest_terms.get(&(node, matched.group.clone())).or(self.latest_terms.get(&(node, None)))
         {
             self.terms.insert(number, *term);
         }
@@ -71,7 +72,7 @@ impl Quotes {
         self.spool.as_mut().map_or(Ok(()), BufWriter::flush)
     }
 
-    /// A line, after the one that has its term.
+    /// The line with this number, preceded by the one that has its term, if any.
     pub fn get(&self, number: u32) -> Vec<Quote> {
         self.records(number).filter_map(|record| Quote::parse(&record)).collect()
     }

@@ -1,11 +1,10 @@
 //! Finds the events in the lines of one log. `temblor check` and `temblor run` both read logs through this.
 //!
-//! Each of the user's patterns has a `Key`, the kind of event that it stands for. A match gives a `Fact` with the
-//! values of the placeholders; its `owner` is the node that wrote the line. A doubtful match gets a `flaw` instead of
-//! being dropped, so that the checker knows that it lacks an event.
+//! Each of the user's patterns has a [`Key`], the kind of event that it stands for. A match gives a [`Fact`] with the
+//! values of the placeholders. A doubtful match gets a `flaw` instead of being dropped, so that the checker knows that
+//! it lacks an event.
 //!
-//! For example, `became leader at term <term>` has the key `Leader`, and puts the election term into `number`. A
-//! *group* is a shard or a topic. A fact is *open-ended* if a value reaches the end of the line, and so may be cut off.
+//! For example, `became leader at term <term>` has the key `Leader`, and puts the election term into `number`.
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
@@ -17,9 +16,10 @@ use super::json::{self, Fields, ObjectPattern};
 use super::pattern::Pattern;
 use super::texts::{Fact, Key};
 
-/// Logs that were copied from a web page have these.
+/// Logs that were copied from a web page have these in place of spaces.
 const NO_BREAK_SPACE: char = '\u{a0}';
 
+/// Matches the lines of one log against the user's patterns.
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
     /// The patterns, in the order of their keys.
@@ -28,6 +28,7 @@ pub(crate) struct LineReader {
     terms: BTreeMap<(Option<String>, Option<String>), u64>,
 }
 
+/// One of the user's patterns, compiled.
 #[derive(Debug)]
 struct Rule {
     key: Key,
@@ -83,79 +84,80 @@ impl LineReader {
         self.terms.clear();
     }
 
-    /// The facts in the next line, at most one usable for each key. The line must be [`without_colours`].
+    /// The matches in the next line, at most one usable for each key. The line must be [`without_colours`].
     pub fn read(&mut self, line: &str) -> Vec<Fact> {
         if self.rules.is_empty() {
             return Vec::new();
         }
         let line =
             if !line.is_ascii() && line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
-        let mut facts = self.facts_in(line);
+        let mut line_matches = self.matches_in(line);
         // A kill may have cut off a line, and the restarted program may have appended its first line to it. Then
-        // distrust the facts about messages, states and elections, whose keys are those that sort after `Installed`.
-        if !facts.is_empty() && self.contains_start(line, &facts) {
-            for fact in facts.iter_mut().filter(|fact| fact.key > Key::Installed) {
-                fact.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
+        // distrust the matches about messages, states and elections, whose keys are those that sort after `Installed`.
+        if !line_matches.is_empty() && self.contains_start(line, &line_matches) {
+            for matched in line_matches.iter_mut().filter(|matched| matched.key > Key::Installed) {
+                matched.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
             }
         }
 
-        for fact in &mut facts {
-            self.follow_terms(fact);
-            if fact.group.as_ref().is_some_and(|group| group.len() > GROUP_MAX) {
-                fact.flaw = Some(format!("its <group> is longer than {GROUP_MAX} bytes"));
+        for matched in &mut line_matches {
+            self.follow_terms(matched);
+            if matched.group.as_ref().is_some_and(|group| group.len() > GROUP_MAX) {
+                matched.flaw = Some(format!("its <group> is longer than {GROUP_MAX} bytes"));
             }
         }
-        facts
+        line_matches
     }
 
-    /// Whether a line with these facts matches a `start` pattern, even in the middle of a word.
-    fn contains_start(&self, line: &str, facts: &[Fact]) -> bool {
-        facts.iter().any(|fact| fact.key == Key::Start)
+    /// Whether a line with these matches matches a `start` pattern, even in the middle of a word.
+    fn contains_start(&self, line: &str, line_matches: &[Fact]) -> bool {
+        line_matches.iter().any(|matched| matched.key == Key::Start)
             || self.rules.iter().any(|rule| rule.key == Key::Start && rule.text.is_appended_in(line))
     }
 
-    /// The facts in a line, without regard to earlier lines.
-    pub fn facts_in(&self, text: &str) -> Vec<Fact> {
+    /// The matches in a line, without regard to earlier lines.
+    pub fn matches_in(&self, text: &str) -> Vec<Fact> {
         let line = Line::new(text);
         let strings = line.escaped_strings();
         let wrapped: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
 
-        let mut facts: Vec<Fact> = Vec::new();
+        let mut line_matches: Vec<Fact> = Vec::new();
         for rule in &self.rules {
-            if facts.last().is_some_and(|last| excludes(last.key, rule.key)) {
+            if line_matches.last().is_some_and(|last| excludes(last.key, rule.key)) {
                 continue;
             }
-            // The *keyword*, a pattern's longest plain word, rules out most lines quickly.
+            // A pattern's longest plain word rules out most lines quickly.
             if rule.object.is_none() && wrapped.is_empty() && !rule.text.has_keyword(text) {
                 continue;
             }
             // A match in an embedded line wins. That line is known to be whole. `end`, the byte offset at which the
             // match ends, is dropped because it does not apply to `text`.
-            let within = wrapped.iter().find_map(|line| rule.fact_in(line));
-            let found =
-                within.map(|fact| Fact { is_open_ended: false, end: None, ..fact }).or_else(|| rule.fact_in(&line));
-            let second = found.as_ref().and_then(|first| rule.second_in(text, first));
-            facts.extend(found.into_iter().chain(second));
+            let embedded_match = wrapped.iter().find_map(|line| rule.match_in(line));
+            let first_match = embedded_match
+                .map(|matched| Fact { is_open_ended: false, end: None, ..matched })
+                .or_else(|| rule.match_in(&line));
+            let second = first_match.as_ref().and_then(|first| rule.second_in(text, first));
+            line_matches.extend(first_match.into_iter().chain(second));
         }
-        facts
+        line_matches
     }
 
     /// Remembers the term of a `term` line, and gives it to a later `leader` or `vote` line that names none.
-    fn follow_terms(&mut self, fact: &mut Fact) {
-        let scope = || (fact.owner.clone(), fact.group.clone());
-        match (fact.key, fact.number) {
-            (Key::Start, _) => self.terms.retain(|(owner, _), _| *owner != fact.owner),
+    fn follow_terms(&mut self, matched: &mut Fact) {
+        let scope = || (matched.owner.clone(), matched.group.clone());
+        match (matched.key, matched.number) {
+            (Key::Start, _) => self.terms.retain(|(owner, _), _| *owner != matched.owner),
             (Key::Term, Some(term)) => drop(self.terms.insert(scope(), term)),
             (Key::Term, None) => drop(self.terms.remove(&scope())),
             (Key::Leader | Key::Vote, None)
-                if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
+                if matched.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
             {
                 // Without a term for this group, use the node's term that names no group.
-                fact.number = self.terms.get(&scope()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
+                matched.number = self.terms.get(&scope()).or(self.terms.get(&(matched.owner.clone(), None))).copied();
                 // Record that the term comes from an earlier line.
-                fact.has_earlier_term = true;
-                if fact.number.is_none() {
-                    fact.flaw = Some("no `term` line of its node precedes it".to_owned());
+                matched.has_earlier_term = true;
+                if matched.number.is_none() {
+                    matched.flaw = Some("no `term` line of its node precedes it".to_owned());
                 }
             }
             _ => {}
@@ -165,13 +167,13 @@ impl LineReader {
 
 /// Whether a line that has matched one key can't match the other too. "applied snapshot at 7" (`Installed`) is no
 /// delivery, and the line of a delivery is no broadcast.
-fn excludes(matched: Key, other: Key) -> bool {
-    matched == other || [matched, other].iter().all(|key| key.is_of_messages() || *key == Key::Installed)
+fn excludes(matched_key: Key, other: Key) -> bool {
+    matched_key == other || [matched_key, other].iter().all(|key| key.is_of_messages() || *key == Key::Installed)
 }
 
 impl Rule {
-    /// A fact of this rule without any values yet.
-    fn empty_fact(&self) -> Fact {
+    /// A match of this rule without any values yet.
+    fn empty_match(&self) -> Fact {
         Fact { key: self.key, pattern: self.position, ..Fact::default() }
     }
 
@@ -182,7 +184,7 @@ impl Rule {
             return None;
         }
         let rest = &line[first.end?..];
-        let mut second = self.empty_fact();
+        let mut second = self.empty_match();
         // A pattern with so little plain text could match the rest by accident.
         if self.text.keyword.len() <= 2 || !self.text.find(rest, &mut second) {
             return None;
@@ -200,18 +202,18 @@ impl Rule {
     }
 
     /// Matches a line as JSON, or else as text.
-    fn fact_in(&self, line: &Line<'_>) -> Option<Fact> {
+    fn match_in(&self, line: &Line<'_>) -> Option<Fact> {
         if let Some(object) = &self.object
             && let Some(fields) = line.fields()
         {
-            let mut fact = self.empty_fact();
-            if object.matches(fields, &mut fact) {
-                return Some(Fact { is_open_ended: false, end: None, ..fact });
+            let mut matched = self.empty_match();
+            if object.matches(fields, &mut matched) {
+                return Some(Fact { is_open_ended: false, end: None, ..matched });
             }
         }
-        let mut fact = self.empty_fact();
-        if self.text.find(line.text, &mut fact) {
-            return Some(fact);
+        let mut matched = self.empty_match();
+        if self.text.find(line.text, &mut matched) {
+            return Some(matched);
         }
 
         let is_broken =
@@ -219,7 +221,7 @@ impl Rule {
         is_broken.then(|| Fact {
             is_open_ended: true,
             flaw: Some("it is not valid JSON".to_owned()),
-            ..self.empty_fact()
+            ..self.empty_match()
         })
     }
 }

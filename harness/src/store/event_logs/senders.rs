@@ -1,12 +1,12 @@
-//! What a node's log shows about the numbers of its broadcasts: whether they count up, and whether they begin anew.
+//! Finds what a node's log shows about the numbers of its broadcasts: whether they count up, and whether they begin
+//! anew.
 //!
 //! This decides which message a delivery of "number 7 from n2" means, and whether missing lines can explain a broadcast
-//! that n2 never logged. A *segment* is what the node logged from one start to the next. Lines can be missing at its
-//! end, after a kill, or in a *gap* in its middle. An *epoch* is a range of segments that share one series of numbers.
-//! A message's `key` is its number or id, and an `Arrival` says when a line was read.
+//! that n2 never logged. The log has a [`LogSegment`] for each start of the program. Lines can be missing at the end of
+//! a segment, after a kill, or in a gap in its middle.
 //!
-//! For example, the segments `1 2 3` and `4 5` are one epoch, while `1 2 3` and `1 2` are two. An `Arrival` has a time
-//! (`ns`), and the length of the history by then (`ops`).
+//! An *epoch* is a range of segments that share one series of numbers. For example, the segments `1 2 3` and `4 5` are
+//! one epoch, while `1 2 3` and `1 2` are two.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -14,7 +14,7 @@ use std::ops::Range;
 use temblor_checkers::options::FifoGaps;
 
 use super::texts::Naming;
-use super::{Arrival, Ending, Promised, Segment, Step, What};
+use super::{Arrival, Ending, EventKind, LogSegment, OrderPromises, Step};
 
 /// How long a program that flushes each line may take from a send to its line, in ns.
 const LOGGING_NS: u64 = 500_000_000;
@@ -22,8 +22,8 @@ const LOGGING_NS: u64 = 500_000_000;
 /// The broadcasts of one node.
 pub(super) struct Sender {
     /// A summary of each segment.
-    spans: Vec<Span>,
-    /// The segments that share one series of numbers.
+    summaries: Vec<SegmentSummary>,
+    /// The epochs: each is a range of segments that share one series of numbers.
     pub epochs: Vec<Range<usize>>,
     /// Whether each number in a segment is higher than the one before.
     is_rising: bool,
@@ -34,34 +34,33 @@ pub(super) struct Sender {
 }
 
 /// The broadcasts in one segment.
-struct Span {
+struct SegmentSummary {
     /// The first and the last number that was logged.
     numbers: Option<(u64, u64)>,
     /// For each gap, the numbers that were logged before and after it. Gaps between the same two count once.
     gaps: Vec<(Option<u64>, Option<u64>)>,
     began: Arrival,
     ended: Arrival,
-    /// Whether broadcasts may be missing at the end. `Killed` is an exit during the run. `Flushed` and `Unflushed` are
-    /// a signal at the end of the run, to a program that flushes each line or may buffer them.
+    /// Whether broadcasts may be missing at the end.
     ending: Ending,
 }
 
 impl Sender {
     /// Summarizes a node's log. `is_flushed` says that the node logs each send before it makes it.
-    pub fn new(segments: &[Segment], Naming { has_numbers, has_broadcasts, .. }: Naming, is_flushed: bool) -> Self {
+    pub fn new(segments: &[LogSegment], Naming { has_numbers, has_broadcasts, .. }: Naming, is_flushed: bool) -> Self {
         let mut sender = Self {
-            spans: Vec::new(),
+            summaries: Vec::new(),
             epochs: Vec::new(),
             is_rising: has_numbers,
             is_consecutive: has_numbers,
             has_unordered: has_numbers && has_unordered(segments),
         };
         for segment in segments {
-            sender.add_span(segment, has_broadcasts, is_flushed);
+            sender.add_summary(segment, has_broadcasts, is_flushed);
         }
 
         if has_numbers && sender.may_restart_numbers() {
-            let broadcasting = (0..segments.len()).filter(|at| sender.spans[*at].may_have_broadcast());
+            let broadcasting = (0..segments.len()).filter(|at| sender.summaries[*at].may_have_broadcast());
             sender.epochs = broadcasting.map(|at| at..at + 1).collect();
         }
         if sender.epochs.is_empty() {
@@ -70,17 +69,17 @@ impl Sender {
         sender
     }
 
-    fn add_span(&mut self, segment: &Segment, has_broadcasts: bool, is_flushed: bool) {
+    fn add_summary(&mut self, segment: &LogSegment, has_broadcasts: bool, is_flushed: bool) {
         let mut numbers: Option<(u64, u64)> = None;
         let mut gaps = Vec::new();
         for event in &segment.events {
             // A gap is open until a broadcast follows it.
             let is_open = matches!(gaps.last(), Some((_, None)));
-            if event.what == What::Gap && !is_open {
+            if event.kind == EventKind::Gap && !is_open {
                 gaps.push((numbers.map(|(_, last)| last), None));
             }
 
-            let What::Broadcast { key } = event.what else { continue };
+            let EventKind::Broadcast { key } = event.kind else { continue };
             if let Some((_, after @ None)) = gaps.last_mut() {
                 *after = Some(key);
             }
@@ -102,45 +101,45 @@ impl Sender {
         } else {
             segment.ending
         };
-        self.spans.push(Span { numbers, gaps, began: segment.began, ended: segment.ended, ending });
+        self.summaries.push(SegmentSummary { numbers, gaps, began: segment.began, ended: segment.ended, ending });
     }
 
     /// Whether the numbers may begin anew at a restart. That is assumed unless the log shows them going on.
     fn may_restart_numbers(&self) -> bool {
         // A gap may hide the first numbers of a segment, so with gaps any step back counts.
-        let logged = Vec::from_iter(self.spans.iter().filter_map(|span| span.numbers));
+        let logged = Vec::from_iter(self.summaries.iter().filter_map(|summary| summary.numbers));
         if self.has_gaps() && logged.windows(2).any(|pair| pair[1].0 <= pair[0].1) {
             return true;
         }
 
         // Otherwise they begin anew if a later segment starts at 0, at 1 or no higher than the first did, or if no
         // later segment has any numbers.
-        let base = self.spans.first().and_then(|span| span.numbers).map_or(1, |(first, _)| first.max(1));
-        let mut later = self.spans.iter().skip(1).filter_map(|span| span.numbers).peekable();
+        let base = self.summaries.first().and_then(|summary| summary.numbers).map_or(1, |(first, _)| first.max(1));
+        let mut later = self.summaries.iter().skip(1).filter_map(|summary| summary.numbers).peekable();
         later.peek().is_none() || later.any(|(first, _)| first <= base)
     }
 
     /// Whether the log has any broadcast.
     pub fn has_lines(&self) -> bool {
-        self.spans.iter().any(|span| span.numbers.is_some())
+        self.summaries.iter().any(|summary| summary.numbers.is_some())
     }
 
     pub fn has_gaps(&self) -> bool {
-        self.spans.iter().any(|span| !span.gaps.is_empty())
+        self.summaries.iter().any(|summary| !summary.gaps.is_empty())
     }
 
     /// The first segment with a gap that can have the broadcast of this message.
     pub fn gap_with(&self, epoch: usize, key: u64) -> Option<usize> {
         let mut segments = self.epochs[epoch].clone();
         if !self.is_rising {
-            return segments.find(|at| !self.spans[*at].gaps.is_empty());
+            return segments.find(|at| !self.summaries[*at].gaps.is_empty());
         }
         // The number must lie between those before and after the gap. First narrow down the segments in the same way.
-        let numbers = |at: usize| self.spans[at].numbers;
+        let numbers = |at: usize| self.summaries[at].numbers;
         let from = segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key));
         let until = segments.clone().find(|at| numbers(*at).is_some_and(|(_, last)| last > key));
         (from.unwrap_or(segments.start)..until.map_or(segments.end, |until| until + 1)).find(|at| {
-            let gaps = &self.spans[*at].gaps;
+            let gaps = &self.summaries[*at].gaps;
             let passed = gaps.partition_point(|(_, after)| after.is_some_and(|after| after < key));
             gaps.get(passed).is_some_and(|(before, _)| *before < Some(key))
         })
@@ -152,12 +151,12 @@ impl Sender {
 
     /// How many epochs had begun when a line was read.
     pub fn epochs_by(&self, at: Arrival) -> usize {
-        1 + self.epochs[1..].partition_point(|epoch| self.spans[epoch.start].began.ops <= at.ops)
+        1 + self.epochs[1..].partition_point(|epoch| self.summaries[epoch.start].began.ops <= at.ops)
     }
 
     /// The number at which the node starts counting, if its first segment has enough numbers to show a series.
     pub fn base(&self) -> Option<u64> {
-        self.spans.first()?.numbers.filter(|(first, last)| first != last).map(|(first, _)| first)
+        self.summaries.first()?.numbers.filter(|(first, last)| first != last).map(|(first, _)| first)
     }
 
     /// Whether the numbers rise, and so give the order of messages that the node did not log.
@@ -175,24 +174,29 @@ impl Sender {
         let segments = self.epochs[epoch].clone();
         // With rising numbers, start at the last segment that has a lower one, and stop before one that has a higher
         // one.
-        let numbers = move |at: usize| if self.is_rising { self.spans[at].numbers } else { None };
+        let numbers = move |at: usize| if self.is_rising { self.summaries[at].numbers } else { None };
         let from =
             segments.clone().rfind(|at| numbers(*at).is_some_and(|(first, _)| first < key)).unwrap_or(segments.start);
         let possible = (from..segments.end).take_while(move |at| numbers(*at).is_none_or(|(_, last)| last < key));
 
-        possible.filter(move |at| match self.spans[*at].ending {
+        possible.filter(move |at| match self.summaries[*at].ending {
             Ending::Complete => false,
             // A program that flushes each line can only have lost that of a message sent just before its end.
-            Ending::Flushed => delivered.ns + LOGGING_NS > self.spans[*at].ended.ns,
+            Ending::Flushed => delivered.ns + LOGGING_NS > self.summaries[*at].ended.ns,
             Ending::Unflushed | Ending::Killed => true,
         })
     }
 
     /// Tries to assign epochs to the numbers that one segment of a receiver delivered from this sender, so that each
     /// epoch is in FIFO order. If that is impossible, returns the most favourable epoch for each delivery, and the
-    /// checker will find the violation. Returns `None` if it is possible, if the numbers give no order, or if the system
-    /// promises no FIFO order. `is_first` says that the receiver can't have delivered any number before.
-    pub fn refutation(&self, delivered: &[(u64, Arrival)], promised: Promised, is_first: bool) -> Option<Vec<usize>> {
+    /// checker will find the violation. Returns `None` if it is possible, if the numbers give no order, or if the
+    /// system promises no FIFO order. `is_first` says that the receiver can't have delivered any number before.
+    pub fn epochs_if_out_of_order(
+        &self,
+        delivered: &[(u64, Arrival)],
+        promised: OrderPromises,
+        is_first: bool,
+    ) -> Option<Vec<usize>> {
         if !self.is_rising || self.has_unordered {
             return None;
         }
@@ -212,7 +216,7 @@ impl Sender {
         let mut highest = vec![None; self.epochs.len()];
         let mut taken = HashSet::new();
         let mut epochs = Vec::new();
-        let mut is_refuted = false;
+        let mut is_out_of_order = false;
         for &(number, at) in delivered {
             // The closest fit leaves the most room for later numbers, as in patience sorting.
             let begun = 0..self.epochs_by(at);
@@ -230,7 +234,7 @@ impl Sender {
                 Some(epoch) => epoch,
                 None => {
                     // The order is broken. Prefer an epoch in which the number is not a duplicate as well.
-                    is_refuted = true;
+                    is_out_of_order = true;
                     let free = begun.clone().filter(|epoch| !taken.contains(&(*epoch, number)));
                     free.max_by_key(|epoch| self.may_have_sent(*epoch, number)).unwrap_or(begun.end - 1)
                 }
@@ -239,14 +243,14 @@ impl Sender {
             taken.insert((epoch, number));
             epochs.push(epoch);
         }
-        is_refuted.then_some(epochs)
+        is_out_of_order.then_some(epochs)
     }
 
     /// Whether an epoch has logged this number or a higher one, or may have lost that line.
     fn may_have_sent(&self, epoch: usize, number: u64) -> bool {
-        self.spans[self.epochs[epoch].clone()].iter().any(|span| {
-            let is_whole = span.ending == Ending::Complete && span.gaps.is_empty();
-            !is_whole || span.numbers.is_some_and(|(_, last)| number <= last)
+        self.summaries[self.epochs[epoch].clone()].iter().any(|summary| {
+            let is_whole = summary.ending == Ending::Complete && summary.gaps.is_empty();
+            !is_whole || summary.numbers.is_some_and(|(_, last)| number <= last)
         })
     }
 
@@ -254,32 +258,32 @@ impl Sender {
     fn is_next(&self, epoch: usize, previous: Option<u64>, number: u64) -> bool {
         match previous {
             Some(previous) => number.checked_sub(1) == Some(previous),
-            None => self.spans[self.epochs[epoch].start].numbers.is_none_or(|(first, _)| first == number),
+            None => self.summaries[self.epochs[epoch].start].numbers.is_none_or(|(first, _)| first == number),
         }
     }
 
     /// The number of segments whose range of logged numbers includes this one.
     fn times_sent(&self, number: u64) -> usize {
-        let ranges = self.spans.iter().filter_map(|span| span.numbers);
+        let ranges = self.summaries.iter().filter_map(|summary| summary.numbers);
         ranges.filter(|(first, last)| (*first..=*last).contains(&number)).count()
     }
 }
 
 /// Whether the outcomes in a log leave a send without a place before a later one.
-fn has_unordered(segments: &[Segment]) -> bool {
+fn has_unordered(segments: &[LogSegment]) -> bool {
     let mut has_acknowledgement = false;
     let mut has_skip = false;
     for segment in segments {
         let mut open = BTreeSet::new();
         let mut highest = None;
         for event in &segment.events {
-            match event.what {
-                What::Broadcast { key } => _ = open.insert(key),
-                What::Send { key, step: Step::Acknowledged } => {
+            match event.kind {
+                EventKind::Broadcast { key } => _ = open.insert(key),
+                EventKind::Send { key, step: Step::Acknowledged } => {
                     open.remove(&key);
                     highest = highest.max(Some(key));
                 }
-                What::Send { .. } => return true,
+                EventKind::Send { .. } => return true,
                 _ => {}
             }
         }
@@ -289,7 +293,7 @@ fn has_unordered(segments: &[Segment]) -> bool {
     has_acknowledgement && has_skip
 }
 
-impl Span {
+impl SegmentSummary {
     /// Whether the segment has logged a broadcast, or may have lost the line of one.
     fn may_have_broadcast(&self) -> bool {
         self.numbers.is_some() || matches!(self.ending, Ending::Unflushed | Ending::Killed) || !self.gaps.is_empty()

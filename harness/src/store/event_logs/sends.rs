@@ -1,16 +1,16 @@
 //! Decides what became of each send, from the lines of its attempts and of their outcomes.
 //!
-//! The checker gets one outcome for each message, with the meaning of a client's `ok`, `fail` or `info`. A message keeps
-//! its `broadcast` op, and so its place in the sender's order, only if it is known to have been sent there.
+//! The checker gets one outcome for each message, with the meaning of a client's `ok`, `fail` or `info`. A message
+//! keeps its `broadcast` op, and so its place in the sender's order, only if it is known to have been sent there.
 //!
 //! Attempts and outcomes may be in different streams, such as stdout and stderr. Their order is then uncertain.
 
 use temblor_checkers::logs::{ABANDONED, ACKNOWLEDGED, REFUSED, SEND};
 
-use super::{Arrival, Event, EventLogs, HashMap, HashSet, Segment, What};
+use super::{Arrival, Event, EventKind, EventLogs, HashMap, HashSet, LogSegment};
 
 /// The properties that would hold for lack of sends, if the pattern for acknowledgements were wrong.
-const OF_SENDS: [&str; 4] = ["validity", "uniform-agreement", "fifo-order", "causal-order"];
+const SEND_PROPERTIES: [&str; 4] = ["validity", "uniform-agreement", "fifo-order", "causal-order"];
 
 /// A step of a send, other than a first attempt that has its place in the sender's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,17 +27,18 @@ pub(crate) enum Step {
 
 /// The lines about one message, each by its position among those of its node.
 #[derive(Default)]
-struct Lines {
+struct SendLines {
     attempts: Vec<Line>,
     failures: Vec<Line>,
     acknowledgement: Option<Line>,
     is_probe: bool,
     /// Whether an attempt may have taken effect although it failed.
     is_in_doubt: bool,
-    /// Whether it was retried, or acknowledged after a failure, when a later message had been sent.
+    /// Whether the message was retried, or acknowledged after a failure, when a later message had been sent.
     is_overtaken: bool,
 }
 
+/// Where and when one line about a send was read.
 #[derive(Clone, Copy)]
 struct Line {
     position: usize,
@@ -45,16 +46,17 @@ struct Line {
     read_ns: u64,
 }
 
-/// What the checker is told about a message.
+/// What the history records about a send.
 #[derive(Clone, Copy)]
-struct Fate {
+struct SendResult {
+    /// Whether the message keeps its `broadcast` op, and so its place in the sender's order.
     has_place: bool,
     /// The outcome, with the position of its line. That is the last attempt if no line shows it.
     outcome: Option<(Step, usize)>,
 }
 
 impl Step {
-    /// The `f` of its op.
+    /// The `f` of the step's op.
     pub(super) fn f(self) -> &'static str {
         match self {
             Self::Attempt | Self::Probe => SEND,
@@ -65,21 +67,21 @@ impl Step {
     }
 }
 
-/// Tells the retries in a node's log from its other broadcasts, and gives each outcome a first attempt. A number names
-/// one message only within a segment, since a restart may begin the numbers anew.
-pub(super) fn mark_retries(segments: &mut [Segment], has_numbers: bool, logs_acknowledgements: bool) {
+/// Distinguishes the retries in a node's log from its other broadcasts, and gives each outcome a first attempt. A
+/// number names one message only within a segment, since a restart may begin the numbers anew.
+pub(super) fn mark_retries(segments: &mut [LogSegment], has_numbers: bool, logs_acknowledgements: bool) {
     let scope = if has_numbers { 1 } else { segments.len().max(1) };
     for segments in segments.chunks_mut(scope) {
         let mut logged = HashSet::default();
         let mut failed = HashSet::default();
         let mut has_outcomes = logs_acknowledgements;
         for event in segments.iter().flat_map(|segment| &segment.events) {
-            match event.what {
-                What::Broadcast { key } | What::Send { key, step: Step::Probe } => _ = logged.insert(key),
-                What::Send { key, step: Step::Refused | Step::Abandoned } => _ = failed.insert(key),
+            match event.kind {
+                EventKind::Broadcast { key } | EventKind::Send { key, step: Step::Probe } => _ = logged.insert(key),
+                EventKind::Send { key, step: Step::Refused | Step::Abandoned } => _ = failed.insert(key),
                 _ => {}
             }
-            has_outcomes |= matches!(event.what, What::Send { .. });
+            has_outcomes |= matches!(event.kind, EventKind::Send { .. });
         }
         if has_outcomes {
             rewrite_attempts(segments, logged, &failed, logs_acknowledgements);
@@ -89,7 +91,7 @@ pub(super) fn mark_retries(segments: &mut [Segment], has_numbers: bool, logs_ack
 
 /// `logged` has the keys with a line for an attempt, and `failed` those with one for a failure.
 fn rewrite_attempts(
-    segments: &mut [Segment],
+    segments: &mut [LogSegment],
     mut logged: HashSet<u64>,
     failed: &HashSet<u64>,
     logs_acknowledgements: bool,
@@ -98,17 +100,17 @@ fn rewrite_attempts(
     let mut acknowledged = HashSet::default();
     for segment in segments {
         for mut event in std::mem::take(&mut segment.events) {
-            match event.what {
-                What::Broadcast { key } if !attempted.insert(key) => {
+            match event.kind {
+                EventKind::Broadcast { key } if !attempted.insert(key) => {
                     // After an acknowledgement, it may just as well be a new message that reuses the id.
                     let is_open = logs_acknowledgements || failed.contains(&key);
                     if is_open && !acknowledged.contains(&key) {
-                        event.what = What::Send { key, step: Step::Attempt };
+                        event.kind = EventKind::Send { key, step: Step::Attempt };
                     }
                 }
-                What::Send { key, step } => {
+                EventKind::Send { key, step } => {
                     if logged.insert(key) {
-                        segment.events.push(Event { what: What::Broadcast { key }, ..event });
+                        segment.events.push(Event { kind: EventKind::Broadcast { key }, ..event });
                     }
                     if step == Step::Acknowledged {
                         acknowledged.insert(key);
@@ -122,33 +124,34 @@ fn rewrite_attempts(
 }
 
 impl EventLogs {
-    /// Takes a step of the probe command that publishes the message `id` on a node.
+    /// Records a step of the probe command that publishes the message `id` on a node.
     pub fn push_probe(&mut self, node: usize, at: Arrival, (id, group): (&str, Option<&str>), step: Step) {
-        let key = self.words.intern(id).into();
-        let group = group.map(|group| self.words.intern(group));
+        let key = self.strings.intern(id).into();
+        let group = group.map(|group| self.strings.intern(group));
         let segment = self.nodes[node].segments.last_mut().expect("a probe runs on a node that has started");
-        segment.events.push(Event { at, stream: 0, group, what: What::Send { key, step } });
+        segment.events.push(Event { at, stream: 0, group, kind: EventKind::Send { key, step } });
     }
 
     /// The groups that messages were sent to, the latest one first.
     pub fn recent_groups(&self) -> Vec<&str> {
         let mut latest: HashMap<u32, u64> = HashMap::default();
         for event in self.nodes.iter().flat_map(|node| &node.segments).flat_map(|segment| &segment.events) {
-            if let (What::Broadcast { .. }, Some(group)) = (&event.what, event.group) {
+            if let (EventKind::Broadcast { .. }, Some(group)) = (&event.kind, event.group) {
                 let time_ns = latest.entry(group).or_default();
                 *time_ns = event.at.ns.max(*time_ns);
             }
         }
         let mut groups = Vec::from_iter(latest.into_iter().map(|(group, time_ns)| (time_ns, group)));
         groups.sort_unstable();
-        groups.into_iter().rev().map(|(_, group)| &*self.words.texts[group as usize]).collect()
+        groups.into_iter().rev().map(|(_, group)| &*self.strings.texts[group as usize]).collect()
     }
 
-    /// Leaves each message of a node with the events that its fate calls for. Their keys are positions by now.
-    pub(super) fn decide_sends(&mut self, node: usize, segments: &mut [Segment]) {
+    /// Leaves each message of a node with the events that its [`SendResult`] calls for. Their keys are positions by
+    /// now.
+    pub(super) fn decide_sends(&mut self, node: usize, segments: &mut [LogSegment]) {
         let logs_acknowledgements = self.nodes[node].logs_acknowledgements;
         let mut events = segments.iter().flat_map(|segment| &segment.events);
-        if !logs_acknowledgements && !events.any(|event| matches!(event.what, What::Send { .. })) {
+        if !logs_acknowledgements && !events.any(|event| matches!(event.kind, EventKind::Send { .. })) {
             return;
         }
 
@@ -156,14 +159,14 @@ impl EventLogs {
         if logs_acknowledgements {
             self.check_acknowledgements(node, &lines);
         }
-        let fates = HashMap::from_iter(lines.iter().map(|(key, lines)| (*key, lines.fate(logs_acknowledgements))));
+        let results = HashMap::from_iter(lines.iter().map(|(key, lines)| (*key, lines.result(logs_acknowledgements))));
 
         let mut position = 0;
         for segment in segments {
             for event in std::mem::take(&mut segment.events) {
-                match event.what {
-                    What::Broadcast { key } | What::Send { key, .. } => {
-                        fates[&key].rewrite(event, position, &mut segment.events);
+                match event.kind {
+                    EventKind::Broadcast { key } | EventKind::Send { key, .. } => {
+                        results[&key].rewrite(event, position, &mut segment.events);
                     }
                     _ => segment.events.push(event),
                 }
@@ -172,29 +175,31 @@ impl EventLogs {
         }
     }
 
-    /// Leaves the properties of sends undecided if a node's sends never have an outcome. A kill can explain one.
-    fn check_acknowledgements(&mut self, node: usize, lines: &HashMap<u64, Lines>) {
-        let own = Vec::from_iter(lines.values().filter(|lines| !lines.is_probe));
-        if own.len() < 2 || own.iter().any(|lines| lines.acknowledgement.is_some() || !lines.failures.is_empty()) {
+    /// Leaves the properties of sends unknown if a node's sends never have an outcome. A kill can explain one.
+    fn check_acknowledgements(&mut self, node: usize, lines: &HashMap<u64, SendLines>) {
+        let own_sends = Vec::from_iter(lines.values().filter(|lines| !lines.is_probe));
+        if own_sends.len() < 2
+            || own_sends.iter().any(|lines| lines.acknowledgement.is_some() || !lines.failures.is_empty())
+        {
             return;
         }
         let why = format!("the `acknowledged` pattern matched none of the sends of {}", self.nodes[node].name);
-        for property in OF_SENDS {
+        for property in SEND_PROPERTIES {
             self.summary.undecided.entry(property.to_owned()).or_insert_with(|| why.clone());
         }
     }
 }
 
-fn lines_by_message(segments: &[Segment]) -> HashMap<u64, Lines> {
-    let mut all: HashMap<u64, Lines> = HashMap::default();
+fn lines_by_message(segments: &[LogSegment]) -> HashMap<u64, SendLines> {
+    let mut all: HashMap<u64, SendLines> = HashMap::default();
     let mut latest_message = None;
     for (position, event) in segments.iter().flat_map(|segment| &segment.events).enumerate() {
-        let (key, step) = match event.what {
-            What::Broadcast { key } => {
+        let (key, step) = match event.kind {
+            EventKind::Broadcast { key } => {
                 latest_message = Some(key);
                 (key, Step::Attempt)
             }
-            What::Send { key, step } => (key, step),
+            EventKind::Send { key, step } => (key, step),
             _ => continue,
         };
 
@@ -220,10 +225,10 @@ fn lines_by_message(segments: &[Segment]) -> HashMap<u64, Lines> {
     all
 }
 
-impl Lines {
-    fn fate(&self, logs_acknowledgements: bool) -> Fate {
+impl SendLines {
+    fn result(&self, logs_acknowledgements: bool) -> SendResult {
         if let Some(line) = self.acknowledgement {
-            return Fate { has_place: !self.is_overtaken, outcome: Some((Step::Acknowledged, line.position)) };
+            return SendResult { has_place: !self.is_overtaken, outcome: Some((Step::Acknowledged, line.position)) };
         }
 
         let outcome = match (self.last_failure(), self.attempts.last()) {
@@ -235,7 +240,7 @@ impl Lines {
             (None, Some(line)) if logs_acknowledgements => Some((Step::Unanswered, line.position)),
             (None, _) => None,
         };
-        Fate { has_place: outcome.is_none() && self.failures.is_empty(), outcome }
+        SendResult { has_place: outcome.is_none() && self.failures.is_empty(), outcome }
     }
 
     /// The last failure, unless a retry has reopened the send.
@@ -251,19 +256,21 @@ impl Lines {
     }
 }
 
-impl Fate {
+impl SendResult {
     /// Adds to `events` what stands for the event at this position.
     fn rewrite(self, event: Event, position: usize, events: &mut Vec<Event>) {
-        let (What::Broadcast { key } | What::Send { key, .. }) = event.what else { unreachable!("it is about a send") };
-        let attempt = match event.what {
-            What::Broadcast { .. } if self.has_place => Some(event.what.clone()),
-            What::Broadcast { .. } => Some(What::Send { key, step: Step::Attempt }),
-            What::Send { step: Step::Attempt | Step::Probe, .. } if !self.has_place => Some(event.what.clone()),
+        let (EventKind::Broadcast { key } | EventKind::Send { key, .. }) = event.kind else {
+            unreachable!("it is about a send")
+        };
+        let attempt = match event.kind {
+            EventKind::Broadcast { .. } if self.has_place => Some(event.kind.clone()),
+            EventKind::Broadcast { .. } => Some(EventKind::Send { key, step: Step::Attempt }),
+            EventKind::Send { step: Step::Attempt | Step::Probe, .. } if !self.has_place => Some(event.kind.clone()),
             _ => None,
         };
-        let outcome = self.outcome.filter(|(_, at)| *at == position).map(|(step, _)| What::Send { key, step });
-        for what in attempt.into_iter().chain(outcome) {
-            events.push(Event { what, ..event });
+        let outcome = self.outcome.filter(|(_, at)| *at == position).map(|(step, _)| EventKind::Send { key, step });
+        for kind in attempt.into_iter().chain(outcome) {
+            events.push(Event { kind, ..event });
         }
     }
 }

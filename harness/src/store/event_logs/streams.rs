@@ -1,4 +1,5 @@
-//! Only the lines of one stream are ordered, and only within one start of a program.
+//! Splits and filters a node's events so that their order can be trusted. Lines are only ordered within one output
+//! stream, such as stdout, and only within one start of a program.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,26 +7,26 @@ use temblor_checkers::logs::Summary;
 
 use super::gaps::FIRST_NUMBER;
 use super::texts::Key;
-use super::{Ending, Event, Intact, Segment, What};
+use super::{Ending, Event, EventKind, Intact, LogSegment};
 
 impl Event {
     /// The key of the events whose order among each other matters.
-    fn order(&self) -> Key {
-        match &self.what {
-            What::Broadcast { .. } => Key::Broadcast,
-            What::Deliver { .. } | What::Session { .. } => Key::Deliver,
-            What::Send { .. } => Key::Acknowledged,
-            What::Applied(applied) => applied.key,
-            What::Start | What::Gap => Key::Start,
-            What::Election(fact) if matches!(fact.key, Key::Vote | Key::Works) => fact.key,
-            What::Election(_) => Key::Leader,
+    fn order_key(&self) -> Key {
+        match &self.kind {
+            EventKind::Broadcast { .. } => Key::Broadcast,
+            EventKind::Deliver { .. } | EventKind::Session { .. } => Key::Deliver,
+            EventKind::Send { .. } => Key::Acknowledged,
+            EventKind::Applied(applied) => applied.key,
+            EventKind::Start | EventKind::Gap => Key::Start,
+            EventKind::Election(matched) if matches!(matched.key, Key::Vote | Key::Works) => matched.key,
+            EventKind::Election(_) => Key::Leader,
         }
     }
 }
 
-impl Segment {
-    /// Drops the lines that a program wrote to two streams, and notes which events still have no common one. For each key of
-    /// those, returns the quote of a line that is missing from the stream with the most.
+impl LogSegment {
+    /// Drops the lines that a program wrote to two streams, and notes which events still have no common one. For each
+    /// key of those, returns the quote of a line that is missing from the stream with the most.
     pub(super) fn choose_streams(&mut self, summary: &mut Summary) -> Vec<(Key, u32)> {
         let mut strays = Vec::new();
         let mut lengths: BTreeMap<u8, usize> = BTreeMap::new();
@@ -35,26 +36,26 @@ impl Segment {
         }
         for key in [Key::Broadcast, Key::Deliver, Key::Vote, Key::Leader] {
             let events = &self.events;
-            let of = |stream: u8| events.iter().filter(move |it| it.stream == stream && it.order() == key);
+            let of = |stream: u8| events.iter().filter(move |it| it.stream == stream && it.order_key() == key);
             let longest = lengths.iter().max_by_key(|(stream, length)| (of(**stream).count(), **length));
             let longest = *longest.expect("there are several").0;
             let mut pairs = lengths.keys().flat_map(|stream| of(*stream).zip(of(longest)));
-            let stray = pairs.find(|(one, other)| one.what != other.what).map(|(stray, _)| stray.at.quote);
+            let stray = pairs.find(|(one, other)| one.kind != other.kind).map(|(stray, _)| stray.at.quote);
 
             // Claims to lead are in the history already, so their copies need those of the lines that end them.
             if let Some(quote) = stray {
                 strays.push((key, quote));
                 summary.unordered.insert(key.name().to_owned());
             } else if key != Key::Leader {
-                self.events.retain(|event| event.order() != key || event.stream == longest);
+                self.events.retain(|event| event.order_key() != key || event.stream == longest);
             }
         }
-        let of_messages = self.events.iter().filter(|event| matches!(event.order(), Key::Broadcast | Key::Deliver));
+        let of_messages = self.events.iter().filter(|event| matches!(event.order_key(), Key::Broadcast | Key::Deliver));
         summary.separate_streams |= BTreeSet::from_iter(of_messages.map(|event| event.stream)).len() > 1;
         strays
     }
 
-    /// Splits it where its numbers begin anew, because something other than temblor restarted the program.
+    /// Splits the segment where its numbers begin anew, because something other than temblor restarted the program.
     pub(super) fn split_at_restarts(mut self) -> Vec<Self> {
         let mut segments = Vec::new();
         // The restart may have come anywhere between two broadcasts.
@@ -72,17 +73,21 @@ impl Segment {
     /// The positions of the broadcasts after which the numbers begin anew.
     fn last_broadcasts(&self) -> Vec<usize> {
         let mut lasts = Vec::new();
-        let (mut first, mut previous) = (None, None);
-        let (mut follows_gap, mut lacks_first) = (false, false);
+        let mut first = None;
+        let mut previous = None;
+        let mut follows_gap = false;
+        let mut lacks_first = false;
         for (at, event) in self.events.iter().enumerate() {
-            follows_gap |= event.what == What::Gap;
-            let Some(key) = event.what.broadcast() else { continue };
+            follows_gap |= event.kind == EventKind::Gap;
+            let Some(key) = event.kind.broadcast() else { continue };
             match previous.replace((at, key)) {
                 None => (first, lacks_first) = (Some(key), follows_gap),
                 Some((last, last_key)) => {
                     let is_first =
                         if lacks_first { key <= FIRST_NUMBER && key <= last_key } else { Some(key) == first };
-                    lasts.extend((is_first || follows_gap && key < last_key).then_some(last));
+                    if is_first || follows_gap && key < last_key {
+                        lasts.push(last);
+                    }
                 }
             }
             follows_gap = false;

@@ -1,4 +1,5 @@
-//! The kinds of patterns that show events in a log, and the placeholders that each needs.
+//! The kinds of patterns that find events in a log ([`Key`]), the placeholders that each needs, and what a match yields
+//! ([`Fact`]).
 
 /// The longest pattern, in bytes.
 const TEXT_MAX: usize = 1_000;
@@ -18,16 +19,19 @@ pub(super) const PLACEHOLDERS: [&str; 10] =
 pub(crate) enum Key {
     /// The next test run begins.
     Run,
-    /// Whose line it is.
+    /// The pattern names the node that wrote the line.
     Node,
+    /// The program starts.
     Start,
+    /// A node gives the name by which other lines refer to it.
     Identity,
     /// The term of later lines that name none.
     Term,
     /// A node subscribes anew, or enters a new view.
     Session,
-    /// The same, once the server has confirmed that.
+    /// Like `Session`, once the server has confirmed the subscription.
     Subscribed,
+    /// A node installs a snapshot.
     Installed,
     /// The outcomes of a send. A failure comes first, since "not acknowledged" contains "acknowledged".
     Refused,
@@ -36,8 +40,10 @@ pub(crate) enum Key {
     #[default]
     Deliver,
     Broadcast,
+    /// A node logs the hash of its state at an index of a replicated log.
     State,
     Vote,
+    /// A node names its leader.
     Follows,
     StepsDown,
     Leader,
@@ -45,11 +51,11 @@ pub(crate) enum Key {
     Works,
 }
 
-/// What a line says.
+/// One match of a pattern in a line, with the values of its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fact {
     pub key: Key,
-    /// The position of its pattern among all.
+    /// The position of the pattern among all.
     pub pattern: usize,
     pub id: Option<String>,
     /// A message's number, or a term.
@@ -63,11 +69,11 @@ pub(crate) struct Fact {
     pub index: Option<u64>,
     pub entry: Option<String>,
     pub hash: Option<String>,
-    /// Whether a placeholder reaches the end of the line.
+    /// Whether a placeholder reaches the end of the line, so that its value is wrong if the line was cut off.
     pub is_open_ended: bool,
     /// Where the match ends in a line of text, in bytes.
     pub end: Option<usize>,
-    /// Whether its term is from an earlier line.
+    /// Whether the term is from an earlier line.
     pub has_earlier_term: bool,
     /// Why the line can't be used.
     pub flaw: Option<String>,
@@ -109,7 +115,7 @@ impl Key {
     /// The keys that only log files need.
     pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
 
-    /// Its name in descriptions and for `--text`.
+    /// The key's name in descriptions and for `--text`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Run => "run",
@@ -138,7 +144,7 @@ impl Key {
         matches!(self, Self::Broadcast | Self::Deliver) || self.is_outcome()
     }
 
-    /// Whether its lines say what became of a send.
+    /// Whether the key's lines say what became of a send.
     pub fn is_outcome(self) -> bool {
         matches!(self, Self::Acknowledged | Self::Refused | Self::Abandoned)
     }
@@ -217,7 +223,8 @@ impl Naming {
         self.has_numbers && !self.has_senders
     }
 
-    /// Checks the patterns for log files. They may leave out the sender, since the files show whether there are several.
+    /// Checks the patterns for log files. They may leave out the sender, since the files show whether there are
+    /// several.
     pub fn of_files(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
         let texts: Vec<(Key, String)> = texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
         let of_key = |wanted: Key| texts.iter().filter(move |(key, _)| *key == wanted).map(|(_, text)| text.as_str());

@@ -1,8 +1,8 @@
 //! Writes the events from programs' logs into a history, as lines of JSON.
 //!
-//! After a run, they are merged with the ops that it recorded. Each event goes where its line was read: its `Arrival`
-//! has the time, and the length of the history by then. All ops are renumbered. A *quote* is the number under which an
-//! op's log line is kept for reports, and a *word* is an index into the interned strings of the logs.
+//! After a run, they are merged with the ops that it recorded. Each event goes where its line was read: its [`Arrival`]
+//! has the time, and the length of the history by then. All ops are renumbered, and each remembers the number of its
+//! log line among the [`Quotes`].
 //!
 //! There can be millions of events, so their JSON is put together from pieces that are serialized once.
 //!
@@ -19,15 +19,15 @@ use temblor_checkers::applied::STATE;
 use temblor_checkers::header::Header;
 use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
-use super::messages::Resolved;
+use super::messages::ResolvedOps;
 use super::texts::Key;
-use super::{Applied, Arrival, EventLogs, HashMap, Op, Promised, Step};
+use super::{Applied, Arrival, EventLogs, HashMap, Op, OrderPromises, Step};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
 use crate::store::event_logs::quotes::{Quote, Quotes};
 
 /// In a history whose ids are numbers, other ids are numbered from here on.
-const NUMBERED: u64 = 1 << 52;
+const SUBSTITUTE_IDS_FROM: u64 = 1 << 52;
 
 /// A history that is being written.
 pub(super) struct Writer<'a> {
@@ -38,7 +38,7 @@ pub(super) struct Writer<'a> {
     time_ns: u64,
     /// By op: the number of its quote, or 0.
     quotes: Vec<u32>,
-    words: &'a [String],
+    strings: &'a [String],
     /// The names of nodes and the ids of messages, as JSON.
     nodes: Vec<String>,
     ids: Vec<String>,
@@ -46,13 +46,13 @@ pub(super) struct Writer<'a> {
     ops: Vec<VecDeque<(Arrival, Op)>>,
     /// By message: the length of the history at which its broadcast arrived; `None` once that is written.
     due: Vec<Option<u32>>,
-    /// By message: the word of its group, until its first op has named that.
+    /// By message: the symbol of its group, until its first op has named that.
     groups: HashMap<u32, u32>,
 }
 
 /// An op that a run has recorded.
 #[derive(Deserialize)]
-struct Recorded<'a> {
+struct RecordedOp<'a> {
     time: u64,
     #[serde(borrow)]
     process: &'a RawValue,
@@ -61,7 +61,7 @@ struct Recorded<'a> {
     value: &'a RawValue,
 }
 
-impl Recorded<'_> {
+impl RecordedOp<'_> {
     /// A node's process is its name, while a client's is a number.
     fn is_of_client(&self) -> bool {
         !self.process.get().starts_with('"')
@@ -129,7 +129,7 @@ impl EventLogs {
         let RecordedMessages { has_requests, has_numbers } = self.scan_history(path, header)?;
         // Decide which message each log line means. The promised guarantees (FIFO, at most once) narrow that down.
         // `true`: the history already has the nodes' claims to be leader from before the final SIGTERM.
-        let resolved = self.resolve(Promised::of(header), has_requests, true);
+        let resolved = self.resolve(OrderPromises::of(header), has_requests, true);
 
         // The summary is an op that tells the checker what the logs can't prove. If a node has spread one kind of event
         // (`key`) over several files, the summary quotes one such stray line as an example.
@@ -144,7 +144,7 @@ impl EventLogs {
         let mut summary = Some(json!(self.summary));
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
-            let op: Recorded<'_> = serde_json::from_str(&line)?;
+            let op: RecordedOp<'_> = serde_json::from_str(&line)?;
             writer.events_until(index, op.time)?;
             if preview_ns.is_some() && op.is_of_client() && op.f != "broadcast" {
                 continue;
@@ -181,8 +181,8 @@ impl EventLogs {
         let mut messages = RecordedMessages::default();
         for (index, line) in (0..).zip(BufReader::new(open_regular(path)?).lines()) {
             let line = line?;
-            let op: Recorded<'_> = serde_json::from_str(&line)?;
-            // The heal lifts the faults. `resolve` may excuse missing deliveries of messages sent after it.
+            let op: RecordedOp<'_> = serde_json::from_str(&line)?;
+            // `resolve` may excuse missing deliveries of messages sent after it.
             if op.is_nemesis("heal") {
                 self.heal = Some(index);
             }
@@ -210,7 +210,7 @@ impl<'a> Writer<'a> {
     pub fn new(
         out: &'a mut dyn Write,
         logs: &'a EventLogs,
-        Resolved { ops, messages, groups }: Resolved,
+        ResolvedOps { ops, messages, groups }: ResolvedOps,
         has_numbers: bool,
     ) -> Self {
         let mut due = vec![None; messages.len()];
@@ -220,11 +220,11 @@ impl<'a> Writer<'a> {
             }
         }
         let nodes = logs.nodes.iter().map(|node| json!(node.name).to_string());
-        // If ids must be numbers, one that is not a number below `NUMBERED` gets a unique substitute.
-        let ids = (NUMBERED..).zip(messages).map(|(substitute, name)| {
+        // If ids must be numbers, one that is not a number below `SUBSTITUTE_IDS_FROM` gets a unique substitute.
+        let ids = (SUBSTITUTE_IDS_FROM..).zip(messages).map(|(substitute, name)| {
             let id = logs.id_of(name);
             if has_numbers {
-                id.parse().ok().filter(|number| *number < NUMBERED).unwrap_or(substitute).to_string()
+                id.parse().ok().filter(|number| *number < SUBSTITUTE_IDS_FROM).unwrap_or(substitute).to_string()
             } else {
                 Value::from(id).to_string()
             }
@@ -235,7 +235,7 @@ impl<'a> Writer<'a> {
             line: Vec::new(),
             time_ns: 0,
             quotes: Vec::new(),
-            words: &logs.words.texts,
+            strings: &logs.strings.texts,
             nodes: nodes.collect(),
             ids: ids.collect(),
             ops,
@@ -308,14 +308,14 @@ impl<'a> Writer<'a> {
         self.end("}")
     }
 
-    /// The value for the first op of a message that has a group (a topic); `None` for any other op.
+    /// The value for the first op of a message that has a group; `None` for any other op.
     fn with_group(&mut self, message: u32) -> Option<String> {
         let group = self.groups.remove(&message)?;
         Some(self.value_in_group(message, group))
     }
 
     fn value_in_group(&self, message: u32, group: u32) -> String {
-        format!(r#"{{"message":{},"group":{}}}"#, self.ids[message as usize], json!(self.words[group as usize]))
+        format!(r#"{{"message":{},"group":{}}}"#, self.ids[message as usize], json!(self.strings[group as usize]))
     }
 
     /// The value for a step of a send.
@@ -324,7 +324,7 @@ impl<'a> Writer<'a> {
         if let Step::Attempt | Step::Probe = step {
             self.due[message as usize] = None;
             if let Some(group) = self.groups.remove(&message) {
-                fields += &format!(r#","group":{}"#, json!(self.words[group as usize]));
+                fields += &format!(r#","group":{}"#, json!(self.strings[group as usize]));
             }
         }
         fields += match step {
@@ -345,12 +345,12 @@ impl<'a> Writer<'a> {
         }
         write_number(&mut self.line, applied.index);
 
-        for (key, word) in
+        for (key, symbol) in
             [(r#","entry":"#, applied.entry), (r#","state":"#, applied.hash), (r#","group":"#, applied.group)]
         {
-            if let Some(word) = word {
+            if let Some(symbol) = symbol {
                 self.line.extend_from_slice(key.as_bytes());
-                serde_json::to_writer(&mut self.line, &self.words[word as usize])?;
+                serde_json::to_writer(&mut self.line, &self.strings[symbol as usize])?;
             }
         }
         self.end("}}")

@@ -1,6 +1,7 @@
 //! `csv`: every line of the history and of the trace as one table (RFC 4180), in the order of time.
 //!
-//! A cell that comes from a node and begins as a formula does gets an apostrophe in front, so that no spreadsheet computes it.
+//! A cell that comes from a node and begins as a formula does gets an apostrophe in front, so that no spreadsheet
+//! computes it.
 
 use std::io::{self, Read, Write};
 
@@ -22,20 +23,23 @@ pub fn csv(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -
     })
 }
 
-/// The cells of a moment; a frame is one line, not two.
+/// The cells for an op or a frame. A frame has one row, at the time when it was sent.
 pub(super) fn row(moment: Moment) -> Option<[String; 13]> {
     let text = str::to_owned;
     Some(match moment {
         Moment::Op(op) => {
             let value = if op.value.is_null() { String::new() } else { op.value.to_string() };
             let process = op.process.as_str().map_or_else(|| op.process.to_string(), text);
-            let (line, time) = (op.index.saturating_add(1).to_string(), op.time.to_string());
+            let line = op.index.saturating_add(1).to_string();
+            let time = op.time.to_string();
             let none = String::new;
             [text("op"), line, time, none(), process, op.kind, op.f, value, none(), none(), none(), none(), none()]
         }
         Moment::Sent(frame) => {
             let number = |number: Option<u64>| number.map_or_else(String::new, |number| number.to_string());
-            let (line, sent, end) = (frame.line.to_string(), frame.sent.to_string(), number(frame.arrived));
+            let line = frame.line.to_string();
+            let sent = frame.sent.to_string();
+            let end = number(frame.arrived);
             let none = String::new;
             let fault = number(frame.fault);
             [

@@ -4,7 +4,8 @@
 //! {:index 17, :time 48200000, :process "n1", :type :info, :f :deliver, :value 3}
 //! ```
 //!
-//! The values stay temblor's, so the history is the same after it is read again. `jepsen.rs` writes the values of Jepsen's tests.
+//! The values stay temblor's, so the history is the same after it is read again. `jepsen.rs` writes the values of
+//! Jepsen's tests.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 

@@ -1,7 +1,9 @@
-//! Ops and frames of a run as moments in the order of time: an op, a frame that leaves, a frame that arrives.
+//! Merges the ops and frames of a run into one sequence in the order of time. Each [`Moment`] is an op, a frame that
+//! leaves, or a frame that arrives.
 //!
-//! The history is in the order of time; the trace is in that of the proxy, which differs from it by as much as a frame was
-//! kept. Frames therefore wait in a heap until the history has come as far, and all of them do so at its end.
+//! The history is in the order of time. The trace is in the order in which the proxy finished with each frame, which
+//! differs by as long as a frame was held. Frames therefore wait in a heap until the history has reached their time, or
+//! has ended.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -15,10 +17,10 @@ use temblor_checkers::reader::LINE_MAX;
 
 use crate::store::trace::{LineReader, TraceLine};
 
-/// An op, as its line says it.
+/// An op as it is written in a line of the history.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 pub struct Op {
-    /// Its line, from 0.
+    /// The op's line, from 0.
     pub index: u64,
     /// ns since the run began.
     pub time: u64,
@@ -29,54 +31,54 @@ pub struct Op {
     pub kind: String,
     /// What was done.
     pub f: String,
-    /// With what.
+    /// The op's value.
     #[serde(default)]
     pub value: Value,
 }
 
-/// A frame, as its line says it.
+/// A frame as it is written in a line of the trace.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 pub struct Frame {
-    /// Its line, from 1; the first line is no frame.
+    /// The frame's line, from 1; the first line is the header.
     #[serde(skip)]
     pub line: u64,
-    /// When it reached the proxy, ns since the run began.
+    /// When the frame reached the proxy, in ns since the run began.
     #[serde(rename = "in")]
     pub sent: u64,
-    /// When it left it; none for a frame that was lost.
+    /// When the frame left the proxy; `None` if it was lost.
     #[serde(rename = "out")]
     pub arrived: Option<u64>,
     /// The sender.
     pub from: String,
     /// The receiver.
     pub to: String,
-    /// Its key.
+    /// The name that the sender gave the frame.
     #[serde(default)]
     pub key: String,
-    /// Its length.
+    /// The frame's length.
     #[serde(default)]
     pub bytes: u64,
-    /// What became of it.
+    /// The outcome, such as `passed` or `dropped`.
     #[serde(rename = "what", default)]
     pub fate: String,
-    /// The fault that did it.
+    /// The id of the fault that caused the outcome.
     #[serde(default)]
     pub fault: Option<u64>,
 }
 
-/// Something at one time.
+/// One event in the merged sequence.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Moment {
     /// An op.
     Op(Op),
     /// A frame leaves its sender.
     Sent(Frame),
-    /// It arrives.
+    /// A frame arrives at its receiver.
     Arrived(Frame),
 }
 
 impl Op {
-    /// Who did it, in words.
+    /// The op's process in words: `n1`, `client 3`.
     pub fn who(&self) -> String {
         match &self.process {
             Value::String(name) => name.clone(),
@@ -160,7 +162,7 @@ impl Frame {
         })
     }
 
-    /// In words: `relay/17 to n3, dropped by fault 4`.
+    /// The frame in words: `relay/17 to n3, dropped by fault 4`.
     pub fn what(&self) -> String {
         let fate = match (self.fate.as_str(), self.fault) {
             ("passed", _) => String::new(),
@@ -183,7 +185,7 @@ pub fn walk(
     let mut frames = trace.map(|trace| Frames { lines: Lines::new(trace), waiting: BinaryHeap::new(), count: 0 });
     let mut lines = Lines::new(history);
     while let Some(line) = lines.next()? {
-        let op: Op = serde_json::from_slice(line).map_err(|error| no_op(lines.number, &error))?;
+        let op: Op = serde_json::from_slice(line).map_err(|error| not_an_op(lines.number, &error))?;
         if let Some(frames) = &mut frames {
             frames.until(op.time, &mut each)?;
         }
@@ -192,14 +194,14 @@ pub fn walk(
     frames.map_or(Ok(()), |mut frames| frames.until(u64::MAX, &mut each))
 }
 
-fn no_op(line: u64, error: &serde_json::Error) -> io::Error {
+fn not_an_op(line: u64, error: &serde_json::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line} of the history is not an op: {error}"))
 }
 
 /// A moment of a frame: its time, whether it leaves (arrivals come first), its number; and the frame.
 type Waiting = Reverse<(u64, bool, u64, FrameByNumber)>;
 
-/// A frame that is never compared: what stands before it in [`Waiting`] tells any two apart.
+/// A frame that is never compared: the fields before it in [`Waiting`] distinguish any two.
 struct FrameByNumber(Frame);
 
 impl PartialEq for FrameByNumber {
@@ -219,9 +221,10 @@ impl Ord for FrameByNumber {
     }
 }
 
-/// The trace is written when the fate of a frame is known: a frame may stand behind one that was sent so much later, ns.
+/// How far lines of the trace may be out of order, in ns. A line is only written once the frame's outcome is known.
 const DISORDER_NS: u64 = 10_000_000_000;
 
+/// Reads the trace ahead of the history, and holds its frames until their time has come.
 struct Frames<R> {
     lines: Lines<R>,
     waiting: BinaryHeap<Waiting>,
@@ -229,7 +232,8 @@ struct Frames<R> {
 }
 
 impl<R: Read> Frames<R> {
-    /// What happened before an op: a node does something because of what arrived, and sends something because of what it did.
+    /// Passes on the frames that left or arrived before an op at `time`. At equal times, arrivals come before the op
+    /// that they cause, and departures after it.
     fn until(&mut self, time: u64, each: &mut impl FnMut(Moment) -> io::Result<()>) -> io::Result<()> {
         self.fill(time.saturating_add(DISORDER_NS))?;
         let before = |Reverse((at, leaves, ..)): &Waiting| *at < time || (*at == time && !leaves) || time == u64::MAX;
@@ -314,9 +318,9 @@ mod tests {
             frame(1, "40", "a"),
             frame(3, "null", "c")
         );
-        let mut told = Vec::new();
+        let mut order = Vec::new();
         walk(history.as_bytes(), Some(trace.as_bytes()), |moment| {
-            told.push(match moment {
+            order.push(match moment {
                 Moment::Op(op) => format!("op {}", op.index),
                 Moment::Sent(frame) => format!("sent {}", frame.key),
                 Moment::Arrived(frame) => format!("arrived {}", frame.key),
@@ -324,6 +328,6 @@ mod tests {
             Ok(())
         })
         .unwrap();
-        assert_eq!(told, ["sent a", "sent c", "op 0", "sent b", "arrived b", "op 1", "arrived a"]);
+        assert_eq!(order, ["sent a", "sent c", "op 0", "sent b", "arrived b", "op 1", "arrived a"]);
     }
 }

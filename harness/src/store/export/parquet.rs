@@ -1,5 +1,5 @@
-//! `parquet`: the table of `csv` with typed columns, for DuckDB, Polars, pandas and the like. A feature of the build, since what
-//! it needs is large: `cargo build --release --features parquet`.
+//! `parquet`: the table of `csv` with typed columns, for DuckDB, Polars, pandas and the like. A feature of the build,
+//! since what it needs is large: `cargo build --release --features parquet`.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use parquet::schema::parser::parse_message_type;
 use super::csv::{COLUMNS, row};
 use super::moments::walk;
 
-/// So many rows are kept until they are written.
+/// The number of rows in a row group.
 const GROUP: usize = 1 << 16;
 /// The columns that hold numbers.
 const NUMBERS: [&str; 4] = ["line", "time_ns", "end_ns", "fault"];

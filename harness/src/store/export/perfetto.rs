@@ -9,38 +9,46 @@ use temblor_checkers::faults::{EndedBy, FaultChange, FaultInterval, FaultTimelin
 
 use super::moments::{Moment, Op, walk};
 
-/// The process of the nodes, and that of the faults.
-const NODES: u64 = 1;
-const FAULTS: u64 = 2;
+/// The pid under which the nodes' tracks are listed.
+const NODES_PID: u64 = 1;
+/// The pid under which the faults are listed.
+const FAULTS_PID: u64 = 2;
 
 /// Writes a run as Perfetto reads it.
 ///
 /// # Errors
 /// The run can't be read, or the output not be written.
 pub fn perfetto(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
-    let mut tracks = Tracks { out, known: BTreeMap::new(), faults: FaultTimeline::default(), last: 0, first: true };
+    let mut tracks = Tracks {
+        out,
+        track_ids: BTreeMap::new(),
+        faults: FaultTimeline::default(),
+        latest_ns: 0,
+        is_first_event: true,
+    };
     tracks.out.write_all(b"{\"displayTimeUnit\":\"ns\",\"traceEvents\":[\n")?;
-    tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": NODES, "args": { "name": "nodes" } }))?;
-    tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": FAULTS, "args": { "name": "faults" } }))?;
-    walk(history, trace, |moment| tracks.take(moment))?;
+    tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": NODES_PID, "args": { "name": "nodes" } }))?;
+    tracks.event(&json!({ "ph": "M", "name": "process_name", "pid": FAULTS_PID, "args": { "name": "faults" } }))?;
+    walk(history, trace, |moment| tracks.write(moment))?;
     tracks.close()?;
     tracks.out.write_all(b"\n]}\n")
 }
 
+/// Writes the events of a Perfetto trace.
 struct Tracks<W> {
     out: W,
     /// The track of each node.
-    known: BTreeMap<String, u64>,
+    track_ids: BTreeMap<String, u64>,
     faults: FaultTimeline,
-    last: u64,
-    first: bool,
+    latest_ns: u64,
+    is_first_event: bool,
 }
 
 impl<W: Write> Tracks<W> {
-    fn take(&mut self, moment: Moment) -> io::Result<()> {
+    fn write(&mut self, moment: Moment) -> io::Result<()> {
         match moment {
             Moment::Op(op) => {
-                self.last = op.time;
+                self.latest_ns = op.time;
                 self.end_faults(&op)?;
                 match op.process.as_str() {
                     Some("nemesis") if op.f == "run" => self.roles(&op),
@@ -53,15 +61,16 @@ impl<W: Write> Tracks<W> {
                 }
             }
             Moment::Sent(frame) => {
-                let (tid, what) = (self.track(&frame.from)?, frame.what());
+                let tid = self.track(&frame.from)?;
+                let what = frame.what();
                 let name = format!("send {what}");
                 self.slice(
-                    (NODES, tid),
+                    (NODES_PID, tid),
                     (frame.sent, 1_000),
                     (&name, json!({ "line": frame.line, "bytes": frame.bytes })),
                 )?;
                 if frame.arrived.is_some() {
-                    let flow = json!({ "ph": "s", "id": frame.line, "cat": "frame", "name": "frame", "pid": NODES, "tid": tid, "ts": us(frame.sent) });
+                    let flow = json!({ "ph": "s", "id": frame.line, "cat": "frame", "name": "frame", "pid": NODES_PID, "tid": tid, "ts": us(frame.sent) });
                     self.event(&flow)?;
                 }
                 Ok(())
@@ -70,8 +79,8 @@ impl<W: Write> Tracks<W> {
                 let tid = self.track(&frame.to)?;
                 let at = frame.arrived.unwrap_or(frame.sent);
                 let name = format!("receive {} from {}", frame.key, frame.from);
-                self.slice((NODES, tid), (at, 1_000), (&name, json!({ "line": frame.line })))?;
-                let flow = json!({ "ph": "f", "bp": "e", "id": frame.line, "cat": "frame", "name": "frame", "pid": NODES, "tid": tid, "ts": us(at) });
+                self.slice((NODES_PID, tid), (at, 1_000), (&name, json!({ "line": frame.line })))?;
+                let flow = json!({ "ph": "f", "bp": "e", "id": frame.line, "cat": "frame", "name": "frame", "pid": NODES_PID, "tid": tid, "ts": us(at) });
                 self.event(&flow)
             }
         }
@@ -105,8 +114,8 @@ impl<W: Write> Tracks<W> {
     fn fault(&mut self, fault: &FaultInterval, evidence: Value) -> io::Result<()> {
         let aim = fault.on.as_ref().map_or_else(String::new, |aim| format!(" on {aim}"));
         let name = format!("{} #{}{aim}", fault.f, fault.id);
-        let length = self.last.saturating_sub(fault.began.time);
-        self.slice((FAULTS, fault.id), (fault.began.time, length), (&name, evidence))
+        let length = self.latest_ns.saturating_sub(fault.began.time);
+        self.slice((FAULTS_PID, fault.id), (fault.began.time, length), (&name, evidence))
     }
 
     fn instant(&mut self, node: &str, op: &Op) -> io::Result<()> {
@@ -114,7 +123,7 @@ impl<W: Write> Tracks<W> {
         let name = if op.process.is_string() { op.what() } else { format!("{}: {}", op.who(), op.what()) };
         let args = json!({ "line": op.index.saturating_add(1), "value": op.value });
         self.event(
-            &json!({ "ph": "i", "s": "t", "name": name, "pid": NODES, "tid": tid, "ts": us(op.time), "args": args }),
+            &json!({ "ph": "i", "s": "t", "name": name, "pid": NODES_PID, "tid": tid, "ts": us(op.time), "args": args }),
         )
     }
 
@@ -132,17 +141,19 @@ impl<W: Write> Tracks<W> {
     }
 
     fn named_track(&mut self, node: &str, name: &str) -> io::Result<u64> {
-        if let Some(track) = self.known.get(node) {
+        if let Some(track) = self.track_ids.get(node) {
             return Ok(*track);
         }
-        let track = self.known.len() as u64 + 1;
-        self.known.insert(node.to_owned(), track);
-        self.event(&json!({ "ph": "M", "name": "thread_name", "pid": NODES, "tid": track, "args": { "name": name } }))?;
+        let track = self.track_ids.len() as u64 + 1;
+        self.track_ids.insert(node.to_owned(), track);
+        self.event(
+            &json!({ "ph": "M", "name": "thread_name", "pid": NODES_PID, "tid": track, "args": { "name": name } }),
+        )?;
         Ok(track)
     }
 
     fn event(&mut self, event: &Value) -> io::Result<()> {
-        if !std::mem::replace(&mut self.first, false) {
+        if !std::mem::replace(&mut self.is_first_event, false) {
             self.out.write_all(b",\n")?;
         }
         serde_json::to_writer(&mut self.out, event).map_err(Into::into)

@@ -1,9 +1,9 @@
-//! `shiviz`: the log format of ShiViz (Beschastnikh, Wang, Brun, Ernst 2016): for each event a line with the host and its
-//! vector clock, then a line with what happened. The expression that reads it is `(?<host>\S*) (?<clock>{.*})\n(?<event>.*)`,
-//! GoVector's, which ShiViz offers by default.
+//! `shiviz`: the log format of ShiViz (Beschastnikh, Wang, Brun, Ernst 2016): for each event a line with the host and
+//! its vector clock, then a line with what happened. The expression that reads it is
+//! `(?<host>\S*) (?<clock>{.*})\n(?<event>.*)`, GoVector's, which ShiViz offers by default.
 //!
-//! The clocks are Mattern's and Fidge's vector clocks (1988): an event counts one at its host; what arrives takes over what its
-//! sender knew when it sent it.
+//! The clocks are Mattern's and Fidge's vector clocks (1988): an event counts one at its host; what arrives takes over
+//! what its sender knew when it sent it.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -23,7 +23,7 @@ type Roles = BTreeMap<String, String>;
 pub fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write) -> io::Result<()> {
     let mut clocks: BTreeMap<String, Clock> = BTreeMap::new();
     // What the sender knew, by the frame's line; a frame that was lost takes it along.
-    let mut under_way: BTreeMap<u64, Clock> = BTreeMap::new();
+    let mut in_flight: BTreeMap<u64, Clock> = BTreeMap::new();
     let mut roles = Roles::new();
     walk(history, trace, |moment| match moment {
         Moment::Op(op) if concerns_a_node(&op) => {
@@ -39,15 +39,15 @@ pub fn shiviz(history: impl Read, trace: Option<impl Read>, out: &mut impl Write
             let host = host(&frame.from, &roles);
             let clock = advanced(&mut clocks, &host);
             if frame.arrived.is_some() {
-                under_way.insert(frame.line, clock.clone());
+                in_flight.insert(frame.line, clock.clone());
             }
             event(out, &host, clock, &format!("send {}", frame.what()))
         }
         Moment::Arrived(frame) => {
             let host = host(&frame.to, &roles);
-            let known = under_way.remove(&frame.line).unwrap_or_default();
+            let sender_clock = in_flight.remove(&frame.line).unwrap_or_default();
             let clock = advanced(&mut clocks, &host);
-            for (other, count) in known {
+            for (other, count) in sender_clock {
                 let entry = clock.entry(other).or_default();
                 *entry = count.max(*entry);
             }

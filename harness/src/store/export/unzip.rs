@@ -22,7 +22,7 @@ const CONTENTS_MAX: u64 = 1 << 20;
 /// The size that may always be unpacked, in bytes.
 const UNPACKED_MIN: u64 = 64 << 20;
 /// The further bytes allowed for each byte of the archive. Histories shrink to a tenth, rarely to a thirtieth.
-const UNPACKED_TIMES: u64 = 100;
+const UNPACKED_RATIO_MAX: u64 = 100;
 /// The length of the record that ends an archive, without its comment.
 const END: usize = 22;
 /// Room for the longest comment after that record, and for the ZIP64 locator before it.
@@ -59,7 +59,7 @@ struct Unpacker<'a, R> {
 pub fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
     let entries = entries(&mut archive)?;
     let length = archive.seek(SeekFrom::End(0))?;
-    let limit_bytes = UNPACKED_MIN.saturating_add(length.saturating_mul(UNPACKED_TIMES));
+    let limit_bytes = UNPACKED_MIN.saturating_add(length.saturating_mul(UNPACKED_RATIO_MAX));
     let mut unpacker = Unpacker { archive, folder, limit_bytes, left_bytes: limit_bytes };
 
     // The run's own files have fixed names. Of two entries with one name, the last counts.
@@ -147,8 +147,8 @@ fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u6
 
     // The claimed size may be a lie. One byte more than allowed reveals that.
     let taken = io::copy(&mut data.by_ref().take(left.saturating_add(1)), &mut file)?;
-    let whole = taken == entry.unpacked && u64::from(data.crc().sum()) == entry.crc;
-    if whole || taken > left { Ok(taken) } else { Err(bad("it is damaged: its checksum or length is wrong")) }
+    let is_intact = taken == entry.unpacked && u64::from(data.crc().sum()) == entry.crc;
+    if is_intact || taken > left { Ok(taken) } else { Err(bad("it is damaged: its checksum or length is wrong")) }
 }
 
 /// Reads the table of contents (the central directory).

@@ -46,9 +46,10 @@ pub fn zip(folder: &Path, out: impl Write + Seek) -> io::Result<()> {
     zip_with(folder, &Additions::default(), out).map(drop)
 }
 
-/// The same with more files. Returns the names of the run's own.
+/// Like [`zip`](fn@zip), with more files. Returns the names of the run's own.
 pub(crate) fn zip_with(folder: &Path, additions: &Additions, out: impl Write + Seek) -> io::Result<Vec<String>> {
-    let (mut archive, mut packed) = (ZipWriter::new(out), Vec::new());
+    let mut archive = ZipWriter::new(out);
+    let mut packed = Vec::new();
     let logs = logs::names(&folder.join("nodes")).into_iter().chain([logs::TIMES.to_owned()]);
     for name in NAMES.into_iter().chain(LATER_NAMES).map(str::to_owned).chain(logs.map(|name| format!("nodes/{name}")))
     {

@@ -1,6 +1,7 @@
 //! Histories of Jepsen and Maelstrom: finds one in their `store/` folders, and converts it to a temporary file.
 //!
-//! A store has a folder for each test, and in that one for each run, named by its time. Links named `latest` lead to the last run.
+//! A store has a folder for each test, and in that one for each run, named by its time. Links named `latest` lead to
+//! the last run.
 
 use std::fs::File;
 use std::io::{BufWriter, Read, Write};
@@ -15,8 +16,9 @@ use crate::host::files::open_regular;
 
 /// The files of a run that have its history, the most complete first.
 const NAMES: [&str; 4] = ["history.edn", "history.json", "history.txt", "jepsen.log"];
-/// The most bytes to read of the beginning of a log, and of the results.
+/// The most bytes to read of the beginning of `jepsen.log`.
 const LOG_MAX: u64 = 1 << 20;
+/// The most bytes to read of `results.edn`.
 const RESULTS_MAX: u64 = 16 << 20;
 
 /// A history in temblor's format, and how it was made.
@@ -29,26 +31,26 @@ pub struct Converted {
 /// The history in the folder of a run, or of the last run in a store or in the folder of a test.
 pub fn find(folder: &Path) -> Option<PathBuf> {
     let stores = [folder.to_owned(), folder.join("store")];
-    let latest = || stores.iter().find_map(|store| of_run(&store.join("latest")));
+    let latest = || stores.iter().find_map(|store| history_in_run(&store.join("latest")));
     // Links do not survive every copy of a store.
     let newest = || {
         let below = stores.iter().flat_map(|store| folders(store));
         let runs = below.flat_map(|folder| folders(&folder).into_iter().chain([folder]));
         let mut runs: Vec<PathBuf> = runs.filter(|run| is_time(run)).collect();
         runs.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
-        runs.iter().find_map(|run| of_run(run))
+        runs.iter().find_map(|run| history_in_run(run))
     };
-    of_run(folder).or_else(latest).or_else(newest)
+    history_in_run(folder).or_else(latest).or_else(newest)
 }
 
-fn of_run(run: &Path) -> Option<PathBuf> {
+fn history_in_run(run: &Path) -> Option<PathBuf> {
     NAMES.iter().find_map(|name| file(run, name))
 }
 
 /// The file with this name in a folder, compressed or not, unless it is empty.
 fn file(folder: &Path, name: &str) -> Option<PathBuf> {
     let mut paths = ["", ".gz", ".zst"].into_iter().map(|ending| folder.join(format!("{name}{ending}")));
-    paths.find(|path| path.metadata().is_ok_and(|facts| facts.is_file() && facts.len() > 0))
+    paths.find(|path| path.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() > 0))
 }
 
 fn folders(folder: &Path) -> Vec<PathBuf> {
@@ -67,9 +69,9 @@ pub fn add_run(settings: &mut Settings, history: &Path) {
     let name = history.file_name().unwrap_or_default().to_string_lossy();
     let Some(run) = history.parent().filter(|_| NAMES.iter().any(|known| name.starts_with(known))) else { return };
     // Without these files the verdict states other assumptions, so it is no error if they can't be read.
-    let text = |name, most| {
+    let text = |name, bytes_max| {
         let mut bytes = Vec::new();
-        unpacked(&open_regular(&file(run, name)?).ok()?).ok()?.take(most).read_to_end(&mut bytes).ok()?;
+        unpacked(&open_regular(&file(run, name)?).ok()?).ok()?.take(bytes_max).read_to_end(&mut bytes).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     };
     settings.log = text("jepsen.log", LOG_MAX).unwrap_or_default();

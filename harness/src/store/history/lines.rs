@@ -1,4 +1,5 @@
-//! The lines of a history in temblor's format as people save it: with blank ones, or without the last LF.
+//! Reads the lines of a history in temblor's format as editors may have saved it: with blank lines, or without the last
+//! LF.
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -20,18 +21,18 @@ impl<R: Read> Lines<R> {
 
     /// Goes to the next line, and returns its number; `None` at the end.
     pub fn advance(&mut self) -> io::Result<Option<u64>> {
-        let mut blank = 0;
+        let mut blank_bytes = 0;
         loop {
             self.line.clear();
             (self.taken, self.number) = (0, self.number + 1);
             if self.input.by_ref().take(2 * LINE_MAX as u64).read_until(b'\n', &mut self.line)? == 0 {
                 return Ok(None);
             }
-            blank += self.line.len();
+            blank_bytes += self.line.len();
             if !self.line.trim_ascii_start().is_empty() {
                 break;
             }
-            if blank > LINE_MAX {
+            if blank_bytes > LINE_MAX {
                 return Err(io::Error::other(format!("more than {LINE_MAX} bytes of blank lines")));
             }
         }
@@ -46,9 +47,9 @@ impl<R: Read> Read for Lines<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut count = 0;
         while count < buffer.len() && (self.taken < self.line.len() || self.advance()?.is_some()) {
-            let some = (&self.line[self.taken..]).read(&mut buffer[count..])?;
-            self.taken += some;
-            count += some;
+            let length = (&self.line[self.taken..]).read(&mut buffer[count..])?;
+            self.taken += length;
+            count += length;
         }
         Ok(count)
     }

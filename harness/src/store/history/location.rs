@@ -1,7 +1,7 @@
 //! Finds the history that a path on the command line means, or explains why there is none.
 //!
 //! The path may be a file, the folder of a run, or a folder of another tool such as Jepsen. A frequent mistake is the
-//! folder of a *campaign*, which holds many runs.
+//! folder of a campaign, which holds many runs.
 
 use std::path::{Path, PathBuf};
 
@@ -15,8 +15,12 @@ use crate::store::folder::history_of;
 
 /// The file of the history that `path` means, whether it exists or not.
 pub(crate) fn locate(path: &Path) -> PathBuf {
-    let own = history_of(path);
-    if path.is_dir() && !own.exists() { foreign::find(path).unwrap_or(own) } else { own }
+    let temblor_history = history_of(path);
+    if path.is_dir() && !temblor_history.exists() {
+        foreign::find(path).unwrap_or(temblor_history)
+    } else {
+        temblor_history
+    }
 }
 
 /// Checks that there is a history at `path`; if not, that is a mistake in the command line.
@@ -62,11 +66,11 @@ pub(crate) fn refuse_campaign(path: &Path) -> Result<()> {
     if path.join("campaign.json").is_file() {
         let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
         let first = runs.filter(|run| run.is_dir()).min();
-        let such = match first {
+        let example = match first {
             Some(run) => format!(", such as {}; runs.jsonl in the same directory lists all results", run.display()),
             None => " (it kept none, because only failed runs are saved)".to_owned(),
         };
-        return Err(usage(format!("{} is a campaign; choose one of its runs{such}", path.display())));
+        return Err(usage(format!("{} is a campaign; choose one of its runs{example}", path.display())));
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The faults, starts and exits in a history, as typed events. The checker and the exports have readers of their own.
 //!
-//! A history may come from a stranger, so a missing or mistyped value counts as absent. `checkers/HISTORY.md` describes the ops.
+//! A history may come from a stranger, so a missing or mistyped value counts as absent. `checkers/HISTORY.md` describes
+//! the ops.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -47,7 +48,7 @@ pub(crate) struct FaultEvent {
     pub op: Box<FaultOp>,
     /// Whether a power failure or a crash at a disk call has killed a node.
     pub has_killed: bool,
-    /// The file of the disk call that it hit. For a rename, this is the new name.
+    /// The file of the disk call that the fault hit. For a rename, this is the new name.
     pub hit_file: Option<String>,
     /// What a power failure took from each file, as the disk has recorded it.
     pub lost_files: Vec<Value>,
@@ -60,14 +61,14 @@ impl FaultEvent {
     }
 }
 
-/// A change in the life of a node or of one of its daemons.
+/// A start, an exit or a forbidden line of a node or of one of its daemons.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeEvent {
     pub index: u64,
     pub time_ns: u64,
     pub node: String,
     pub change: Change,
-    /// The daemon that it is about, on a real system.
+    /// The daemon that the event is about, on a real system.
     pub daemon: Option<String>,
     /// The exit status: `code 1`, `signal 6`.
     pub status: Option<String>,
@@ -75,6 +76,7 @@ pub(crate) struct NodeEvent {
     pub lines: Vec<String>,
 }
 
+/// The kinds of [`NodeEvent`]s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Start,

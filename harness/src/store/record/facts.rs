@@ -1,6 +1,7 @@
 //! `run.json` as structs, for all who write or read it. `schemas/run.schema.json` describes the file.
 //!
-//! Every key is optional when reading: earlier releases wrote fewer, and a run that was killed has only those from its start.
+//! Every key is optional when reading: earlier releases wrote fewer, and a run that was killed has only those from its
+//! start.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -134,7 +135,7 @@ pub(crate) struct RunFacts {
     /// When the main phase began.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub main_phase_ns: Option<u64>,
-    /// The longest time for which the harness was late during the drain.
+    /// The longest time for which the controller was late during the drain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain_worst_lateness_us: Option<u64>,
     #[serde(skip)]
@@ -164,7 +165,7 @@ pub(crate) struct RunFacts {
 pub(crate) struct NodeFacts {
     pub pid: Option<i32>,
     pub listen: Option<String>,
-    /// How many of its lines were not messages.
+    /// How many of the node's lines were not messages.
     pub nonsense: u64,
 }
 
@@ -204,10 +205,10 @@ pub(crate) struct ScriptedFaults {
     pub length_us: u64,
 }
 
-/// What the conductor has seen keep a run from its proper end.
+/// What kept a run from ending properly, as far as the conductor has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Blame {
-    /// The harness was suspended, or it or a node waited too long for a processor.
+    /// The controller was suspended, or it or a node waited too long for a processor.
     Host,
     /// This node exited in the same way whenever it was started.
     ExitsOf(String),
@@ -252,9 +253,9 @@ pub(crate) struct ReachedFacts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct CopyFacts {
-    /// Those in which at least two nodes answered while a fault was in force.
+    /// The rounds in which at least two nodes answered while a fault was in force.
     pub rounds_under_faults: u64,
-    /// Those in which two nodes had different copies.
+    /// The rounds in which two nodes had different copies.
     pub differing_rounds: u64,
     /// The parts that could have shown a violation. Only the verdict knows them, so `run.json` has none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -275,7 +276,8 @@ fn is_zero(count: &u64) -> bool {
 }
 
 impl RunFile {
-    /// Reads the file in a run folder. It is empty if the file is missing or damaged, because reports can do without it.
+    /// Reads the file in a run folder. It is empty if the file is missing or damaged, because reports can do without
+    /// it.
     pub fn read(run: &Path) -> Self {
         Self::read_if_valid(run).unwrap_or_default()
     }
@@ -298,9 +300,9 @@ impl RunFile {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReachedLimit {
-    /// The earliest time at which that may have happened.
+    /// The earliest time at which the limit may have been reached.
     pub time_ns: u64,
-    /// A sentence that names it.
+    /// A sentence that names the limit.
     pub note: String,
 }
 
@@ -311,7 +313,7 @@ impl RunFacts {
         self.reached.iter_mut().for_each(|reached| reached.excused_exits = ExcusedExits::of(&stops, run));
     }
 
-    /// `None` if the run did not count its traffic.
+    /// The totals of the traffic between nodes; `None` if the run did not count it.
     pub fn traffic(&self) -> Option<Traffic> {
         Some(match &self.network {
             Some(NetworkFacts { totals, lost_by_harness, .. }) => {
@@ -333,12 +335,12 @@ impl Program {
 }
 
 impl SystemIdentity {
-    /// What the system said of its own version.
+    /// The version that the system reported.
     pub fn version(&self) -> Option<&str> {
         self.0["version"].as_str()
     }
 
-    /// All that was recorded about its images, by their names in the description.
+    /// All that was recorded about the system's images, by their names in the description.
     pub fn images(&self) -> &Value {
         &self.0["images"]
     }

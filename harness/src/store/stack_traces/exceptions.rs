@@ -29,7 +29,7 @@ const PROGRAMMING_ERRORS: [&str; 23] = [
     "UnboundLocalError",
     "ZeroDivisionError",
 ];
-/// The same for Go, which has messages instead of types.
+/// The programming errors of Go, which has messages instead of types.
 const GO_ERRORS: [&str; 10] = [
     "index out of range",
     "slice bounds out of range",
@@ -79,13 +79,13 @@ const REQUEST_ERRORS: [&str; 4] = ["eof", "unexpected eof", "context canceled", 
 /// One exception of a trace.
 #[derive(Debug, Default)]
 pub(crate) struct Exception {
-    /// Its type and the first line of its message; for Go, the message of the panic.
+    /// The exception's type and the first line of its message; for Go, the message of the panic.
     pub text: String,
-    /// Where it was raised: `store.py:12`.
+    /// Where the exception was raised: `store.py:12`.
     pub place: Option<String>,
     /// The next lines of its message, each after a line break; for Go, the record that it is from.
     pub(super) details: String,
-    /// Whether it was merely being handled when the exception before it in the chain was raised.
+    /// Whether this exception was merely being handled when the one before it in the chain was raised.
     pub(super) is_context: bool,
     /// The chains in an exception group, including those in nested groups.
     pub(super) members: Vec<Vec<Exception>>,
@@ -108,7 +108,7 @@ impl Exception {
         Self { text: text.trim_end().to_owned(), ..Self::default() }
     }
 
-    /// Its type, without the module.
+    /// The exception's type, without the module.
     pub fn type_name(&self) -> &str {
         let path = self.text.split(|c: char| !c.is_alphanumeric() && !"._<>$".contains(c)).next().unwrap_or_default();
         path.rsplit('.').next().unwrap_or(path)
@@ -161,7 +161,7 @@ fn diagnose_group(group: &Exception, runtime: Runtime) -> Option<Diagnosis<'_>> 
     })
 }
 
-/// `None` if the exception leaves the decision to its cause.
+/// Classifies one exception; `None` if it leaves the decision to its cause.
 fn diagnose_one(exception: &Exception) -> Option<Diagnosis<'_>> {
     let text = &exception.text;
     if let Some(sign) = PROGRAMMING_ERRORS.into_iter().find(|name| *name == exception.type_name())
@@ -177,7 +177,7 @@ fn diagnose_one(exception: &Exception) -> Option<Diagnosis<'_>> {
     if CONNECTION_EXCEPTIONS.iter().any(|name| text.contains(name)) || exception.type_name().ends_with("Timeout") {
         return Some(Diagnosis::LostConnection(exception));
     }
-    // The type tells that this was thrown, whatever its own name.
+    // The type `ThrownError` marks the text as that of an exception, whatever its own name.
     match FailureKind::of(&format!("{text}{}", exception.details), "ThrownError", false) {
         FailureKind::Connection => Some(Diagnosis::LostConnection(exception)),
         FailureKind::Assertion => Some(Diagnosis::Other(exception)),
@@ -230,7 +230,8 @@ pub(crate) fn is_socket_error(message: &str) -> bool {
 
     let is_value = |error: &&str| {
         lower.match_indices(error).any(|(at, _)| {
-            let (before, after) = (&lower[..at], &lower[at + error.len()..]);
+            let before = &lower[..at];
+            let after = &lower[at + error.len()..];
             (before.ends_with(": ") || before.ends_with('"'))
                 && (after.is_empty()
                     || ["\"", "\\n", " (os error", " [recovered"].iter().any(|end| after.starts_with(end)))

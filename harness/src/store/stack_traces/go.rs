@@ -19,6 +19,7 @@ const TITLES: [&str; 3] = ["panic: ", "fatal error: ", ": panic serving "];
 /// The most lines between a message and its stack, or between two frames.
 const GAP_MAX: u64 = 10;
 
+/// Finds the stacks of Go in a log, line by line.
 #[derive(Debug, Default)]
 pub(super) struct GoParser {
     stacks: Vec<Stack>,

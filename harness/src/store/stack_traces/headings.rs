@@ -1,12 +1,13 @@
-//! Holds the headings of dead threads until their traces begin. Threads that die together get their traces in order.
+//! Holds the lines with which a runtime announces a dead thread, such as `Exception in thread`, until the thread's
+//! stack trace begins. Threads that die together get their traces in order.
 
 use super::{Line, THREADS_MAX, Trace, prefix};
 use crate::store::crash_texts::{CrashText, DEAD_THREADS, Meaning, Position, Runtime};
 
 /// The most unrelated lines between a heading and its trace.
-const REACH: u64 = 50;
-/// The same for a heading whose words programs also log themselves.
-const DOUBTFUL_REACH: u64 = 2;
+const DISTANCE_MAX: u64 = 50;
+/// The most unrelated lines after a heading whose words programs also log themselves.
+const DISTANCE_MAX_IF_DOUBTFUL: u64 = 2;
 
 /// The line with which a runtime announces the trace of a thread, a task or a child that has died.
 #[derive(Debug)]
@@ -15,11 +16,13 @@ pub(crate) struct Heading {
     pub line: String,
 }
 
+/// The headings that are waiting for their traces, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Headings(Vec<Pending>);
+pub(super) struct Headings(Vec<PendingHeading>);
 
+/// A heading whose trace has not begun.
 #[derive(Debug)]
-struct Pending {
+struct PendingHeading {
     /// A trace that has only its heading so far.
     trace: Trace,
     /// What stands before a heading that has to begin its line. The trace must have the same prefix.
@@ -36,7 +39,8 @@ struct Pending {
 
 impl Headings {
     pub fn read(&mut self, line: Line<'_>) {
-        if let Some(latest) = self.0.last_mut().filter(|latest| line.number <= latest.trace.first_line + DOUBTFUL_REACH)
+        if let Some(latest) =
+            self.0.last_mut().filter(|latest| line.number <= latest.trace.first_line + DISTANCE_MAX_IF_DOUBTFUL)
         {
             latest.awaited.take_if(|awaited| line.text.contains(*awaited));
         }
@@ -48,19 +52,19 @@ impl Headings {
         if let Some(known) = DEAD_THREADS.iter().find(|known| line.text.contains(&known.text)) {
             // Threads that die together may write into one line.
             let starts = line.text.match_indices(&known.text).take(THREADS_MAX);
-            self.0.extend(starts.filter_map(|(start, _)| Pending::new(known, line, start)));
+            self.0.extend(starts.filter_map(|(start, _)| PendingHeading::new(known, line, start)));
         }
     }
 
     /// Records that a line is no part of a traceback.
-    pub fn pass_over(&mut self, line: Line<'_>) {
+    pub fn record_unrelated_line(&mut self, line: Line<'_>) {
         if self.0.last().is_some_and(|latest| latest.trace.first_line < line.number) {
             self.recent().iter_mut().for_each(|pending| pending.unrelated_lines += 1);
         }
     }
 
     /// Records that a line is a part of a traceback.
-    pub fn see_traceback(&mut self) {
+    pub fn record_traceback_line(&mut self) {
         self.recent().iter_mut().for_each(|pending| pending.has_seen_traceback = true);
     }
 
@@ -69,13 +73,14 @@ impl Headings {
         let trace = self.remove_first(|pending| {
             pending.trace.runtime == runtime
                 && pending.awaited.is_none()
-                && pending.unrelated_lines <= if pending.stands_alone { REACH } else { DOUBTFUL_REACH }
-                && pending.prefix.as_ref().is_none_or(|own| prefix::is_same(own, prefix))
+                && pending.unrelated_lines <= if pending.stands_alone { DISTANCE_MAX } else { DISTANCE_MAX_IF_DOUBTFUL }
+                && pending.prefix.as_ref().is_none_or(|heading_prefix| prefix::is_same(heading_prefix, prefix))
         })?;
         Some(Trace { last_read: line.read_at, is_incomplete: false, ..trace })
     }
 
-    /// The oldest heading whose traces have this first frame. The frame proves it, wherever in its line the heading was.
+    /// The oldest heading whose traces have this first frame. The frame proves it, wherever in its line the heading
+    /// was.
     pub fn claim_by_frame(&mut self, frame: &str) -> Option<Trace> {
         self.remove_first(|pending| pending.trace.runtime == Runtime::Python && pending.trace.awaits_frame(frame))
     }
@@ -88,26 +93,27 @@ impl Headings {
     /// Removes the headings that are due. Returns those that mean something without a trace.
     pub fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
         let due = self.0.extract_if(.., |pending| is_due(&pending.trace));
-        due.filter(|pending| pending.is_certain() && pending.stands_alone).map(Pending::without_trace).collect()
+        due.filter(|pending| pending.is_certain() && pending.stands_alone).map(PendingHeading::without_trace).collect()
     }
 
-    fn remove_first(&mut self, fits: impl Fn(&Pending) -> bool) -> Option<Trace> {
+    fn remove_first(&mut self, fits: impl Fn(&PendingHeading) -> bool) -> Option<Trace> {
         let first = self.0.len().saturating_sub(THREADS_MAX);
         let at = first + self.0[first..].iter().position(fits)?;
         Some(self.0.remove(at).trace)
     }
 
-    fn recent(&mut self) -> &mut [Pending] {
+    fn recent(&mut self) -> &mut [PendingHeading] {
         let first = self.0.len().saturating_sub(THREADS_MAX);
         &mut self.0[first..]
     }
 }
 
-impl Pending {
+impl PendingHeading {
     /// `start` is the position of the known text in the line.
     fn new(known: &'static CrashText, line: Line<'_>, start: usize) -> Option<Self> {
         let Meaning::DeadThread(runtime) = known.meaning else { return None };
-        let (before, after) = (&line.text[..start], &line.text[start + known.text.len()..]);
+        let before = &line.text[..start];
+        let after = &line.text[start + known.text.len()..];
         // Of the many lines with this word, only `Process Worker-1:` is a heading.
         let is_of_child = known.text == "Process ";
         if is_of_child && !after.ends_with(':') {

@@ -7,7 +7,7 @@ use super::headings::Headings;
 use super::{Line, Trace, file_name};
 use crate::store::crash_texts::Runtime;
 
-const OF_THREAD: &str = "Exception in thread \"";
+const THREAD_HEADING: &str = "Exception in thread \"";
 const CAUSES: [&str; 2] = ["Caused by: ", "[cause]: "];
 const SUPPRESSED: &str = "\tSuppressed: ";
 /// The most lines between two parts of a trace: a long message, or what other threads log meanwhile.
@@ -17,6 +17,7 @@ const CAUSES_MAX: usize = 100;
 /// The beginnings of the frames of the runtime itself.
 const LIBRARY_FRAMES: [&str; 5] = ["java.", "jdk.", "sun.", "kotlin.", "scala."];
 
+/// Finds the traces of Java, Node.js and .NET in a log, line by line.
 #[derive(Debug, Default)]
 pub(super) struct JavaParser {
     traces: Vec<Trace>,
@@ -32,6 +33,7 @@ pub(super) struct JavaParser {
     suppressed_tabs: Option<usize>,
 }
 
+/// A line with an exception, which may begin a trace.
 #[derive(Debug)]
 struct Candidate {
     line: String,
@@ -73,8 +75,8 @@ impl JavaParser {
     }
 
     fn read_exception(&mut self, line: Line<'_>, start: usize, headings: &mut Headings) {
-        let begins_line = start == 0 || line.text.starts_with(OF_THREAD);
-        if !begins_line && self.is_in_message && self.last_line.is_some() && !line.text.contains(OF_THREAD) {
+        let begins_line = start == 0 || line.text.starts_with(THREAD_HEADING);
+        if !begins_line && self.is_in_message && self.last_line.is_some() && !line.text.contains(THREAD_HEADING) {
             return;
         }
 
@@ -150,11 +152,12 @@ fn place_in(frame: &str) -> Option<String> {
 /// Where an exception starts in a line. Loggers may put their own words before it.
 fn exception_start(line: &str) -> Option<usize> {
     // Another thread may have logged between the heading and the exception.
-    if line.contains(OF_THREAD) {
-        let (_, exception) = line.rsplit_once(OF_THREAD)?.1.split_once("\" ")?;
+    if line.contains(THREAD_HEADING) {
+        let (_, exception) = line.rsplit_once(THREAD_HEADING)?.1.split_once("\" ")?;
         let name = exception.split(": ").next().unwrap_or(exception);
-        let is_class =
-            name.chars().all(is_of_name) && name.contains(char::is_uppercase) && name.contains(char::is_lowercase);
+        let is_class = name.chars().all(is_name_character)
+            && name.contains(char::is_uppercase)
+            && name.contains(char::is_lowercase);
         return is_class.then_some(line.len() - exception.len());
     }
 
@@ -162,7 +165,7 @@ fn exception_start(line: &str) -> Option<usize> {
     let first = line.split(": ").next().unwrap_or(line);
     if first.rsplit_once('.').is_some_and(|(_, name)| name.starts_with(char::is_uppercase))
         && first.starts_with(char::is_lowercase)
-        && first.chars().all(is_of_name)
+        && first.chars().all(is_name_character)
     {
         return Some(0);
     }
@@ -172,13 +175,13 @@ fn exception_start(line: &str) -> Option<usize> {
     let is_end_of_name =
         |end: &usize| *end == line.len() || [": ", " ["].iter().any(|next| line[*end..].starts_with(next));
     let end = ends.filter(is_end_of_name).min()?;
-    Some(line[..end].trim_end_matches(is_of_name).len())
+    Some(line[..end].trim_end_matches(is_name_character).len())
 }
 
 fn trailing_tabs(text: &str) -> usize {
     text.len() - text.trim_end_matches('\t').len()
 }
 
-fn is_of_name(c: char) -> bool {
+fn is_name_character(c: char) -> bool {
     c.is_alphanumeric() || "._$".contains(c)
 }

@@ -1,7 +1,8 @@
 //! Finds the stack traces of Python, Java, Node.js and Go in a growing log.
 //!
 //! Runtimes reword the heading above a trace more often than the trace itself, so a trace is recognised by its frames.
-//! It may have a launcher's prefix on each line, lines of other threads in between, or be escaped into one line of JSON.
+//! It may have a launcher's prefix on each line, lines of other threads in between, or be escaped into one line of
+//! JSON.
 
 mod exceptions;
 mod go;
@@ -27,7 +28,7 @@ use super::crash_texts::Runtime;
 pub(crate) const EXCERPT_LINES: usize = 6;
 /// How long the causes of an exception may take to follow it. Runtimes write a trace in many pieces.
 const WAIT: Duration = Duration::from_millis(100);
-/// The same for the rest of a trace that is visibly incomplete.
+/// How long to wait for the rest of a trace that is visibly incomplete.
 const WAIT_IF_INCOMPLETE: Duration = Duration::from_secs(2);
 /// How many threads may write their traces at the same time.
 const THREADS_MAX: usize = 256;
@@ -96,9 +97,9 @@ impl TraceReader {
 
     fn parse(&mut self, line: Line<'_>) {
         if self.python.read(line, &mut self.headings) {
-            return self.headings.see_traceback();
+            return self.headings.record_traceback_line();
         }
-        self.headings.pass_over(line);
+        self.headings.record_unrelated_line(line);
         self.java.read(line, &mut self.headings);
         self.go.read(line);
     }
@@ -114,7 +115,7 @@ impl TraceReader {
             inner.parse(Line { text, number, ..line });
         }
 
-        let known = self.escaped.len();
+        let earlier_count = self.escaped.len();
         for mut trace in inner.take_all() {
             if trace.runtime == Runtime::Go {
                 go::take_message_from(line.text, &mut trace);
@@ -124,7 +125,7 @@ impl TraceReader {
             trace.first_line = line.number;
             self.escaped.push(trace);
         }
-        self.escaped.len() > known
+        self.escaped.len() > earlier_count
     }
 
     fn take(&mut self, is_due: &dyn Fn(&Trace) -> bool) -> Vec<Trace> {
@@ -162,7 +163,7 @@ impl Trace {
         self.last_line = line.number;
     }
 
-    /// Whether its heading is one whose traces begin with this frame.
+    /// Whether the trace's heading is one whose traces begin with this frame.
     fn awaits_frame(&self, frame: &str) -> bool {
         self.heading.as_ref().is_some_and(|heading| heading.known.first_frame == Some(frame))
     }

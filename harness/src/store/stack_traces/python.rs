@@ -1,7 +1,8 @@
 //! Assigns the lines of a log to Python's tracebacks.
 //!
 //! A logger writes a traceback at once, but a dying thread writes it word by word. So a logged one may land inside a
-//! thread's, and those of threads that die together get mixed. Tracebacks that overlap form a *burst*.
+//! thread's, and those of threads that die together get mixed. Tracebacks that overlap are collected in one list, a
+//! *burst*.
 
 use super::exceptions::{Diagnosis, programming_error_in};
 use super::headings::Headings;
@@ -9,6 +10,7 @@ use super::traceback::{TRACEBACK, Traceback, is_certain_exception, is_link, pref
 use super::{Line, THREADS_MAX, Trace};
 use crate::store::crash_texts::{DEAD_THREADS, Runtime};
 
+/// Finds the tracebacks of Python in a log, line by line.
 #[derive(Debug, Default)]
 pub(super) struct PythonParser {
     /// The bursts before the current one.
@@ -67,7 +69,8 @@ impl PythonParser {
     /// Gives a line to the newest traceback that takes it, incomplete ones first.
     fn offer(&mut self, line: Line<'_>) -> bool {
         [true, false].into_iter().any(|is_incomplete| {
-            let mut candidates = self.current.iter_mut().rev().filter(|of| of.trace.is_incomplete == is_incomplete);
+            let mut candidates =
+                self.current.iter_mut().rev().filter(|traceback| traceback.trace.is_incomplete == is_incomplete);
             candidates.any(|traceback| traceback.accept(line))
         })
     }
@@ -90,7 +93,9 @@ impl PythonParser {
     fn check_first_frame(&mut self, line: Line<'_>, headings: &mut Headings) {
         let mut frames = DEAD_THREADS.iter().filter_map(|known| known.first_frame);
         let Some(frame) = frames.find(|frame| line.text.contains(frame)) else { return };
-        let Some(at) = self.current.iter().rposition(|of| of.trace.is_incomplete && !of.has_first_frame) else {
+        let Some(at) =
+            self.current.iter().rposition(|traceback| traceback.trace.is_incomplete && !traceback.has_first_frame)
+        else {
             return;
         };
         self.current[at].has_first_frame = true;
@@ -103,8 +108,12 @@ impl PythonParser {
             None => {
                 let earlier = self.earlier.iter_mut().rev().flatten();
                 let mut recent = self.current.iter_mut().rev().chain(earlier).take(THREADS_MAX);
-                let is_logged = |of: &&mut Traceback| !of.has_first_frame && !of.trace.is_incomplete;
-                let Some(logged) = recent.find(|of| is_logged(of) && of.trace.awaits_frame(frame)) else { return };
+                let is_logged =
+                    |traceback: &&mut Traceback| !traceback.has_first_frame && !traceback.trace.is_incomplete;
+                let Some(logged) = recent.find(|traceback| is_logged(traceback) && traceback.trace.awaits_frame(frame))
+                else {
+                    return;
+                };
                 (logged.trace.heading.take(), std::mem::replace(&mut logged.trace.excerpt, vec![TRACEBACK.to_owned()]))
             }
         };

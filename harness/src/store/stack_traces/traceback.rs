@@ -21,32 +21,34 @@ const EXCEPTIONS_MAX: usize = 100;
 /// How many further lines of a message are kept. gRPC has its status there.
 const DETAILS_MAX: usize = 2;
 
+/// A traceback that is being parsed.
 #[derive(Debug)]
 pub(super) struct Traceback {
     pub trace: Trace,
-    /// What stands before its first line. That is a prefix only if the next line has it too.
+    /// The text before the traceback's first line. That is a prefix only if the next line has it too.
     prefix: String,
     is_prefix_certain: bool,
     state: State,
-    part: Part,
+    group_position: GroupPosition,
     /// The position in the latest frame.
     place: Option<String>,
-    /// Whether it has had the first frame of a thread, a child or a handler.
+    /// Whether the traceback has had the first frame of a thread, a child or a handler.
     pub has_first_frame: bool,
 }
 
+/// What the latest line of a traceback was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// A member or the next exception of a chain is about to begin.
     Announced,
     InFrames,
-    /// An exception was named so many lines ago.
+    /// An exception was named this many lines ago.
     Named(usize),
 }
 
 /// The part of a trace that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum GroupPosition {
     Plain,
     /// The traceback of a group itself.
     Group,
@@ -63,7 +65,7 @@ impl Traceback {
             prefix: prefix_in(before).to_owned(),
             is_prefix_certain: false,
             state: State::InFrames,
-            part: if before.ends_with(GROUP_START) { Part::Group } else { Part::Plain },
+            group_position: if before.ends_with(GROUP_START) { GroupPosition::Group } else { GroupPosition::Plain },
             place: None,
             has_first_frame: false,
         }
@@ -75,10 +77,10 @@ impl Traceback {
     }
 
     pub fn is_in_plain_frames(&self) -> bool {
-        self.state == State::InFrames && self.part == Part::Plain
+        self.state == State::InFrames && self.group_position == GroupPosition::Plain
     }
 
-    /// Takes the line if it continues this trace.
+    /// Consumes the line if it continues this trace.
     pub fn accept(&mut self, line: Line<'_>) -> bool {
         let stripped = prefix::strip(&self.prefix, line.text);
         let is_accepted = match stripped {
@@ -94,25 +96,27 @@ impl Traceback {
         }
         self.is_prefix_certain = true;
         self.trace.extend(line);
-        self.trace.is_incomplete =
-            !matches!((self.state, self.part), (State::Named(_), Part::Plain | Part::AfterGroup));
+        self.trace.is_incomplete = !matches!(
+            (self.state, self.group_position),
+            (State::Named(_), GroupPosition::Plain | GroupPosition::AfterGroup)
+        );
         true
     }
 
     fn accept_text(&mut self, text: &str) -> bool {
         if self.state == State::Announced && text.starts_with(GROUP_START) {
-            self.part = Part::Group;
+            self.group_position = GroupPosition::Group;
             self.state = State::InFrames;
             return true;
         }
-        if self.part == Part::Plain {
+        if self.group_position == GroupPosition::Plain {
             return self.accept_body(text);
         }
 
         let bordered = text.trim_start();
         if let Some(body) = bordered.strip_prefix('|') {
-            if self.part == Part::AfterGroup {
-                self.part = Part::Member;
+            if self.group_position == GroupPosition::AfterGroup {
+                self.group_position = GroupPosition::Member;
             }
             self.accept_body(body.strip_prefix(' ').unwrap_or(body));
             return true;
@@ -121,33 +125,35 @@ impl Traceback {
             self.accept_separator(bordered);
             return true;
         }
-        if self.part == Part::AfterGroup && is_link(text) {
-            self.part = Part::Plain;
+        if self.group_position == GroupPosition::AfterGroup && is_link(text) {
+            self.group_position = GroupPosition::Plain;
             return self.accept_body(text);
         }
         false
     }
 
-    /// Takes a line that ends a group, or begins one of its members.
+    /// Consumes a line that ends a group, or begins one of its members.
     fn accept_separator(&mut self, separator: &str) {
         if !separator.contains(' ') {
-            self.part = Part::AfterGroup;
+            self.group_position = GroupPosition::AfterGroup;
             self.state = State::Named(DETAILS_MAX);
             return;
         }
 
         if let Some(group) = self.trace.chain.first_mut() {
             // A nested group is replaced by its members.
-            if separator.starts_with("+-+") && self.part == Part::Member || group.members.len() == EXCEPTIONS_MAX {
+            if separator.starts_with("+-+") && self.group_position == GroupPosition::Member
+                || group.members.len() == EXCEPTIONS_MAX
+            {
                 group.members.pop();
             }
             group.members.push(Vec::new());
         }
-        self.part = Part::Member;
+        self.group_position = GroupPosition::Member;
         self.state = State::Announced;
     }
 
-    /// Takes a line without its prefix and border.
+    /// Consumes a line without its prefix and border.
     fn accept_body(&mut self, text: &str) -> bool {
         match self.state {
             State::Named(lines) => return self.accept_after_exception(text, lines),
@@ -192,13 +198,13 @@ impl Traceback {
             chain.truncate(EXCEPTIONS_MAX);
         }
         self.state = State::Named(0);
-        self.trace.is_incomplete = self.part != Part::Plain;
+        self.trace.is_incomplete = self.group_position != GroupPosition::Plain;
     }
 
     /// The chain that is being read: the trace's own, or that of a member.
     fn chain(&mut self) -> Option<&mut Vec<Exception>> {
-        match self.part {
-            Part::Member => self.trace.chain.first_mut()?.members.last_mut(),
+        match self.group_position {
+            GroupPosition::Member => self.trace.chain.first_mut()?.members.last_mut(),
             _ => Some(&mut self.trace.chain),
         }
     }

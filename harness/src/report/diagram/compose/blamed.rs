@@ -1,28 +1,29 @@
-//! The rows of the faults that a diagnosis blames. Those are drawn even if they were over long before the witness began.
+//! Finds the rows of the faults that a diagnosis blames. These are drawn even if they ended long before the witness
+//! began.
 
 use super::super::evidence::OpMeaning;
-use super::{Draft, Origin};
+use super::{DiagramDraft, RowSource};
 
-impl Draft<'_> {
+impl DiagramDraft<'_> {
     /// The faults that have rows, as positions in [`Evidence::faults`].
     pub(super) fn drawn_faults(&self) -> Vec<usize> {
-        let of_row = |origin: Origin| match origin {
-            Origin::Begin(at) | Origin::End(at) => Some(self.evidence.faults[at].id),
-            Origin::Op(at) => self.ended_by(&self.evidence.seen[at]).map(|fault| fault.id),
-            Origin::Leaves(at) | Origin::Arrives(at) => self.passages[at].fault,
-            Origin::Joined => None,
+        let of_row = |source: RowSource| match source {
+            RowSource::Begin(at) | RowSource::End(at) => Some(self.evidence.faults[at].id),
+            RowSource::Op(at) => self.ended_by(&self.evidence.seen[at]).map(|fault| fault.id),
+            RowSource::Leaves(at) | RowSource::Arrives(at) => self.drawn_frames[at].fault,
+            RowSource::Joined => None,
         };
-        let ids = Vec::from_iter(self.entries.iter().filter_map(|entry| of_row(entry.origin)));
+        let ids = Vec::from_iter(self.entries.iter().filter_map(|entry| of_row(entry.source)));
         (0..self.evidence.faults.len()).filter(|at| ids.contains(&self.evidence.faults[*at].id)).collect()
     }
 
-    /// Whether an op is the end of a node by one of the faults that have to be drawn, or the start after that.
-    pub(super) fn is_of_blamed(&self, at: usize) -> bool {
-        let seen = &self.evidence.seen;
-        let is_exit = |of: &&super::RelevantOp| of.node == seen[at].node && matches!(of.what, OpMeaning::Exits(_));
-        let exit = match seen[at].what {
-            OpMeaning::Exits(_) => Some(&seen[at]),
-            OpMeaning::Starts(_) => seen[..at].iter().rfind(is_exit),
+    /// Whether an op is a node's exit that a blamed fault caused, or the start after that exit.
+    pub(super) fn is_caused_by_blamed_fault(&self, at: usize) -> bool {
+        let ops = &self.evidence.seen;
+        let is_exit = |op: &&super::RelevantOp| op.node == ops[at].node && matches!(op.what, OpMeaning::Exits(_));
+        let exit = match ops[at].what {
+            OpMeaning::Exits(_) => Some(&ops[at]),
+            OpMeaning::Starts(_) => ops[..at].iter().rfind(is_exit),
             _ => None,
         };
         let fault = exit.and_then(|exit| self.ended_by(exit));

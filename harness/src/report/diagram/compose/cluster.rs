@@ -1,25 +1,29 @@
-//! What a diagram says about the cluster: the roles of its lanes, who was no member, and which versions ran.
+//! Adds what a diagram says about the cluster: the roles of its lanes, when a node was not a member, and which versions
+//! ran.
 
 use super::super::evidence::RelevantOp;
-use super::super::{Cluster, Lasts, Mark, Row, Sort, Span};
-use super::{Draft, Entry, Origin};
+use super::super::{Cluster, Mark, MarkKind, Row, Span, SpanKind};
+use super::{DiagramDraft, RowEntry, RowSource};
 use crate::host::sort::SortCold;
 use crate::host::text::harmless;
 
 /// The most changes and faults of processes to name as causes.
-const NAMED: usize = 3;
+const CAUSES_MAX: usize = 3;
 
-impl Draft<'_> {
+impl DiagramDraft<'_> {
     /// Adds a row for each node that becomes a member between the first row and the last.
     pub(super) fn add_joins(&mut self) {
         let times = self.entries.iter().map(|entry| entry.row.time);
         let Some((first, last)) = times.clone().min().zip(times.max()) else { return };
+
         for (lane, node) in self.lanes.iter().enumerate() {
             let Some(entry) = self.roster.nodes.get(*node) else { continue };
-            for time in entry.absences.iter().filter_map(|of| of.to).filter(|time| (first..=last).contains(time)) {
-                let marks = vec![Mark { lane, sort: Sort::Other, label: "joined".to_owned() }];
+            for time in
+                entry.absences.iter().filter_map(|absence| absence.to).filter(|time| (first..=last).contains(time))
+            {
+                let marks = vec![Mark { lane, sort: MarkKind::Other, label: "joined".to_owned() }];
                 let row = Row { time, marks, note: "has joined, and is a member".to_owned(), ..Row::default() };
-                self.entries.push(Entry { origin: Origin::Joined, row });
+                self.entries.push(RowEntry { source: RowSource::Joined, row });
             }
         }
     }
@@ -28,47 +32,48 @@ impl Draft<'_> {
     pub(super) fn absences(&self, lane: usize) -> Vec<Span> {
         let Some(entry) = self.roster.nodes.get(self.lanes[lane]) else { return Vec::new() };
         let row_at = |time: u64| self.entries.iter().position(|entry| entry.row.time >= time);
+
         let spans = entry.absences.iter().filter_map(|absence| {
-            let (from, to) = (row_at(absence.from)?, absence.to.and_then(row_at));
+            let from = row_at(absence.from)?;
+            let to = absence.to.and_then(row_at);
             // The row of the change may be a moment earlier.
-            let is_change = |row: &usize| match self.entries[*row].origin {
-                Origin::Begin(at) => self.evidence.faults[at].node == Some(self.lanes[lane]),
+            let is_change = |row: &usize| match self.entries[*row].source {
+                RowSource::Begin(at) => self.evidence.faults[at].node == Some(self.lanes[lane]),
                 _ => false,
             };
             let from = from.checked_sub(1).filter(|row| to == Some(from) && is_change(row)).unwrap_or(from);
-            (to != Some(from)).then_some(Span { lasts: Lasts::Out(lane), from, to })
+            (to != Some(from)).then_some(Span { lasts: SpanKind::Out(lane), from, to })
         });
         spans.collect()
     }
 
-    /// The note of a start that is no step.
-    pub(super) fn start(&self, seen: &RelevantOp) -> String {
-        let entry = seen.node.and_then(|node| self.roster.nodes.get(node));
-        let verb = if entry.is_some_and(|entry| entry.is_out_at(seen.time)) {
+    /// The note for a node's start that is not a step of the witness.
+    pub(super) fn start_note(&self, op: &RelevantOp) -> String {
+        let entry = op.node.and_then(|node| self.roster.nodes.get(node));
+        let verb = if entry.is_some_and(|entry| entry.is_out_at(op.time)) {
             "starts in order to join"
         } else {
             "starts again"
         };
-        match entry.and_then(|entry| entry.version_at(seen.time)) {
+        match entry.and_then(|entry| entry.version_at(op.time)) {
             Some(version) => format!("{verb}, with the {} version", harmless(version)),
             None => verb.to_owned(),
         }
     }
 
-    /// When the process that has a node's name in the end began to join, ns; 0 for the first one.
-    pub(super) fn newcomer_since(&self, node: usize) -> u64 {
-        self.roster.nodes.get(node).and_then(|entry| entry.joins.last().copied()).unwrap_or(0)
-    }
-
+    /// The roles of the lanes, and sentences on the drawn changes and faults of single processes.
     pub(super) fn cluster(&self) -> Cluster {
-        let mut faults = Vec::from_iter(self.entries.iter().filter_map(|entry| match entry.origin {
-            Origin::Begin(at) => Some((entry.row.step, &self.evidence.faults[at])),
+        let mut faults = Vec::from_iter(self.entries.iter().filter_map(|entry| match entry.source {
+            RowSource::Begin(at) => Some((entry.row.step, &self.evidence.faults[at])),
             _ => None,
         }));
         faults.retain(|(_, fault)| fault.is_change || fault.process.is_some());
+
+        // Steps of the witness are preferred. The chosen faults are named in the order of time.
         faults.sort_cold_by_key(|(step, _)| step.is_none());
-        faults.truncate(NAMED);
+        faults.truncate(CAUSES_MAX);
         faults.sort_cold_by_key(|(_, fault)| fault.began);
+
         let causes = faults.iter().filter_map(|(_, fault)| fault.as_cause(&self.evidence.nodes)).collect();
         Cluster { roles: self.roster.roles(self.lanes.iter().copied()), causes, ..Cluster::default() }
     }

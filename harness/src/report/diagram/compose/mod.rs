@@ -1,26 +1,28 @@
-//! Composes the space-time diagram of a *witness*: the few ops, called *steps*, that prove a violation.
+//! Composes the space-time diagram of a witness.
 //!
-//! The inputs are the *evidence* (the relevant ops and faults of the history), the *frames* (network messages) from the
-//! trace, and a *diagnosis* that ranks the faults. Nodes become *lanes*, events become *rows* in the order of time, and
-//! faults become *spans* over rows. A frame that is worth drawing is a *passage*, and becomes an arrow between rows.
-//! This file has the order of the work; the submodules add each kind of row to the [`Draft`].
+//! The inputs are the relevant ops and faults of the history ([`Evidence`]), the [`Frames`] from the trace, and a
+//! [`Diagnosis`] that ranks the faults. Nodes become lanes, events become rows in the order of time, and frames become
+//! arrows between rows. This file has the order of the work; the submodules add each kind of row to the
+//! [`DiagramDraft`].
 
-mod answers;
+mod arrows;
 mod blamed;
 mod cluster;
-mod kinds;
-mod ops;
-mod troubles;
-mod ways;
+mod fault_rows;
+mod final_state;
+mod op_rows;
+mod panels;
+mod row_kinds;
 
 use temblor_checkers::verdict::Witness;
 
+use self::final_state::FinalState;
 use super::diagnosis::{Diagnosis, Observations};
+use super::drawn_frame::{self, DrawnFrame};
 use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
-use super::passage::{self, Passage};
 use super::traffic::{Traffic, UNTOUCHED};
-use super::{Cluster, Diagram, Fate, Row, calls, lanes, machines};
+use super::{Cluster, Diagram, Fate, Row, calls, lanes, machine_faults};
 use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
 
@@ -29,14 +31,14 @@ const ROWS_MAX: usize = 48;
 
 /// The source of a row. Unlike a position, it identifies the row while others are added and removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+enum RowSource {
     /// An op, as a position in [`Evidence::seen`].
     Op(usize),
     /// The beginning of a fault, as a position in [`Evidence::faults`].
     Begin(usize),
     /// The end of a fault.
     End(usize),
-    /// A frame leaves, as a position in the list of passages.
+    /// A frame leaves, as a position in the drawn frames.
     Leaves(usize),
     /// A frame arrives, or is lost.
     Arrives(usize),
@@ -45,31 +47,32 @@ enum Origin {
 }
 
 /// A row with its source.
-struct Entry {
-    origin: Origin,
+struct RowEntry {
+    source: RowSource,
     row: Row,
 }
 
 /// The diagram under construction.
-struct Draft<'a> {
+struct DiagramDraft<'a> {
     property: &'a str,
     witness: &'a Witness,
     evidence: &'a Evidence,
     frames: &'a Frames,
     roster: &'a Roster,
+    final_state: FinalState<'a>,
     /// The faults that the text above the drawing names, as positions in [`Evidence::faults`]. They are always drawn.
     blamed: &'a [usize],
     /// The node of each lane, as a position in [`Evidence::nodes`].
     lanes: Vec<usize>,
-    entries: Vec<Entry>,
-    passages: Vec<Passage>,
+    entries: Vec<RowEntry>,
+    drawn_frames: Vec<DrawnFrame>,
     arrows: Vec<DraftArrow>,
 }
 
 /// An arrow, while rows are added and removed.
 struct DraftArrow {
     /// The rows where it begins and ends.
-    rows: (Origin, Origin),
+    rows: (RowSource, RowSource),
     /// The lanes of the sender and the receiver.
     lanes: (usize, usize),
     fate: Fate,
@@ -87,14 +90,14 @@ pub fn compose(
     frames: &Frames,
     traffic: Option<&Traffic>,
 ) -> Diagram {
-    let material = Material { property, witness, evidence, frames, traffic, roster: &Roster::default() };
+    let inputs = DiagramInputs { property, witness, evidence, frames, traffic, roster: &Roster::default() };
     // Diagnose without further observations from the history, and without a result of shrinking (`None`).
-    compose_with(material, &Diagnosis::new(material, &Observations::default(), None))
+    compose_with(inputs, &Diagnosis::new(inputs, &Observations::default(), None))
 }
 
-/// A witness, and what is known about its run.
+/// All that a diagram is made from: a witness, and what is known about its run.
 #[derive(Clone, Copy)]
-pub(crate) struct Material<'a> {
+pub(crate) struct DiagramInputs<'a> {
     pub property: &'a str,
     pub witness: &'a Witness,
     pub evidence: &'a Evidence,
@@ -107,19 +110,19 @@ pub(crate) struct Material<'a> {
 }
 
 /// The diagram of a witness that follows its diagnosis, with the sentences and tables around it.
-pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Diagram {
-    let Material { witness, evidence, traffic, .. } = material;
+pub(crate) fn compose_with(inputs: DiagramInputs<'_>, diagnosis: &Diagnosis) -> Diagram {
+    let DiagramInputs { witness, evidence, traffic, .. } = inputs;
     // Only a violation has faults to blame. `shape` names its kind, or is `story` if the witness shows a clean run.
     let is_violation = witness.shape != "story" && !witness.shape.is_empty();
     // The diagnosis in words, for the text above the drawing.
-    let opening = if is_violation { diagnosis.opening(material) } else { None };
+    let diagnosis_text = if is_violation { diagnosis.diagnosis_text(inputs) } else { None };
     // The faults that remained when the plan was shrunk to a smaller failing one, or else the top suspect.
     let suspects = if is_violation { diagnosis.followed() } else { &[] };
     let mut blamed = Vec::from_iter(suspects.iter().map(|suspect| suspect.position));
     blamed.sort_unstable();
     let faults = Vec::from_iter(blamed.iter().map(|at| &evidence.faults[*at]));
 
-    let mut diagram = arrange(material, &blamed).into_diagram();
+    let mut diagram = build_draft(inputs, &blamed).into_diagram();
     if let Some(traffic) = traffic {
         diagram.tables.extend(traffic.table(&evidence.nodes));
         diagram.obstacles = traffic.causes(evidence);
@@ -128,45 +131,46 @@ pub(crate) fn compose_with(material: Material<'_>, diagnosis: &Diagnosis) -> Dia
 
     // The obstacles are the sentences on what faults did. Add those on remote calls, disks and clocks in front. If
     // shrinking has ruled out some faults, only the calls of the blamed ones are named.
-    let is_shrunk = opening.as_ref().is_some_and(|opening| opening.has_cleared_faults);
+    let is_shrunk = diagnosis_text.as_ref().is_some_and(|diagnosis_text| diagnosis_text.has_cleared_faults);
     let call_faults = if is_shrunk { faults.clone() } else { calls::shown(witness, evidence, &blamed) };
     let call_sentences = calls::sentences(&call_faults);
     if !call_sentences.is_empty() {
         // Drop the claim that no message was touched: it comes from the trace, which doesn't show faults of calls.
         diagram.obstacles.retain(|sentence| !sentence.ends_with(UNTOUCHED));
     }
-    diagram.obstacles.splice(..0, [call_sentences, machines::sentences(&faults)].concat());
+    diagram.obstacles.splice(..0, [call_sentences, machine_faults::sentences(&faults)].concat());
 
     // A table of the files that the blamed disk faults affected.
-    diagram.tables.extend(machines::table(&faults));
-    diagram.cluster.opening = opening;
+    diagram.tables.extend(machine_faults::table(&faults));
+    diagram.cluster.diagnosis_text = diagnosis_text;
     diagram
 }
 
 /// Chooses the lanes, and puts all rows and arrows in their order.
-fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
-    let Material { property, witness, evidence, frames, traffic, roster } = material;
+fn build_draft<'a>(inputs: DiagramInputs<'a>, blamed: &'a [usize]) -> DiagramDraft<'a> {
+    let DiagramInputs { property, witness, evidence, frames, traffic, roster } = inputs;
     // Arrows have three sources: the totals of links, remote calls (such as HTTP requests) that a fault hit, and the
     // frames for the nodes that the witness is about (`concerned`).
     let concerned = lanes::concerned(witness, evidence);
-    let traffic_passages = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
+    let traffic_frames = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
     let shown = calls::shown(witness, evidence, blamed);
-    let call_passages = Vec::from_iter(shown.into_iter().flat_map(|fault| calls::passages(fault, &evidence.nodes)));
-    // Besides the nodes of the witness, the ends of these passages and the victims of blamed faults need lanes.
+    let call_frames = Vec::from_iter(shown.into_iter().flat_map(|fault| calls::drawn_frames(fault, &evidence.nodes)));
+    // Besides the nodes of the witness, the ends of these frames and the victims of blamed faults need lanes.
     let victims = blamed.iter().flat_map(|at| evidence.faults[*at].victims());
-    let hit = Vec::from_iter(call_passages.iter().flat_map(|call| [call.from, call.to]).chain(victims));
-    let lanes = lanes::choose(witness, evidence, frames, (&traffic_passages, &hit), roster);
-    let passages = passage::all(evidence, frames, &concerned);
-    let mut draft = Draft {
+    let hit = Vec::from_iter(call_frames.iter().flat_map(|call| [call.from, call.to]).chain(victims));
+    let lanes = lanes::choose(witness, evidence, frames, (&traffic_frames, &hit), roster);
+    let drawn_frames = drawn_frame::all(evidence, frames, &concerned);
+    let mut draft = DiagramDraft {
         property,
         witness,
         evidence,
         frames,
         roster,
+        final_state: FinalState { evidence, frames, roster },
         blamed,
         lanes,
         entries: Vec::new(),
-        passages,
+        drawn_frames,
         arrows: Vec::new(),
     };
 
@@ -174,12 +178,12 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
     draft.add_ops();
     draft.add_events();
     draft.sort();
-    draft.drop_irrelevant_passages();
+    draft.drop_irrelevant_frames();
 
-    // Those frames in turn decide which link faults get rows. Remote calls have no say in that.
-    draft.passages.extend(traffic_passages);
+    // Those frames in turn decide which link faults get rows. Remote calls don't affect that choice.
+    draft.drawn_frames.extend(traffic_frames);
     draft.add_faults();
-    draft.passages.extend(call_passages);
+    draft.drawn_frames.extend(call_frames);
     draft.add_joins();
     draft.sort();
 
@@ -189,7 +193,7 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Draft<'a> {
 
     // A kill and the exit right after it share one row.
     draft.merge_kills();
-    draft.shorten();
+    draft.drop_excess_rows();
     draft
 }
 
@@ -205,19 +209,19 @@ enum TieBreak {
     AfterRestart,
 }
 
-impl Draft<'_> {
-    /// Sorts the rows by time, then by [`TieBreak`], then by their order in the history or among the passages.
+impl DiagramDraft<'_> {
+    /// Sorts the rows by time, then by [`TieBreak`], then by their order in the history or among the drawn frames.
     fn sort(&mut self) {
         let exits: Vec<&RelevantOp> =
-            self.evidence.seen.iter().filter(|seen| matches!(seen.what, OpMeaning::Exits(_))).collect();
+            self.evidence.seen.iter().filter(|op| matches!(op.what, OpMeaning::Exits(_))).collect();
         let mut entries = std::mem::take(&mut self.entries);
-        entries.sort_cold_by_key(|entry| (entry.row.time, self.tie_break(entry.origin, &exits)));
+        entries.sort_cold_by_key(|entry| (entry.row.time, self.tie_break(entry.source, &exits)));
         self.entries = entries;
     }
 
-    fn tie_break(&self, origin: Origin, exits: &[&RelevantOp]) -> (TieBreak, u64) {
-        match origin {
-            Origin::Op(at) => {
+    fn tie_break(&self, source: RowSource, exits: &[&RelevantOp]) -> (TieBreak, u64) {
+        match source {
+            RowSource::Op(at) => {
                 let op = &self.evidence.seen[at];
                 if matches!(op.what, OpMeaning::Exits(_)) {
                     return (TieBreak::Exit, op.index);
@@ -226,18 +230,18 @@ impl Draft<'_> {
                     exits.iter().any(|exit| exit.node == op.node && exit.time == op.time && exit.index < op.index);
                 (if follows_exit { TieBreak::AfterRestart } else { TieBreak::Event }, op.index)
             }
-            Origin::Begin(at) => {
+            RowSource::Begin(at) => {
                 let fault = &self.evidence.faults[at];
                 (if fault.f == "kill" { TieBreak::Exit } else { TieBreak::Event }, fault.begin_index())
             }
-            Origin::End(at) => (TieBreak::Event, self.evidence.faults[at].ended.map_or(0, |(index, _)| index)),
-            Origin::Leaves(at) | Origin::Arrives(at) => (TieBreak::Frame, at as u64),
-            Origin::Joined => (TieBreak::Event, u64::MAX),
+            RowSource::End(at) => (TieBreak::Event, self.evidence.faults[at].ended.map_or(0, |(index, _)| index)),
+            RowSource::Leaves(at) | RowSource::Arrives(at) => (TieBreak::Frame, at as u64),
+            RowSource::Joined => (TieBreak::Event, u64::MAX),
         }
     }
 
     /// Removes rows while there are too many.
-    fn shorten(&mut self) {
+    fn drop_excess_rows(&mut self) {
         while self.entries.len() > ROWS_MAX
             && let Some(at) = self.least_important_row()
         {
@@ -248,9 +252,9 @@ impl Draft<'_> {
     /// The last row of a frame, or else of an op that is not a step. Steps and faults always stay.
     fn least_important_row(&self) -> Option<usize> {
         let frame =
-            self.entries.iter().rposition(|entry| matches!(entry.origin, Origin::Arrives(_) | Origin::Leaves(_)));
+            self.entries.iter().rposition(|entry| matches!(entry.source, RowSource::Arrives(_) | RowSource::Leaves(_)));
         frame.or_else(|| {
-            self.entries.iter().rposition(|entry| matches!(entry.origin, Origin::Op(_)) && entry.row.step.is_none())
+            self.entries.iter().rposition(|entry| matches!(entry.source, RowSource::Op(_)) && entry.row.step.is_none())
         })
     }
 
@@ -293,7 +297,7 @@ impl Draft<'_> {
     }
 
     /// The current position of a row.
-    fn find(&self, origin: Origin) -> Option<usize> {
-        self.entries.iter().position(|entry| entry.origin == origin)
+    fn find(&self, source: RowSource) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.source == source)
     }
 }

@@ -1,46 +1,48 @@
-//! What the comparisons of replicas show about a divergence: which copy is the odd one, and when the copies last agreed.
+//! What the comparisons of replicas show about a divergence: which replica differs from the others, and when they last
+//! agreed.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use temblor_checkers::op::{Names, Op};
 
-use super::window::{Sighting, odd_one_out};
+use super::observation::{Observation, odd_one_out};
 
-/// The copies that the nodes have reported.
+/// The states that the replicas have reported, for each part of the data that is compared separately.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    parts: BTreeMap<String, Part>,
+    parts: BTreeMap<String, PartStates>,
     /// The part whose copies are steps of the witness.
-    disputed: Option<String>,
+    diverged_part: Option<String>,
     /// The nodes that answered in the latest round.
     answered: Vec<usize>,
 }
 
+/// The replicas' states of one part of the data.
 #[derive(Debug, Default)]
-struct Part {
+struct PartStates {
     /// The latest state of each node. A history only has the changes.
     states: BTreeMap<usize, Value>,
     /// For each node, the last round in which it had the same copy as all others that answered.
-    agreements: BTreeMap<usize, Sighting>,
+    agreements: BTreeMap<usize, Observation>,
 }
 
-impl Part {
+impl PartStates {
     fn states_of(&self, nodes: &[usize]) -> BTreeMap<usize, &Value> {
         nodes.iter().filter_map(|node| Some((*node, self.states.get(node)?))).collect()
     }
 }
 
 impl Copies {
-    pub fn note_copy(&mut self, node: usize, copy: &Value, is_step: bool) {
+    pub fn record_copy(&mut self, node: usize, copy: &Value, is_step: bool) {
         let name = copy["part"].to_string();
         if is_step {
-            self.disputed = Some(name.clone());
+            self.diverged_part = Some(name.clone());
         }
         self.parts.entry(name).or_default().states.insert(node, copy["state"].clone());
     }
 
-    pub fn note_round(&mut self, op: &Op, round: &Value, names: &Names) {
+    pub fn record_round(&mut self, op: &Op, round: &Value, names: &Names) {
         let answered = round["answered"].as_array().into_iter().flatten();
         self.answered = answered.filter_map(|name| Some(names.find(name.as_str()?)?.at())).collect();
 
@@ -51,19 +53,20 @@ impl Copies {
             }
             for node in nodes {
                 let fact = Some("had the same copy as its peers".to_owned());
-                part.agreements.insert(node, Sighting { index: op.index, time: op.time, node: Some(node), fact });
+                part.agreements.insert(node, Observation { index: op.index, time: op.time, node: Some(node), fact });
             }
         }
     }
 
     /// The node whose copy differs from that of all others.
     pub fn odd_node(&self) -> Option<usize> {
-        odd_one_out(&self.parts.get(self.disputed.as_ref()?)?.states_of(&self.answered))
+        odd_one_out(&self.parts.get(self.diverged_part.as_ref()?)?.states_of(&self.answered))
     }
 
-    /// The last agreement of this node, or else the oldest such of any node.
-    pub fn last_agreement(&self, node: Option<usize>) -> Option<Sighting> {
-        let part = self.disputed.as_ref()?;
+    /// The last round in which this node agreed with its peers. Without a node, the oldest of all nodes' last
+    /// agreements.
+    pub fn last_agreement(&self, node: Option<usize>) -> Option<Observation> {
+        let part = self.diverged_part.as_ref()?;
         let agreements = self.parts.get(part)?.agreements.values();
         agreements
             .filter(|agreement| node.is_none() || agreement.node == node)

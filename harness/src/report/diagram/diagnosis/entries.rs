@@ -1,7 +1,8 @@
-//! What each node says about the entries of a shared log: the change at a revision, or the message at an offset or an index.
+//! Collects what each node claims about the entries of a shared log: the change at a revision, or the message at an
+//! offset or an index.
 //!
-//! A checker takes the first claim that it meets for the truth, or the last. Where the nodes disagree, the likelier culprit is
-//! the one that is alone with its claim.
+//! A checker takes either the first or the last claim about an entry for the truth. Where the nodes disagree, the
+//! likelier culprit is the one that is alone with its claim.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,25 +10,26 @@ use serde_json::{Value, json};
 use temblor_checkers::op::{Event, Kind, Names, Op, Other, Process};
 use temblor_workloads::chance::of_bytes;
 
-use super::window::{Sighting, odd_one_out};
+use super::observation::{Observation, odd_one_out};
 
 /// The most entries to keep. The lowest are dropped.
-const KEPT: usize = 200_000;
+const ENTRIES_MAX: usize = 200_000;
 
-/// A position, and a hash of the name of its log.
-type Place = (u64, u64);
+/// An entry's position, and a hash of the name of its log.
+type EntryId = (u64, u64);
 
+/// The nodes' claims about the entries of shared logs.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
-    /// By place and node: a hash of each content that the node has claimed, with its first such op.
-    claims: BTreeMap<Place, BTreeMap<usize, BTreeMap<u64, Sighting>>>,
-    /// The places that the steps of the witness make claims about.
-    of_witness: BTreeSet<Place>,
+    /// By entry and node: a hash of each content that the node has claimed, with its first such op.
+    claims: BTreeMap<EntryId, BTreeMap<usize, BTreeMap<u64, Observation>>>,
+    /// The entries that the steps of the witness make claims about.
+    of_witness: BTreeSet<EntryId>,
 }
 
 impl Entries {
-    /// Takes any op.
-    pub fn note(&mut self, op: &Op, is_step: bool, names: &Names) {
+    /// Records the claims in an op, if it has any.
+    pub fn record(&mut self, op: &Op, is_step: bool, names: &Names) {
         let (node, claims) = match (op.process, &op.event) {
             (Process::Client(_), Event::Other(other)) if op.kind == Kind::Ok => {
                 (other.value["node"].as_str().and_then(|name| names.find(name)), claims_of_reply(other))
@@ -43,36 +45,37 @@ impl Entries {
         };
         let Some(node) = node.map(|node| node.at()) else { return };
 
-        for (place, content) in claims {
-            let sighting = Sighting { index: op.index, time: op.time, node: Some(node), fact: None };
-            self.claims.entry(place).or_default().entry(node).or_default().entry(content).or_insert(sighting);
+        for (entry_id, content) in claims {
+            let observation = Observation { index: op.index, time: op.time, node: Some(node), fact: None };
+            self.claims.entry(entry_id).or_default().entry(node).or_default().entry(content).or_insert(observation);
             if is_step {
-                self.of_witness.insert(place);
+                self.of_witness.insert(entry_id);
             }
         }
-        while self.claims.len() > KEPT {
+        while self.claims.len() > ENTRIES_MAX {
             self.claims.pop_first();
         }
     }
 
     /// The first op in which a node is alone with its claim about an entry of the witness.
-    pub fn odd_claim(&self) -> Option<Sighting> {
-        self.of_witness.iter().find_map(|place| {
-            let by_node = self.claims.get(place)?;
-            let views = by_node.iter().map(|(node, contents)| (*node, Vec::from_iter(contents.keys()))).collect();
-            let odd = odd_one_out(&views)?;
+    pub fn odd_claim(&self) -> Option<Observation> {
+        self.of_witness.iter().find_map(|entry_id| {
+            let by_node = self.claims.get(entry_id)?;
+            let claims_by_node =
+                by_node.iter().map(|(node, contents)| (*node, Vec::from_iter(contents.keys()))).collect();
+            let odd = odd_one_out(&claims_by_node)?;
 
             // The node may have agreed with the others at first.
             let (_, usual) = by_node.iter().find(|(node, _)| **node != odd)?;
-            let own = by_node[&odd].iter().filter(|(content, _)| !usual.contains_key(content));
-            let (_, first) = own.min_by_key(|(_, sighting)| sighting.index)?;
-            let fact = format!("disagreed with all other nodes about entry {}", place.0);
-            Some(Sighting { fact: Some(fact), ..first.clone() })
+            let deviating = by_node[&odd].iter().filter(|(content, _)| !usual.contains_key(content));
+            let (_, first) = deviating.min_by_key(|(_, observation)| observation.index)?;
+            let fact = format!("disagreed with all other nodes about entry {}", entry_id.0);
+            Some(Observation { fact: Some(fact), ..first.clone() })
         })
     }
 }
 
-fn claims_of_reply(Other { f, value }: &Other) -> Vec<(Place, u64)> {
+fn claims_of_reply(Other { f, value }: &Other) -> Vec<(EntryId, u64)> {
     let revisions = &Value::Null;
     let rows = |list: &Value| list.as_array().cloned().unwrap_or_default();
     match f.as_str() {
@@ -93,7 +96,7 @@ fn claims_of_reply(Other { f, value }: &Other) -> Vec<(Place, u64)> {
     }
 }
 
-fn claim(log: &Value, position: &Value, content: Value) -> Option<(Place, u64)> {
+fn claim(log: &Value, position: &Value, content: Value) -> Option<(EntryId, u64)> {
     let hash = |value: &Value| of_bytes(value.to_string().as_bytes());
     Some(((position.as_u64()?, hash(log)), hash(&content)))
 }

@@ -1,54 +1,57 @@
-//! A lost message: when it was sent, where it had to go, and who else lacks it.
+//! Diagnoses a lost message: when it was sent, where it had to go, and which other nodes lack it.
 //!
-//! The witness of a loss names a node at one end of the message's path, and ends long after the harm was done. So faults are
-//! ranked by the message's own path and time, and a broker in between can get the blame.
+//! The witness of a loss names a node at one end of the message's path, and ends long after the harm was done. So
+//! faults are ranked by the message's own path and time, and a broker in between can get the blame.
 
 use std::collections::BTreeSet;
 
 use temblor_workloads::faults;
 
-use super::super::Material;
+use super::super::DiagramInputs;
 use super::super::faults::FaultSpan;
-use super::messages::{Journey, Messages, Send};
-use super::ranking::Suspect;
+use super::messages::{MessageTimeline, Messages, Send};
+use super::suspect::Suspect;
 use crate::store::roster::Roster;
 
-/// The weights of a fault off the message's path, and of one that can explain only a part of the loss.
+/// The weight of a fault off the message's path.
 const OFF_PATH: f64 = 0.05;
+/// The weight of a fault that can explain only a part of the loss.
 const PARTLY_ON_PATH: f64 = 0.3;
 /// The weight of a fault that began while the message was under way, or that ended just before it was sent.
 const NEARLY_IN_FORCE: f64 = 0.8;
-/// The weight of a fault that began when later messages had arrived, and the least weight for any time.
+/// The weight of a fault that began when later messages had arrived.
 const AFTER_OVERTAKING: f64 = 0.02;
-const FAR: f64 = 0.001;
-/// Each message that made it since a fault had ended makes that fault this much less likely, and so does each earlier fault
-/// that the message has met.
+/// The least weight for any time.
+const TIME_WEIGHT_MIN: f64 = 0.001;
+/// A fault's weight is multiplied by this for each message that arrived after it had ended, and for each earlier fault
+/// on the lost message's path.
 const DECAY: f64 = 0.5;
-/// A send's line may be read so long after the send, in ns.
+/// The log line of a send may be read this long after the send, in ns.
 const LATENESS_NS: u64 = 30_000_000;
-/// A sender is unheard if so many of its later messages are lost too.
-const UNHEARD_MIN: usize = 2;
+/// A sender counts as cut off if at least this many of its later messages are lost too.
+const LATER_LOSSES_MIN: usize = 2;
 
-/// The loss that a witness is about.
+/// The lost message that a witness is about.
 #[derive(Debug)]
-pub(super) struct Loss<'a> {
+pub(super) struct LostMessage<'a> {
     messages: &'a Messages,
-    journey: &'a Journey,
+    timeline: &'a MessageTimeline,
     send: Send,
-    /// The nodes that should have had it, or one of which should.
+    /// The nodes that lack the message, although all of them, or one of them, should have it.
     lacking: BTreeSet<usize>,
     /// The nodes that only pass messages on.
     brokers: BTreeSet<usize>,
     /// Whether several nodes lack a message that each should have got by itself.
     is_shared: bool,
-    /// When one of them first delivered a later message of its sender, in ns.
+    /// When a node that lacks the message first delivered a later one of its sender, in ns.
     overtaken_ns: Option<u64>,
 }
 
-impl<'a> Loss<'a> {
-    /// `None` for other violations, and if the trace shows what became of the message's frames.
-    pub fn find(material: Material<'_>, messages: &'a Messages) -> Option<Self> {
-        let Material { property, witness, evidence, frames, roster, .. } = material;
+impl<'a> LostMessage<'a> {
+    /// Finds the lost message of a witness. `None` for other violations, and if the trace shows what became of the
+    /// message's frames.
+    pub fn find(inputs: DiagramInputs<'_>, messages: &'a Messages) -> Option<Self> {
+        let DiagramInputs { property, witness, evidence, frames, roster, .. } = inputs;
         if !frames.arrived.is_empty() || !frames.lost.is_empty() {
             return None;
         }
@@ -58,17 +61,17 @@ impl<'a> Loss<'a> {
             ("validity" | "agreement" | "uniform-agreement", _) => witness.messages.first(),
             _ => None,
         };
-        let journey = messages.get(*message?)?;
-        let send = journey.sent?;
+        let timeline = messages.get(*message?)?;
+        let send = timeline.sent?;
 
-        let named = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
+        let witness_node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
         let mut lacking = messages.receivers.clone();
-        lacking.extend(named.filter(|node| *node != send.node));
-        lacking.retain(|node| !journey.delivered_ns.contains_key(node));
+        lacking.extend(witness_node.filter(|node| *node != send.node));
+        lacking.retain(|node| !timeline.delivered_ns.contains_key(node));
         // The others may have been down, or have other subscriptions.
-        let has_arrived = journey.delivered_ns.keys().any(|node| *node != send.node);
-        if let Some(named) = named.filter(|node| has_arrived && lacking.contains(node)) {
-            lacking = BTreeSet::from([named]);
+        let has_arrived = timeline.delivered_ns.keys().any(|node| *node != send.node);
+        if let Some(witness_node) = witness_node.filter(|node| has_arrived && lacking.contains(node)) {
+            lacking = BTreeSet::from([witness_node]);
         }
 
         let later = messages.sent().filter(|(other, _)| other.node == send.node && other.index > send.index);
@@ -78,7 +81,7 @@ impl<'a> Loss<'a> {
             brokers: brokers(roster, messages),
             is_shared: lacking.len() > 1 && messages.fan_out(),
             messages,
-            journey,
+            timeline,
             send,
             lacking,
         })
@@ -92,34 +95,35 @@ impl<'a> Loss<'a> {
         of_nodes.chain(of_links).fold(OFF_PATH, f64::max)
     }
 
-    /// How well the time of a fault explains the loss. `met` counts the faults on its path that the message has met before.
-    pub fn time_weight(&self, suspect: &Suspect, met: usize) -> f64 {
+    /// How well the time of a fault explains the loss. `earlier_faults` counts those that were on the message's path
+    /// before it.
+    pub fn time_weight(&self, suspect: &Suspect, earlier_faults: usize) -> f64 {
         let end_ns = suspect.end_ns.unwrap_or(u64::MAX);
         if end_ns.saturating_add(LATENESS_NS) < self.send.time {
             // The harm of a restart shows in the first message after it, however long that takes.
-            return (NEARLY_IN_FORCE * DECAY.powi(self.arrivals_since(end_ns) as i32)).max(FAR);
+            return (NEARLY_IN_FORCE * DECAY.powi(self.arrivals_since(end_ns) as i32)).max(TIME_WEIGHT_MIN);
         }
         if suspect.begin_ns <= self.send.time {
             return 1.0;
         }
         match self.overtaken_ns {
             Some(overtaken_ns) if overtaken_ns < suspect.begin_ns => AFTER_OVERTAKING,
-            _ => (NEARLY_IN_FORCE * DECAY.powi(met as i32)).max(AFTER_OVERTAKING),
+            _ => (NEARLY_IN_FORCE * DECAY.powi(earlier_faults as i32)).max(AFTER_OVERTAKING),
         }
     }
 
     /// Whether a fault was on the message's path while that was under way.
-    pub fn has_met(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
+    pub fn was_on_path(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
         let is_under_way = suspect.end_ns.is_none_or(|end_ns| end_ns.saturating_add(LATENESS_NS) >= self.send.time)
             && self.overtaken_ns.is_none_or(|overtaken_ns| suspect.begin_ns <= overtaken_ns);
         is_under_way && self.place_weight(suspect, fault) > PARTLY_ON_PATH
     }
 
-    /// The node that has most likely lost the message. `named` is that of the witness, and `cause` the likeliest fault if one
-    /// stands out.
-    pub fn guilty_node(&self, named: Option<usize>, cause: Option<(&Suspect, &FaultSpan)>) -> Option<usize> {
+    /// The node that has most likely lost the message. `witness_node` is the one that the witness names, and `cause`
+    /// the likeliest fault if one stands out.
+    pub fn losing_node(&self, witness_node: Option<usize>, cause: Option<(&Suspect, &FaultSpan)>) -> Option<usize> {
         if self.brokers.is_empty() {
-            return named;
+            return witness_node;
         }
         let crash = cause.filter(|(_, fault)| is_crash(fault)).map(|(suspect, _)| suspect);
         let crashed_among = |nodes: &BTreeSet<usize>| crash?.nodes.intersection(nodes).next().copied();
@@ -127,14 +131,14 @@ impl<'a> Loss<'a> {
         // A broker that forgets takes a message only from those that have not fetched it yet.
         let has_crashed_since = crash.is_some_and(|crash| crash.begin_ns + LATENESS_NS >= self.send.time);
         let crashed_broker = if has_crashed_since { crashed_among(&self.brokers) } else { None };
-        if !self.journey.delivered_ns.is_empty() {
-            return crashed_broker.or(named.filter(|node| self.lacking.contains(node)));
+        if !self.timeline.delivered_ns.is_empty() {
+            return crashed_broker.or(witness_node.filter(|node| self.lacking.contains(node)));
         }
-        if self.is_sender_unheard() {
+        if self.is_sender_cut_off() {
             return Some(self.send.node);
         }
-        if let Some(deaf) = self.lone_deaf_receiver() {
-            return Some(deaf);
+        if let Some(stalled) = self.only_receiver_if_stalled() {
+            return Some(stalled);
         }
         let crashed_receiver = if self.is_shared { None } else { crashed_among(&self.lacking) };
         if let Some(node) = crashed_broker.or(crashed_receiver) {
@@ -168,36 +172,37 @@ impl<'a> Loss<'a> {
 
     /// Whether a broker had acknowledged the message before this time, or has ever passed it on.
     fn has_reached_broker(&self, before_ns: u64) -> bool {
-        !self.journey.delivered_ns.is_empty() || self.journey.acknowledged_ns.is_some_and(|ns| ns < before_ns)
+        !self.timeline.delivered_ns.is_empty() || self.timeline.acknowledged_ns.is_some_and(|ns| ns < before_ns)
     }
 
-    /// How many messages of the same sender were sent between this time and the lost one, and reached a node that lacks that.
+    /// How many messages of the same sender were sent between this time and the lost one, and reached a node that lacks
+    /// that.
     fn arrivals_since(&self, since_ns: u64) -> usize {
         let between =
             |send: &Send| send.node == self.send.node && send.time >= since_ns && send.index < self.send.index;
         let earlier = self.messages.sent().filter(|(send, _)| between(send));
-        earlier.filter(|(_, journey)| self.lacking.iter().any(|node| journey.delivered_ns.contains_key(node))).count()
+        earlier.filter(|(_, timeline)| self.lacking.iter().any(|node| timeline.delivered_ns.contains_key(node))).count()
     }
 
     /// Whether all later messages of the sender are lost too, while those of another sender arrive.
-    fn is_sender_unheard(&self) -> bool {
+    fn is_sender_cut_off(&self) -> bool {
         let later = self.messages.sent().filter(|(send, _)| send.index > self.send.index);
-        let (own, others): (Vec<_>, Vec<_>) = later.partition(|(send, _)| send.node == self.send.node);
-        let has_arrived = |(_, journey): &(Send, &Journey)| !journey.delivered_ns.is_empty();
-        own.len() >= UNHEARD_MIN && !own.iter().any(has_arrived) && others.iter().any(has_arrived)
+        let (of_sender, others): (Vec<_>, Vec<_>) = later.partition(|(send, _)| send.node == self.send.node);
+        let has_arrived = |(_, timeline): &(Send, &MessageTimeline)| !timeline.delivered_ns.is_empty();
+        of_sender.len() >= LATER_LOSSES_MIN && !of_sender.iter().any(has_arrived) && others.iter().any(has_arrived)
     }
 
     /// The only receiver, if it never delivered a later message of the sender.
-    fn lone_deaf_receiver(&self) -> Option<usize> {
-        let is_deaf = self.lacking.len() == 1 && self.overtaken_ns.is_none();
-        if is_deaf { self.lacking.first().copied() } else { None }
+    fn only_receiver_if_stalled(&self) -> Option<usize> {
+        let is_stalled = self.lacking.len() == 1 && self.overtaken_ns.is_none();
+        if is_stalled { self.lacking.first().copied() } else { None }
     }
 
     /// Whether a fault kept the sender from reaching a broker when it sent the message.
     fn has_kept_sender_out(&self, suspect: &Suspect, fault: &FaultSpan) -> bool {
-        let is_in_force = suspect.begin_ns <= self.send.time + LATENESS_NS && self.has_met(suspect, fault);
+        let is_in_force = suspect.begin_ns <= self.send.time + LATENESS_NS && self.was_on_path(suspect, fault);
         let is_acknowledged_later =
-            self.journey.acknowledged_ns.zip(suspect.end_ns).is_some_and(|(ns, end_ns)| ns > end_ns);
+            self.timeline.acknowledged_ns.zip(suspect.end_ns).is_some_and(|(ns, end_ns)| ns > end_ns);
         let hits_link = fault.links.iter().any(|(from, to)| [*from, *to].contains(&self.send.node));
         let hits_end = suspect.nodes.iter().any(|node| *node == self.send.node || self.brokers.contains(node));
         is_in_force && !is_acknowledged_later && (hits_link || hits_end)

@@ -1,30 +1,34 @@
-//! Which fault caused a violation? The explanation, the page, the JSON and `shrink` all use this one answer.
+//! Finds the fault that most likely caused a violation. The explanation, the HTML report, the JSON and `shrink` all use
+//! this one answer.
 //!
 //! 1. [`observations`] reads what the history shows beyond the witness.
-//! 2. [`window`] finds the wrong node, and the time between its last good observation and its first bad one.
-//! 3. [`ranking`] orders the faults by their distance from that node, and by their [`timing`]. Proof from shrinking or a trace comes first.
-//!    A lost message is followed along its path instead ([`loss`]).
-//! 4. [`words`] says the result.
+//! 2. [`window`] finds the node that went wrong, and the time between its last good observation and its first bad one.
+//! 3. [`ranking`] orders the faults by their distance from that node, and by their [`timing`]. Proof from shrinking or
+//!    a trace comes first. A lost message is followed along its path instead ([`loss`]).
+//! 4. [`wording`] puts the result into sentences.
 
 mod copies;
 mod entries;
 mod loss;
 mod messages;
+mod observation;
 mod observations;
 mod ranking;
+mod suspect;
 mod timing;
 mod window;
-mod words;
+mod wording;
 
 use serde_json::{Value, json};
 
-use self::loss::Loss;
+use self::loss::LostMessage;
+use self::observation::Observation;
 pub(crate) use self::observations::Observations;
-use self::ranking::Basis;
-pub(crate) use self::ranking::Suspect;
-use self::window::{Sighting, Window};
-pub(crate) use self::words::Opening;
-use super::Material;
+use self::suspect::Basis;
+pub(crate) use self::suspect::Suspect;
+use self::window::Window;
+pub(crate) use self::wording::DiagnosisText;
+use super::DiagramInputs;
 use super::evidence::Evidence;
 use crate::store::replays::Count;
 use crate::store::shrunk::Shrunk;
@@ -59,7 +63,7 @@ pub(crate) enum Control {
 }
 
 impl Diagnosis {
-    /// The same with the result of a control. One failing run proves that the bug needs no fault.
+    /// Adds the result of a control. One failing run proves that the bug needs no fault.
     pub fn with_control(mut self, control: Control) -> Self {
         match control {
             Control::Measured(Count { returned: 1.., .. }) => self.no_fault_rank = 0,
@@ -69,30 +73,30 @@ impl Diagnosis {
         Self { control, ..self }
     }
 
-    pub fn new(material: Material<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
+    pub fn new(inputs: DiagramInputs<'_>, observations: &Observations, shrunk: Option<Shrunk>) -> Self {
         let shrunk = shrunk.filter(|shrunk| {
             let count = shrunk.faults.len();
             count <= SHRUNK_MAX
                 && (shrunk.is_proven
                     || shrunk.has_failed_with_fewer
                     || count <= 1
-                    || count < material.evidence.faults.len())
+                    || count < inputs.evidence.faults.len())
         });
-        let mut window = Window::find(material, observations);
-        let loss = Loss::find(material, &observations.messages);
-        let mut late_faults = material.evidence.faults.iter().filter(|fault| fault.began.1 > window.certain_ns);
+        let mut window = Window::find(inputs, observations);
+        let loss = LostMessage::find(inputs, &observations.messages);
+        let mut later_faults = inputs.evidence.faults.iter().filter(|fault| fault.began.1 > window.certain_ns);
         let is_shrunk_to_later =
-            shrunk.as_ref().is_some_and(|shrunk| late_faults.any(|fault| shrunk.has(fault.id, &fault.f)));
+            shrunk.as_ref().is_some_and(|shrunk| later_faults.any(|fault| shrunk.has(fault.id, &fault.f)));
 
         let proof = shrunk.as_ref().filter(|_| !is_shrunk_to_later);
-        let (suspects, mut no_fault_rank) = ranking::rank(material, observations, &window, loss.as_ref(), proof);
+        let (suspects, mut no_fault_rank) = ranking::rank(inputs, observations, &window, loss.as_ref(), proof);
         if proof.is_some_and(|shrunk| shrunk.faults.is_empty() && !shrunk.leaves_node_out) {
             no_fault_rank = 0;
         }
         if let Some(loss) = loss {
             let cause = suspects[..no_fault_rank.min(suspects.len())].first();
-            let cause = cause.map(|suspect| (suspect, &material.evidence.faults[suspect.position]));
-            window.node = loss.guilty_node(window.node, cause);
+            let cause = cause.map(|suspect| (suspect, &inputs.evidence.faults[suspect.position]));
+            window.node = loss.losing_node(window.node, cause);
         }
         Self { window, suspects, no_fault_rank, shrunk, is_shrunk_to_later, control: Control::Impossible }
     }
@@ -112,11 +116,11 @@ impl Diagnosis {
         self.window.first_bad.time
     }
 
-    /// The earliest time at which the harm may have been done, in ns: that of the best suspect, or of any other since things were
-    /// last seen to be right.
+    /// The earliest time at which the harm may have been done, in ns: that of the best suspect, or of any other since
+    /// things were last seen to be right.
     pub fn earliest_cause_ns(&self) -> u64 {
         let Some(best) = self.suspects.first() else { return 0 };
-        let last_good_ns = self.window.last_good.as_ref().map_or(u64::MAX, |sighting| sighting.time);
+        let last_good_ns = self.window.last_good.as_ref().map_or(u64::MAX, |observation| observation.time);
         let others = self.suspects.iter().map(|suspect| suspect.begin_ns).filter(|begin_ns| *begin_ns >= last_good_ns);
         others.fold(best.begin_ns, u64::min).min(self.first_bad_ns())
     }
@@ -150,7 +154,7 @@ impl Diagnosis {
         json!({
             "property": property,
             "node": self.window.node.map(|node| node_name(evidence, node)),
-            "last_good": self.window.last_good.as_ref().map(Sighting::to_json),
+            "last_good": self.window.last_good.as_ref().map(Observation::to_json),
             "first_bad": self.window.first_bad.to_json(),
             "no_fault_rank": self.no_fault_rank,
             "suspects": Vec::from_iter(suspects),

@@ -1,5 +1,5 @@
-//! What a history shows about a violation beyond its witness. A witness is the shortest proof, so it may jump from an add to the
-//! final read. The reads in between show when the element was lost.
+//! Collects what a history shows about a violation beyond its witness. A witness is the shortest proof, so it may jump
+//! from the add of an element to the final read that lacks it. The reads in between show when the element was lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
@@ -15,14 +15,14 @@ use temblor_workloads::chance::of_bytes;
 use super::copies::Copies;
 use super::entries::Entries;
 use super::messages::Messages;
-use super::window::Sighting;
+use super::observation::Observation;
 
 /// The number of ops to read after the last step, in which faults may still complete.
-const SLACK: u64 = 100_000;
+const LOOKAHEAD_OPS: u64 = 100_000;
 /// The most elections and faults to keep. The oldest are dropped.
-const KEPT: usize = 4_096;
+const EVENTS_MAX: usize = 4_096;
 /// The most outputs to keep.
-const OUTPUTS_KEPT: usize = 200_000;
+const OUTPUTS_MAX: usize = 200_000;
 
 /// The observations for one witness. Nodes are positions in the history's names.
 #[derive(Debug, Default)]
@@ -50,7 +50,7 @@ pub(super) struct Output {
     pub index: u64,
     pub time: u64,
     pub node: usize,
-    /// A hash of its `f`.
+    /// A hash of the op's `f`.
     pub kind: u64,
     /// For the read of a register: its key and its value.
     pub read: Option<(u32, u64)>,
@@ -60,11 +60,11 @@ pub(super) struct Output {
 #[derive(Clone, Debug, Default)]
 pub(super) struct FaultProgress {
     pub nodes: BTreeSet<usize>,
-    /// The nodes that it has restarted, and that are not ready yet.
+    /// The nodes that the fault has restarted, and that are not ready yet.
     pub starting: BTreeSet<usize>,
     pub last_op_ns: u64,
     pub has_effect: bool,
-    /// Whether it completed without evidence of an effect.
+    /// Whether the fault completed without evidence of an effect.
     pub has_missed: bool,
 }
 
@@ -72,11 +72,11 @@ pub(super) struct FaultProgress {
 #[derive(Debug)]
 pub(super) struct Element {
     pub value: Value,
-    pub acknowledged: Sighting,
+    pub acknowledged: Observation,
     /// What the reads of each node showed.
     pub reads: BTreeMap<usize, Presence>,
     /// The first dequeue that returned a later element.
-    pub overtaken: Option<Sighting>,
+    pub overtaken: Option<Observation>,
     /// The elements that were enqueued after it, until one of them overtakes it.
     later: BTreeSet<String>,
 }
@@ -84,11 +84,12 @@ pub(super) struct Element {
 /// Whether the reads of one node had an element.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
-    pub last_present: Option<Sighting>,
-    /// The first read without it since then.
-    pub first_absent: Option<Sighting>,
+    pub last_present: Option<Observation>,
+    /// The first read without the element since `last_present`.
+    pub first_absent: Option<Observation>,
 }
 
+/// A client's request that has no reply yet.
 #[derive(Clone, Copy, Debug, Default)]
 struct Request {
     began_ns: u64,
@@ -107,27 +108,27 @@ impl Observations {
         while let Some(op) = reader.next()? {
             let is_step = steps.contains(&op.index);
             if op.index <= last_step {
-                observations.note_output(&op, is_step, reader.names());
+                observations.record_output(&op, is_step, reader.names());
             }
 
-            observations.messages.note(&op, &witness.messages);
-            observations.entries.note(&op, is_step, reader.names());
+            observations.messages.record(&op, &witness.messages);
+            observations.entries.record(&op, is_step, reader.names());
 
             match (op.process, &op.event) {
-                _ if op.index > last_step.saturating_add(SLACK) => break,
-                (_, Event::Other(other)) if other.f == "part" => observations.note_part(&other.value),
+                _ if op.index > last_step.saturating_add(LOOKAHEAD_OPS) => break,
+                (_, Event::Other(other)) if other.f == "part" => observations.record_reply_part(&other.value),
                 (Process::Nemesis, Event::Other(other)) if other.f == ROUND => {
-                    observations.copies.note_round(&op, &other.value, reader.names());
+                    observations.copies.record_round(&op, &other.value, reader.names());
                 }
-                (Process::Nemesis, Event::Other(other)) => observations.note_fault(&op, other, reader.names()),
-                (Process::Node(node), _) => observations.note_report(&op, node.at(), witness, &steps),
+                (Process::Nemesis, Event::Other(other)) => observations.record_fault(&op, other, reader.names()),
+                (Process::Node(node), _) => observations.record_node_op(&op, node.at(), witness, &steps),
                 (Process::Client(client), _) if op.kind == Kind::Invoke => {
                     observations.requests.insert(client, Request { began_ns: op.time, is_step, has_element: false });
                 }
                 (Process::Client(client), _) => {
                     let mut request = observations.requests.remove(&client).unwrap_or_default();
                     request.is_step |= is_step;
-                    observations.note_reply(&op, request, reader.names());
+                    observations.record_reply(&op, request, reader.names());
                 }
                 (Process::Nemesis, _) => {}
             }
@@ -140,7 +141,7 @@ impl Observations {
         self.outputs.iter().filter(move |output| node.is_none_or(|node| node == output.node))
     }
 
-    fn note_output(&mut self, op: &Op, is_step: bool, names: &Names) {
+    fn record_output(&mut self, op: &Op, is_step: bool, names: &Names) {
         // A refusal can be the wrong reply, but otherwise shows nothing.
         let is_reply =
             matches!(op.process, Process::Client(_)) && (op.kind == Kind::Ok || op.kind == Kind::Fail && is_step);
@@ -164,12 +165,12 @@ impl Observations {
             node: node.at(),
             kind: of_bytes(f.as_bytes()),
         });
-        if self.outputs.len() > OUTPUTS_KEPT {
+        if self.outputs.len() > OUTPUTS_MAX {
             self.outputs.pop_front();
         }
     }
 
-    fn note_fault(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
+    fn record_fault(&mut self, op: &Op, Other { f, value }: &Other, names: &Names) {
         let fault = FaultOp::read(f, value);
         if fault.kind() == FaultKind::Heal {
             self.heal_ns.get_or_insert(op.time);
@@ -189,12 +190,12 @@ impl Observations {
             }
         }
 
-        if self.faults.len() > KEPT {
+        if self.faults.len() > EVENTS_MAX {
             self.faults.pop_first();
         }
     }
 
-    fn note_report(&mut self, op: &Op, node: usize, witness: &Witness, steps: &BTreeSet<u64>) {
+    fn record_node_op(&mut self, op: &Op, node: usize, witness: &Witness, steps: &BTreeSet<u64>) {
         match &op.event {
             Event::Deliver { message, .. } if witness.messages.contains(message) => {
                 let order = self.deliveries.entry(node).or_default();
@@ -202,23 +203,23 @@ impl Observations {
                     order.push(*message);
                 }
             }
-            Event::Leader { .. } => self.note_leader(op.time, node),
-            Event::Other(other) if other.f == "leader" => self.note_leader(op.time, node),
+            Event::Leader { .. } => self.record_leader(op.time, node),
+            Event::Other(other) if other.f == "leader" => self.record_leader(op.time, node),
             Event::Other(other) if other.f == COPY => {
-                self.copies.note_copy(node, &other.value, steps.contains(&op.index));
+                self.copies.record_copy(node, &other.value, steps.contains(&op.index));
             }
             _ => {}
         }
     }
 
-    fn note_leader(&mut self, time: u64, node: usize) {
+    fn record_leader(&mut self, time: u64, node: usize) {
         self.leaders.insert(time, node);
-        if self.leaders.len() > KEPT {
+        if self.leaders.len() > EVENTS_MAX {
             self.leaders.pop_first();
         }
     }
 
-    fn note_part(&mut self, value: &Value) {
+    fn record_reply_part(&mut self, value: &Value) {
         let client = value["client"].as_u64().and_then(|client| u32::try_from(client).ok());
         if let Some(request) = client.and_then(|client| self.requests.get_mut(&client))
             && let Some(element) = &self.element
@@ -227,17 +228,17 @@ impl Observations {
         }
     }
 
-    fn note_reply(&mut self, op: &Op, request: Request, names: &Names) {
+    fn record_reply(&mut self, op: &Op, request: Request, names: &Names) {
         let (Kind::Ok, Event::Other(other)) = (op.kind, &op.event) else { return };
         let node = other.value["node"].as_str().and_then(|name| names.find(name)).map(Node::at);
-        let sighting = Sighting { index: op.index, time: op.time, node, fact: None };
+        let observation = Observation { index: op.index, time: op.time, node, fact: None };
 
         match (&mut self.element, other.f.as_str()) {
-            (None, "add") if request.is_step => self.element = Element::new(&other.value["element"], sighting),
-            (None, "enqueue") if request.is_step => self.element = Element::new(&other.value["value"], sighting),
+            (None, "add") if request.is_step => self.element = Element::new(&other.value["element"], observation),
+            (None, "enqueue") if request.is_step => self.element = Element::new(&other.value["value"], observation),
             // A request that overlapped the insertion need not see it.
             (Some(element), _) if request.began_ns > element.acknowledged.time => {
-                element.observe(other, request, sighting)
+                element.observe(other, request, observation)
             }
             _ => {}
         }
@@ -255,7 +256,7 @@ fn is_empty(Other { f, value }: &Other) -> bool {
 }
 
 impl Element {
-    fn new(value: &Value, acknowledged: Sighting) -> Option<Self> {
+    fn new(value: &Value, acknowledged: Observation) -> Option<Self> {
         if value.is_null() {
             return None;
         }
@@ -273,24 +274,24 @@ impl Element {
         Some(read["value"].as_array()?.contains(&self.value))
     }
 
-    fn observe(&mut self, Other { f, value }: &Other, request: Request, sighting: Sighting) {
+    fn observe(&mut self, Other { f, value }: &Other, request: Request, observation: Observation) {
         match f.as_str() {
             "read" => {
-                let Some((node, is_present)) = sighting.node.zip(self.is_in(value)) else { return };
+                let Some((node, is_present)) = observation.node.zip(self.is_in(value)) else { return };
                 let presence = self.reads.entry(node).or_default();
                 if is_present || request.has_element {
                     // The reply may have waited in a paused node, so only the time of the request is certain.
-                    presence.last_present = Some(Sighting { time: request.began_ns, ..sighting });
+                    presence.last_present = Some(Observation { time: request.began_ns, ..observation });
                     presence.first_absent = None;
                 } else {
-                    presence.first_absent.get_or_insert(sighting);
+                    presence.first_absent.get_or_insert(observation);
                 }
             }
             "enqueue" if self.overtaken.is_none() => {
                 self.later.insert(value["value"].to_string());
             }
             "dequeue" if self.later.contains(&value["value"].to_string()) => {
-                self.overtaken.get_or_insert(sighting);
+                self.overtaken.get_or_insert(observation);
             }
             _ => {}
         }

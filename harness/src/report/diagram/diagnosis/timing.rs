@@ -1,17 +1,20 @@
-//! How well the time of a fault explains the time at which a violation showed.
+//! Estimates how well the time of a fault explains the time at which a violation showed.
 //!
-//! Harm can only show in an *output* of the wrong node: a reply or a delivery. A node that goes wrong in its first reply after a
-//! restart points to that kill, however many seconds lie between them. After a hundred good replies, it hardly does.
+//! Harm can only show in a reply or a delivery ([`Output`]) of the node that went wrong. A node that goes wrong in its
+//! first reply after a restart points to that kill, however many seconds lie between them. After a hundred good
+//! replies, it hardly does.
 
 use std::ops::Range;
 
 use super::observations::{Observations, Output};
-use super::window::{Focus, Window};
+use super::window::{HarmTime, Window};
 
-/// The chance that an output shows the harm that has been done, and the most outputs that may miss it in a row.
-const EXPOSURE: f64 = 0.5;
+/// The chance that an output shows the harm that has been done.
+const DETECTION_CHANCE: f64 = 0.5;
+/// The most outputs in a row that may fail to show the harm.
 const MISSES_MAX: usize = 8;
-/// The shares of the harm that a fault sets off as it begins, while it lasts, and as it ends. Recovery has most of the bugs.
+/// The shares of the harm that a fault sets off as it begins, while it lasts, and as it ends. Recovery has most of the
+/// bugs.
 const AT_BEGIN: f64 = 0.2;
 const MEANWHILE: f64 = 0.25;
 const AT_END: f64 = 0.55;
@@ -35,7 +38,7 @@ pub(super) struct Timing {
 
 impl Timing {
     pub fn new(window: &Window, observations: &Observations, delay_ns: u64) -> Self {
-        let Window { node, last_good, first_bad, focus, .. } = window;
+        let Window { node, last_good, first_bad, harm_time, .. } = window;
         let outputs = Vec::from_iter(observations.outputs_of(*node));
         // A node that has gone silent has missed as many chances as its peers have taken.
         let is_silent = last_good.as_ref().is_some_and(|good| outputs.last().is_none_or(|last| last.time < good.time));
@@ -43,12 +46,12 @@ impl Timing {
         let output_times = counted.map(|output| output.time).collect();
         let mut timing = Self { periods: Vec::new(), aftermath: None, output_times, first_bad_ns: first_bad.time };
 
-        let whole = last_good.as_ref().map_or(0, |good| good.time)..first_bad.time;
-        if *focus == Focus::Start {
-            timing.aftermath = Some(whole);
-        } else if last_good.is_some() || *focus == Focus::Anywhere {
-            let chance = 1.0 / if timing.has_outputs() { timing.outputs_in(&whole) } else { OUTPUTS_MIN };
-            timing.periods.push((whole, chance));
+        let whole_window = last_good.as_ref().map_or(0, |good| good.time)..first_bad.time;
+        if *harm_time == HarmTime::Start {
+            timing.aftermath = Some(whole_window);
+        } else if last_good.is_some() || *harm_time == HarmTime::Anywhere {
+            let chance = 1.0 / if timing.has_outputs() { timing.outputs_in(&whole_window) } else { OUTPUTS_MIN };
+            timing.periods.push((whole_window, chance));
         }
 
         if let Some(wrong) = &window.wrong_output {
@@ -69,15 +72,16 @@ impl Timing {
     /// Adds the gaps between the outputs that came before the wrong one, from the latest backwards.
     fn add_gaps(&mut self, wrong_ns: u64, earlier_times: impl Iterator<Item = u64>) {
         let mut end_ns = wrong_ns;
-        let mut chance = EXPOSURE;
+        let mut chance = DETECTION_CHANCE;
         for begin_ns in earlier_times.chain([0]).take(MISSES_MAX) {
             self.periods.push((begin_ns..end_ns, chance));
             end_ns = begin_ns;
-            chance *= 1.0 - EXPOSURE;
+            chance *= 1.0 - DETECTION_CHANCE;
         }
     }
 
-    /// The likelihood of these times if a fault in this period did the harm. Half of its delayed harm comes within `delay_ns`.
+    /// The likelihood of these times if a fault in this period did the harm. Half of its delayed harm comes within
+    /// `delay_ns`.
     pub fn with_fault(&self, fault: &Range<u64>, delay_ns: u64) -> f64 {
         let share_in =
             |period: &Range<u64>| harm_until(period.end, fault, delay_ns) - harm_until(period.start, fault, delay_ns);
@@ -98,7 +102,8 @@ impl Timing {
         1.0 / self.outputs_in(&(0..self.first_bad_ns)).max(OUTPUTS_MIN)
     }
 
-    /// Whether the wrong node has outputs beyond the two of a witness. Without them, nothing shows that a fault was harmless.
+    /// Whether the wrong node has outputs beyond the two of a witness. Without them, nothing shows that a fault was
+    /// harmless.
     pub fn has_outputs(&self) -> bool {
         self.output_times.len() > 2
     }

@@ -1,48 +1,40 @@
-//! The wrong node of a violation, and the window from its last good observation to its first bad one.
+//! Finds the node that went wrong in a violation, and the window from its last good observation to its first bad one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
 use temblor_checkers::steps::Action;
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
 use super::super::evidence::OpMeaning;
-use super::super::{Material, is_fault};
+use super::super::{DiagramInputs, is_fault};
 use super::copies::Copies;
 use super::loss::brokers;
+use super::observation::{Observation, odd_one_out};
 use super::observations::{Element, Observations};
 use crate::host::text::{clipped, harmless};
 
 /// The greatest width of an element in a sentence, in columns.
 const ELEMENT_MAX: usize = 40;
 
+/// Where and when a violation arose.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Window {
     /// The node that is wrong; `None` if several are, or if only their clients saw it.
     pub node: Option<usize>,
-    pub last_good: Option<Sighting>,
-    pub first_bad: Sighting,
-    pub focus: Focus,
-    /// The reply, delivery or exit with which the node may have gone wrong on the spot. For a loss, that is the acknowledgement.
-    pub wrong_output: Option<Sighting>,
-    /// No fault that began after this time can be the cause, in ns. It is later than `first_bad` if that might have been mere lag.
+    pub last_good: Option<Observation>,
+    pub first_bad: Observation,
+    pub harm_time: HarmTime,
+    /// The reply, delivery or exit with which the node may have gone wrong on the spot. For a loss, that is the
+    /// acknowledgement.
+    pub wrong_output: Option<Observation>,
+    /// No fault that began after this time can be the cause, in ns. It is later than `first_bad` if that might have
+    /// been mere lag.
     pub certain_ns: u64,
-}
-
-/// One observation.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Sighting {
-    /// The index of its op.
-    pub index: u64,
-    pub time: u64,
-    pub node: Option<usize>,
-    /// What the node did, such as `had 7`. Without it, the step of the witness says that.
-    pub fact: Option<String>,
 }
 
 /// Where in a window the harm is most likely to have been done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Focus {
+pub(super) enum HarmTime {
     /// A write or a message is most vulnerable before it has spread.
     Start,
     /// A crash or a wrong reply usually follows its cause closely.
@@ -52,55 +44,47 @@ pub(super) enum Focus {
     Anywhere,
 }
 
-impl Sighting {
-    pub fn to_json(&self) -> Value {
-        json!({ "index": self.index, "time": self.time })
-    }
-
-    fn of_step(step: &Step) -> Self {
-        Self { index: step.index, time: step.time, node: None, fact: None }
-    }
-
-    fn showing(&self, verb: &str, element: &Element) -> Self {
+impl Observation {
+    fn with_fact(&self, verb: &str, element: &Element) -> Self {
         let value = clipped(&harmless(&element.value.to_string()), ELEMENT_MAX);
         Self { fact: Some(format!("{verb} {value}")), ..self.clone() }
     }
 }
 
 impl Window {
-    pub fn find(material: Material<'_>, observations: &Observations) -> Self {
-        let mut window = Self::between_steps(material, observations);
-        match material.property {
+    pub fn find(inputs: DiagramInputs<'_>, observations: &Observations) -> Self {
+        let mut window = Self::between_steps(inputs, observations);
+        match inputs.property {
             "acknowledged-survives" | "reads-complete" => {
                 if let Some(element) = &observations.element {
                     window.follow_element(element);
                 }
             }
-            "replicas-agree" => window.follow_copies(material.witness, &observations.copies),
+            "replicas-agree" => window.follow_copies(inputs.witness, &observations.copies),
             "total-order" | "uniform-total-order" | "gap-free-order" | "one-order" => {
                 window.node = odd_one_out(&observations.deliveries);
-                window.begin_at_broadcast(material);
-                window.end_at_odd_delivery(material);
+                window.begin_at_broadcast(inputs);
+                window.end_at_odd_delivery(inputs);
             }
             "fifo-order" | "causal-order" => {
-                window.end_at_overtaking(material);
-                window.node = swapping_broker(material, observations).or(window.node);
+                window.end_at_overtaking(inputs);
+                window.node = swapping_broker(inputs, observations).or(window.node);
             }
             "agreement" | "uniform-agreement" | "validity" => {
-                window.begin_at_broadcast(material);
+                window.begin_at_broadcast(inputs);
                 window.wrong_output = window.first_output(observations).or(window.last_good.clone());
             }
             // The witness of a key, lock or log that stays without service begins with its last success.
-            "recovers" if ["unreadable", "unwritable"].contains(&material.witness.shape.as_str()) => {}
+            "recovers" if ["unreadable", "unwritable"].contains(&inputs.witness.shape.as_str()) => {}
             // The steps of these show what went wrong, and none shows what was right.
             property if is_self_reported(property) => {
                 window.last_good = None;
-                window.focus = Focus::End;
+                window.harm_time = HarmTime::End;
                 window.wrong_output = Some(window.first_bad.clone());
             }
             "tests-pass" => window.node = None,
             _ => {
-                window.follow_bars(material);
+                window.follow_operations(inputs);
                 if let Some(read) = window.last_good_read(observations) {
                     window.last_good = Some(read);
                 }
@@ -112,7 +96,7 @@ impl Window {
         }
 
         // A client only passes on what the servers behind it say.
-        let Material { roster, witness, .. } = material;
+        let DiagramInputs { roster, witness, .. } = inputs;
         let has_backends = (0..roster.nodes.len()).any(|node| roster.is_backend(node));
         if has_backends && super::super::lanes::is_about_requests(witness) {
             window.node = window.node.filter(|node| roster.is_backend(*node));
@@ -121,7 +105,10 @@ impl Window {
     }
 
     /// The window from the first step of the witness to its last.
-    fn between_steps(Material { property, witness, evidence, .. }: Material<'_>, observations: &Observations) -> Self {
+    fn between_steps(
+        DiagramInputs { property, witness, evidence, .. }: DiagramInputs<'_>,
+        observations: &Observations,
+    ) -> Self {
         let steps = witness.steps.iter().filter(|step| !is_fault(step, &evidence.steps));
         // The proof that a watcher has skipped a change may come after the skip.
         let last = if is_about_watches(property) {
@@ -129,28 +116,29 @@ impl Window {
         } else {
             steps.clone().max_by_key(|step| step.index)
         };
-        let first_bad = last.or(witness.steps.last()).map(Sighting::of_step).unwrap_or_default();
+        let first_bad = last.or(witness.steps.last()).map(Observation::of_step).unwrap_or_default();
 
         let heal_ns = observations.heal_ns.unwrap_or(u64::MAX);
         let first = steps.min_by_key(|step| step.index);
-        let last_good = first.filter(|step| step.index < first_bad.index && step.time < heal_ns).map(Sighting::of_step);
-        let focus = match last_good {
-            _ if first_bad.time < heal_ns => Focus::End,
-            Some(_) => Focus::Start,
-            None => Focus::Anywhere,
+        let last_good =
+            first.filter(|step| step.index < first_bad.index && step.time < heal_ns).map(Observation::of_step);
+        let harm_time = match last_good {
+            _ if first_bad.time < heal_ns => HarmTime::End,
+            Some(_) => HarmTime::Start,
+            None => HarmTime::Anywhere,
         };
 
         let node = evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref());
         let is_output = observations.outputs_of(None).any(|output| output.index == first_bad.index);
-        let wrong_output = (is_output || focus == Focus::End).then(|| first_bad.clone());
-        Self { node, certain_ns: first_bad.time, last_good, first_bad, focus, wrong_output }
+        let wrong_output = (is_output || harm_time == HarmTime::End).then(|| first_bad.clone());
+        Self { node, certain_ns: first_bad.time, last_good, first_bad, harm_time, wrong_output }
     }
 
     /// The wrong node's first output in the window, which is where it should have delivered a message.
-    fn first_output(&self, observations: &Observations) -> Option<Sighting> {
+    fn first_output(&self, observations: &Observations) -> Option<Observation> {
         let begin = self.last_good.as_ref()?.index;
         let output = observations.outputs_of(self.node).find(|output| output.index > begin)?;
-        Some(Sighting { index: output.index, time: output.time, node: Some(output.node), fact: None })
+        Some(Observation { index: output.index, time: output.time, node: Some(output.node), fact: None })
     }
 
     /// The window of a divergence begins at the last comparison that the odd copy passed.
@@ -162,58 +150,71 @@ impl Window {
         }
         // Copies with different members can have the same state to the end.
         self.last_good = copies.last_agreement(self.node).filter(|_| witness.shape != "members");
-        self.focus = Focus::Anywhere;
+        self.harm_time = HarmTime::Anywhere;
         self.wrong_output = None;
     }
 
     /// The checker has believed the one node that disagrees with all others, so the witness is about an innocent one.
-    fn follow_odd_claim(&mut self, odd: Sighting) {
+    fn follow_odd_claim(&mut self, odd: Observation) {
         self.node = odd.node;
         self.last_good = None;
         self.certain_ns = odd.time;
-        self.focus = Focus::End;
+        self.harm_time = HarmTime::End;
         self.wrong_output = Some(odd.clone());
         self.first_bad = odd;
     }
 
     /// Narrows the window to the request that does not fit, and the last one that had ended before it.
-    fn follow_bars(&mut self, Material { witness, evidence, .. }: Material<'_>) {
-        let Some(wrong) = witness.bars.iter().filter(|bar| bar.is_wrong).max_by_key(|bar| bar.end_ns) else { return };
+    fn follow_operations(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
+        let Some(wrong) =
+            witness.bars.iter().filter(|operation| operation.is_wrong).max_by_key(|operation| operation.end_ns)
+        else {
+            return;
+        };
         let Some(end_ns) = wrong.end_ns else { return };
-        let sighting = |bar: &Bar, time| {
-            let step = witness.steps.iter().rfind(|step| bar.lines.contains(&step.index));
-            let index = step.map(|step| step.index).or(bar.lines.last().copied()).unwrap_or(0);
-            Sighting { index, time, node: None, fact: None }
+        let observation = |operation: &Bar, time| {
+            let step = witness.steps.iter().rfind(|step| operation.lines.contains(&step.index));
+            let index = step.map(|step| step.index).or(operation.lines.last().copied()).unwrap_or(0);
+            Observation { index, time, node: None, fact: None }
         };
 
-        let earlier = witness.bars.iter().filter(|bar| bar.end_ns.is_some_and(|ns| ns < wrong.begin_ns));
-        self.last_good = earlier.max_by_key(|bar| bar.begin_ns).map(|bar| sighting(bar, bar.begin_ns));
-        self.first_bad = sighting(wrong, end_ns);
+        let earlier = witness.bars.iter().filter(|operation| operation.end_ns.is_some_and(|ns| ns < wrong.begin_ns));
+        self.last_good = earlier
+            .max_by_key(|operation| operation.begin_ns)
+            .map(|operation| observation(operation, operation.begin_ns));
+        self.first_bad = observation(wrong, end_ns);
         self.certain_ns = end_ns;
         self.wrong_output = Some(self.first_bad.clone());
         self.node = evidence.nodes.iter().position(|name| *name == wrong.node);
-        self.focus = if self.last_good.is_some() { Focus::Start } else { Focus::End };
+        self.harm_time = if self.last_good.is_some() { HarmTime::Start } else { HarmTime::End };
     }
 
-    /// The wrong node's previous read of the register that it has misread, if that is in the window and gave another value.
-    fn last_good_read(&self, observations: &Observations) -> Option<Sighting> {
+    /// The wrong node's previous read of the register that it has misread, if that is in the window and gave another
+    /// value.
+    fn last_good_read(&self, observations: &Observations) -> Option<Observation> {
         let mut outputs = observations.outputs_of(self.node).rev();
         let (key, wrong_value) = outputs.find(|output| output.index == self.first_bad.index)?.read?;
-        let previous = outputs.find(|output| output.read.is_some_and(|(its_key, _)| its_key == key))?;
+        let previous = outputs.find(|output| output.read.is_some_and(|(read_key, _)| read_key == key))?;
 
-        let is_news = previous.index > self.last_good.as_ref()?.index && previous.read != Some((key, wrong_value));
+        let is_informative =
+            previous.index > self.last_good.as_ref()?.index && previous.read != Some((key, wrong_value));
         let fact = Some(format!("served a read of key {key}"));
-        is_news.then_some(Sighting { index: previous.index, time: previous.time, node: Some(previous.node), fact })
+        is_informative.then_some(Observation {
+            index: previous.index,
+            time: previous.time,
+            node: Some(previous.node),
+            fact,
+        })
     }
 
     /// Narrows the window of a lost element by the reads or dequeues during the run.
     fn follow_element(&mut self, element: &Element) {
-        self.focus = Focus::Start;
-        self.last_good = Some(element.acknowledged.showing("acknowledged", element));
+        self.harm_time = HarmTime::Start;
+        self.last_good = Some(element.acknowledged.with_fact("acknowledged", element));
         self.wrong_output = self.last_good.clone();
         self.node = element.acknowledged.node;
         if let Some(dequeue) = &element.overtaken {
-            self.first_bad = dequeue.showing("returned a later element than", element);
+            self.first_bad = dequeue.with_fact("returned a later element than", element);
         }
 
         let lacking = Vec::from_iter(element.reads.iter().filter(|(_, reads)| reads.first_absent.is_some()));
@@ -224,9 +225,10 @@ impl Window {
         let Some(first_absent) = absences.filter(|read| read.time >= since_ns).min_by_key(|read| read.time) else {
             return;
         };
-        self.first_bad = first_absent.showing("lacked", element);
+        self.first_bad = first_absent.with_fact("lacked", element);
 
-        // An element that never reached all nodes was at risk from the start, however long some of them still showed it.
+        // An element that never reached all nodes was at risk from the start, however long some of them still showed
+        // it.
         let has_stayed_put = presences.iter().all(|read| read.node == element.acknowledged.node);
         let has_missed_a_node = lacking.iter().any(|(_, reads)| {
             reads.last_present.is_none() && reads.first_absent.as_ref().is_some_and(|read| read.time < since_ns)
@@ -238,57 +240,61 @@ impl Window {
         self.node = if let [(node, _)] = lacking[..] { Some(*node) } else { None };
         self.wrong_output = Some(first_absent.clone());
         if let Some(read) = last_present {
-            self.last_good = Some(read.showing("had", element));
+            self.last_good = Some(read.with_fact("had", element));
             self.certain_ns = first_absent.time;
         }
     }
 
     /// A delivery in the wrong order is no good observation, so the window begins where the first message was sent.
-    fn begin_at_broadcast(&mut self, Material { evidence, .. }: Material<'_>) {
-        let broadcast = evidence.seen.iter().find_map(|seen| match seen.what {
-            OpMeaning::Broadcast(message) => Some((seen, message)),
+    fn begin_at_broadcast(&mut self, DiagramInputs { evidence, .. }: DiagramInputs<'_>) {
+        let broadcast = evidence.seen.iter().find_map(|op| match op.what {
+            OpMeaning::Broadcast(message) => Some((op, message)),
             _ => None,
         });
-        if let Some((seen, message)) = broadcast {
+        if let Some((op, message)) = broadcast {
             let fact = Some(format!("broadcast m{message}"));
-            self.last_good = Some(Sighting { index: seen.index, time: seen.time, node: seen.node, fact });
-            self.focus = Focus::Start;
+            self.last_good = Some(Observation { index: op.index, time: op.time, node: op.node, fact });
+            self.harm_time = HarmTime::Start;
         }
     }
 
-    /// The witness of a total order may end with a correct node, but the harm shows in the first delivery of the odd one.
-    fn end_at_odd_delivery(&mut self, Material { witness, evidence, .. }: Material<'_>) {
+    /// The witness of a total order may end with a correct node, but the harm shows in the first delivery of the odd
+    /// one.
+    fn end_at_odd_delivery(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
         let name = self.node.and_then(|node| evidence.nodes.get(node));
-        let own = witness.steps.iter().filter(|step| Some(&step.process) == name);
-        let deliveries = own.filter(|step| matches!(evidence.steps.action(step.index), Action::Delivers(_)));
+        let own_steps = witness.steps.iter().filter(|step| Some(&step.process) == name);
+        let deliveries = own_steps.filter(|step| matches!(evidence.steps.action(step.index), Action::Delivers(_)));
         if let Some(step) = deliveries.min_by_key(|step| step.index) {
-            self.first_bad = Sighting::of_step(step);
+            self.first_bad = Observation::of_step(step);
             self.wrong_output = Some(self.first_bad.clone());
             if self.last_good.take_if(|good| good.index >= step.index).is_some() {
-                self.focus = Focus::End;
+                self.harm_time = HarmTime::End;
             }
         }
     }
 
     /// The witness of an order goes on until the overtaken message arrives, but the harm shows when it is overtaken.
-    fn end_at_overtaking(&mut self, Material { witness, evidence, .. }: Material<'_>) {
+    fn end_at_overtaking(&mut self, DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>) {
         let action = |step: &Step| evidence.steps.action(step.index);
         let last_broadcast = witness.steps.iter().rposition(|step| matches!(action(step), Action::Broadcasts(_)));
         let later = &witness.steps[last_broadcast.unwrap_or(0)..];
-        let mut own = later.iter().filter(|step| Some(&step.process) == witness.node.as_ref());
-        if let Some(step) = own.find(|step| matches!(action(step), Action::Delivers(_)))
+        let mut own_steps = later.iter().filter(|step| Some(&step.process) == witness.node.as_ref());
+        if let Some(step) = own_steps.find(|step| matches!(action(step), Action::Delivers(_)))
             && self.last_good.as_ref().is_some_and(|good| good.index < step.index)
         {
-            self.first_bad = Sighting::of_step(step);
+            self.first_bad = Observation::of_step(step);
             self.wrong_output = Some(self.first_bad.clone());
-            self.focus = Focus::Start;
+            self.harm_time = HarmTime::Start;
             self.certain_ns = step.time;
         }
     }
 }
 
 /// The only broker, if it has probably swapped two messages: no receiver got them in the right order.
-fn swapping_broker(Material { witness, roster, .. }: Material<'_>, observations: &Observations) -> Option<usize> {
+fn swapping_broker(
+    DiagramInputs { witness, roster, .. }: DiagramInputs<'_>,
+    observations: &Observations,
+) -> Option<usize> {
     let brokers = brokers(roster, &observations.messages);
     let orders =
         BTreeSet::from_iter(observations.deliveries.values().filter(|order| order.len() == witness.messages.len()));
@@ -303,11 +309,4 @@ pub(super) fn is_about_watches(property: &str) -> bool {
 /// Whether a node reports a violation of this property by itself, without being asked.
 pub(super) fn is_self_reported(property: &str) -> bool {
     ["survives", "recovers", "assertions-hold"].contains(&property)
-}
-
-/// The only node whose view no other node shares, if at least two others agree.
-pub(super) fn odd_one_out<T: PartialEq>(views: &BTreeMap<usize, T>) -> Option<usize> {
-    let mut alone = views.iter().filter(|(_, view)| views.values().filter(|other| other == view).count() == 1);
-    let (node, _) = alone.next()?;
-    (views.len() > 2 && alone.next().is_none()).then_some(*node)
 }

@@ -1,8 +1,8 @@
-//! Reads the history of a short run as a list of *acts*: the things that nodes and clients did, such as a delivery, a
-//! crash or a reply. A *figure*, the space-time diagram of a whole run for teaching, draws a row for each act.
+//! Reads what the nodes and clients of a short run did, such as deliveries, crashes and replies. Each is an [`Act`],
+//! and gets a row in the diagram of the whole run.
 //!
-//! The reading ends at the `drained` op, when the faults have healed and the system has settled. Nodes are positions in
-//! [`Acts::nodes`]. *Charges* belong to the payment workload, in which a shop asks a service to charge a card.
+//! The reading ends at the `drained` op. Nodes are positions in [`Acts::nodes`]. Charges belong to the payment
+//! workload, in which a shop asks a service to charge a card.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -13,7 +13,7 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_checkers::status::ProcessStatus;
 use temblor_checkers::verdict::Bar;
 
-use super::super::Sort;
+use super::super::MarkKind;
 use super::super::elections::Elections;
 use super::super::faults::Faults;
 use super::super::payments::Payments;
@@ -32,7 +32,7 @@ const VALUE_MAX: usize = 24;
 pub struct Acts {
     /// The nodes, in the order of the history's first line.
     pub nodes: Vec<String>,
-    /// The kind of each node: a *backend* gets no client requests, and a *spare* begins outside the cluster.
+    /// The role of each node, and when it was a member.
     pub roster: Roster,
     /// The nodes that only send.
     publishers: Vec<usize>,
@@ -59,7 +59,7 @@ pub struct Acts {
     pub drained: Option<(u64, u64)>,
 }
 
-/// One act.
+/// Something that a node or a client did, such as a delivery or a request.
 #[derive(Debug)]
 pub struct Act {
     /// The line in the history, from 0.
@@ -70,7 +70,7 @@ pub struct Act {
     pub node: usize,
     pub what: ActKind,
     /// Text to append to the act's note, such as a timestamp; usually empty.
-    pub more: String,
+    pub note_suffix: String,
 }
 
 /// The kinds of acts.
@@ -93,11 +93,11 @@ pub enum ActKind {
     /// The node starts again.
     Recovers,
     /// A client sends the node a request, in words.
-    Asked(String),
+    Requested(String),
     /// The client gets its reply. The first text follows a drawn request; the second stands alone.
     Replied(String, String),
     /// The client is refused, or gives up.
-    Silent(String),
+    Unanswered(String),
 }
 
 impl Act {
@@ -124,15 +124,15 @@ impl ActKind {
     }
 
     /// The symbol that marks the act in the drawing.
-    pub fn sort(&self) -> Sort {
+    pub fn sort(&self) -> MarkKind {
         match self {
-            Self::Broadcasts(_) => Sort::Broadcast,
-            Self::Delivers(_) => Sort::Delivery,
-            Self::Leads(_) => Sort::Leader,
-            Self::StepsDown(_) | Self::TimesOut | Self::Charges => Sort::Other,
-            Self::Crashes(_) => Sort::End,
-            Self::Recovers => Sort::Start,
-            Self::Asked(_) | Self::Replied(..) | Self::Silent(_) => Sort::Client,
+            Self::Broadcasts(_) => MarkKind::Broadcast,
+            Self::Delivers(_) => MarkKind::Delivery,
+            Self::Leads(_) => MarkKind::Leader,
+            Self::StepsDown(_) | Self::TimesOut | Self::Charges => MarkKind::Other,
+            Self::Crashes(_) => MarkKind::End,
+            Self::Recovers => MarkKind::Start,
+            Self::Requested(_) | Self::Replied(..) | Self::Unanswered(_) => MarkKind::Client,
         }
     }
 
@@ -158,7 +158,7 @@ impl ActKind {
             Self::Crashes(status) if ProcessStatus::parse(status).is_success() => format!("{name} exits"),
             Self::Crashes(status) => format!("{name} crashes: {status}"),
             Self::Recovers => format!("{name} starts again"),
-            Self::Asked(note) | Self::Replied(note, _) | Self::Silent(note) => note.clone(),
+            Self::Requested(note) | Self::Replied(note, _) | Self::Unanswered(note) => note.clone(),
         }
     }
 }
@@ -244,12 +244,12 @@ impl Acts {
 
     /// Adds the act of an op, if it has one.
     fn record(&mut self, op: &Op, names: &Names) {
-        if self.probes.have(op) || self.is_repeated(op) {
+        if self.probes.observe(op) || self.is_repeated(op) {
             return;
         }
         self.faults.record(op, names);
 
-        let done = match (&op.process, &op.event) {
+        let node_and_act = match (&op.process, &op.event) {
             (Process::Node(node), event) => self.node_act(*node, event).map(|what| (node.at(), what)),
             (Process::Client(client), event) => {
                 self.update_bars(*client, op, names);
@@ -257,7 +257,7 @@ impl Acts {
             }
             (Process::Nemesis, _) => None,
         };
-        let Some((node, what)) = done else { return };
+        let Some((node, what)) = node_and_act else { return };
         // Nodes are read until they agree, so the same reply in a row is drawn only once.
         let latest = self.all.iter().rev().find(|act| act.node == node);
         if matches!(&what, ActKind::Replied(note, alone) if note == alone) && latest.is_some_and(|act| act.what == what)
@@ -267,7 +267,7 @@ impl Acts {
         // A broadcast is drawn at the time of its request.
         let asked = if let ActKind::Broadcasts(message) = &what { self.requested.get(message) } else { None };
         let time = asked.map_or(op.time, |act| act.time);
-        self.all.push(Act { index: op.index, time, node, what, more: String::new() });
+        self.all.push(Act { index: op.index, time, node, what, note_suffix: String::new() });
     }
 
     /// Whether a node that came back reports again what it had delivered or charged before.
@@ -279,9 +279,9 @@ impl Acts {
             _ => return false,
         };
 
-        let known = self.positions.entry(node.at()).or_default();
-        let is_repeated = position <= *known;
-        *known = position.max(*known);
+        let highest = self.positions.entry(node.at()).or_default();
+        let is_repeated = position <= *highest;
+        *highest = position.max(*highest);
         is_repeated
     }
 
@@ -291,7 +291,7 @@ impl Acts {
             Event::Deliver { message, .. } => ActKind::Delivers(*message),
             Event::Start { incarnation: 2.. } => ActKind::Recovers,
             Event::Leader { term } => {
-                self.elections.leads(node, *term);
+                self.elections.record_leader(node, *term);
                 self.leaders.push(node.at());
                 ActKind::Leads(*term)
             }
@@ -302,8 +302,8 @@ impl Acts {
 
     /// The act for a node's op that the history's reader has no type for.
     fn other_node_act(&mut self, node: Node, op: &Other) -> Option<ActKind> {
-        self.elections.take(node, op);
-        self.payments.charged(node, op);
+        self.elections.record(node, op);
+        self.payments.record_ledger_entry(node, op);
 
         match op.f.as_str() {
             "exit" => {
@@ -335,23 +335,23 @@ impl Acts {
         Some(match (event, op.kind) {
             (Event::Request { node, message }, Kind::Invoke) => {
                 let what = ActKind::Broadcasts(*message);
-                let act = Act { index: op.index, time: op.time, node: node.at(), what, more: String::new() };
+                let act = Act { index: op.index, time: op.time, node: node.at(), what, note_suffix: String::new() };
                 self.requested.insert(*message, act);
                 return None;
             }
             (Event::Request { node, message }, Kind::Fail) => {
                 self.requested.remove(message);
                 let why = if self.is_up(node.at()) { "refuses" } else { "is down, and can't take" };
-                (node.at(), ActKind::Silent(format!("{} {why} m{message}", names.name(*node))))
+                (node.at(), ActKind::Unanswered(format!("{} {why} m{message}", names.name(*node))))
             }
-            (Event::Read { node, .. }, Kind::Invoke) => (node.at(), ActKind::Asked("a client reads".to_owned())),
+            (Event::Read { node, .. }, Kind::Invoke) => (node.at(), ActKind::Requested("a client reads".to_owned())),
             (Event::Read { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
                 (node.at(), ActKind::Replied(format!("the read returns {value}"), format!("a client reads {value}")))
             }
             (Event::Write { node, key, value }, Kind::Invoke) => {
                 self.registers.insert(*key);
-                (node.at(), ActKind::Asked(format!("a client writes {}", value_of(*value))))
+                (node.at(), ActKind::Requested(format!("a client writes {}", value_of(*value))))
             }
             (Event::Write { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
@@ -365,7 +365,7 @@ impl Acts {
                 (node.at(), ActKind::plain_reply(note))
             }
             (Event::Other(other), kind) => {
-                self.payments.asked(kind, other);
+                self.payments.record_request(kind, other);
                 let node = names.find(other.value.get("node")?.as_str()?)?.at();
                 (node, object_act(kind, other)?)
             }
@@ -373,7 +373,7 @@ impl Acts {
         })
     }
 
-    /// Opens or closes the *bar* that shows an operation on a register, from its request to its reply.
+    /// Opens or closes the interval of an operation on a register, from its request to its reply.
     fn update_bars(&mut self, client: u32, op: &Op, names: &Names) {
         let (node, what) = match &op.event {
             Event::Read { node, value, .. } if op.kind == Kind::Ok => (node, format!("read {}", value_of(*value))),
@@ -390,11 +390,11 @@ impl Acts {
             return;
         }
         // After an `info` the bar stays open, because the operation may still take effect.
-        let open = self.bars.iter_mut().find(|bar| bar.client == client && bar.end_ns.is_none());
-        if let (Kind::Ok | Kind::Fail, Some(bar)) = (op.kind, open) {
-            bar.what = what;
-            bar.end_ns = Some(op.time);
-            bar.lines.push(op.index);
+        let open = self.bars.iter_mut().find(|operation| operation.client == client && operation.end_ns.is_none());
+        if let (Kind::Ok | Kind::Fail, Some(operation)) = (op.kind, open) {
+            operation.what = what;
+            operation.end_ns = Some(op.time);
+            operation.lines.push(op.index);
         }
     }
 }
@@ -405,10 +405,12 @@ fn object_act(kind: Kind, Other { f, value }: &Other) -> Option<ActKind> {
     let charged = |how: &str| ActKind::plain_reply(format!("the shop learns that charge {} {how}", text("charge")));
 
     Some(match (f.as_str(), kind) {
-        ("charge", Kind::Invoke) => ActKind::Asked(format!("the shop calls: charge {}", text("charge"))),
+        ("charge", Kind::Invoke) => ActKind::Requested(format!("the shop calls: charge {}", text("charge"))),
         ("charge", Kind::Ok) => charged("succeeded"),
         ("charge", Kind::Fail) => charged("failed"),
-        ("charge", Kind::Info) => ActKind::Silent(format!("the shop gives up: did charge {} succeed?", text("charge"))),
+        ("charge", Kind::Info) => {
+            ActKind::Unanswered(format!("the shop gives up: did charge {} succeed?", text("charge")))
+        }
         ("add", Kind::Ok) if value.get("delta").is_some() => {
             ActKind::plain_reply(format!("a client adds {}", text("delta")))
         }

@@ -1,4 +1,4 @@
-//! Lamport timestamps and vector clocks of a run, counted by the rules of the lectures:
+//! Lamport timestamps and vector clocks of a run, computed by the textbook rules:
 //!
 //! ```text
 //! on request to send m at node i do       t := t + 1;  T[i] := T[i] + 1;  send (t, T, m)
@@ -6,8 +6,8 @@
 //!                                         T[j] := max(T[j], T'[j]) for every j;  T[i] := T[i] + 1
 //! ```
 //!
-//! A node that delivers its own message receives nothing. One event happened before another if its vector is smaller. If neither
-//! vector is smaller, the events are concurrent. (Lamport 1978; Mattern 1989.)
+//! A node that delivers its own message receives nothing. One event happened before another if its vector is smaller.
+//! If neither vector is smaller, the events are concurrent. (Lamport 1978; Mattern 1989.)
 //!
 //! Only the order at each node counts, and not the times: those of different nodes say little on real processes.
 
@@ -17,7 +17,7 @@ use super::super::{Table, TableRow};
 use super::acts::{ActKind, Acts};
 use crate::host::sort::SortCold;
 
-/// What a node knows of time.
+/// A node's Lamport timestamp and vector clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Clock {
     lamport: u64,
@@ -39,14 +39,15 @@ impl Clock {
         self != other && self.vector.iter().zip(&other.vector).all(|(own, other)| own <= other)
     }
 
-    /// `(2, 0)`.
+    /// The vector clock as text: `(2, 0)`.
     fn vector(&self) -> String {
         let numbers: Vec<String> = self.vector.iter().map(u64::to_string).collect();
         format!("({})", numbers.join(", "))
     }
 }
 
-/// The clocks of all sends and receives, with what they show, and what only vectors show.
+/// A table with the clocks of all sends and receives. Its title says which messages are ordered, and which are
+/// concurrent.
 pub fn table(acts: &Acts) -> Table {
     let (events, sent) = events(acts);
     let row = |(what, clock): &(String, Clock)| {
@@ -61,15 +62,16 @@ pub fn table(acts: &Acts) -> Table {
 fn events(acts: &Acts) -> (Vec<(String, Clock)>, BTreeMap<u64, Clock>) {
     let nodes = acts.nodes.len();
     let mut clocks = vec![Clock { lamport: 0, vector: vec![0; nodes] }; nodes];
-    let (mut events, mut sent) = (Vec::new(), BTreeMap::new());
-    let mut left: Vec<(usize, &ActKind)> = acts.all.iter().map(|act| (act.node, &act.what)).collect();
+    let mut events = Vec::new();
+    let mut sent = BTreeMap::new();
+    let mut remaining: Vec<(usize, &ActKind)> = acts.all.iter().map(|act| (act.node, &act.what)).collect();
     // The first act of a node is due if it receives nothing that has not been sent yet.
-    while let Some(at) = (0..left.len()).find(|at| {
-        let (node, what) = left[*at];
-        let is_first = left[..*at].iter().all(|(other, _)| *other != node);
+    while let Some(at) = (0..remaining.len()).find(|at| {
+        let (node, what) = remaining[*at];
+        let is_first = remaining[..*at].iter().all(|(other, _)| *other != node);
         is_first && !matches!(what, ActKind::Delivers(message) if !sent.contains_key(message))
     }) {
-        let (node, what) = left.remove(at);
+        let (node, what) = remaining.remove(at);
         let name = &acts.nodes[node];
         match what {
             ActKind::Broadcasts(message) => {

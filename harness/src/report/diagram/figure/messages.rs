@@ -1,25 +1,21 @@
-//! Chooses and captions the messages in a *figure*: the space-time diagram of a whole short run, for teaching.
+//! Chooses and captions the messages in the space-time diagram of a whole short run, for teaching.
 //!
-//! Even a short run has too many *frames* (network messages). A figure shows those that caused an *act* (a drawn event,
-//! such as a delivery or a reply), and those losses and arrivals that explain the algorithm.
+//! Even a short run has too many frames. The diagram shows those that caused an [`Act`], such as a delivery or a reply,
+//! and those losses and arrivals that explain the algorithm.
 //!
-//! A frame's key, such as `vote/3`, names a *step* of its protocol. A known step has a [`Phrase`] with its captions and
-//! its [`Prominence`]. A frame without one carries a broadcast message, its *payload*. Some steps have special rules:
+//! A frame's key, such as `vote/3`, names a step of its protocol. A known step has a [`MessageType`] with its captions
+//! and its [`DrawRule`]. Any other frame is a payload: it carries a broadcast message. Some steps have special rules:
 //!
 //! - registers: `put` sends a value, `stored` acknowledges it, and `have` answers a query for the latest value;
 //! - total order: `stamp` announces a Lamport timestamp, and `submit` and `propose` ask to have a message ordered;
 //! - consensus: `vote` and `appended` are Raft's replies, and `1b` and `2a` are Paxos's promise and proposal.
-//!
-//! A frame that caused no act is drawn according to its prominence: never (`Silently`, `AsCause`), if it was lost
-//! (`IfLost`), until one copy has arrived (`Once`), or each time (`Always`). Arrivals of `Silently` and `IfLost` steps
-//! normally have no caption. A frame's `arrived` is `None` if it was lost, and its `fate` is `down` if its receiver was
-//! down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::frames::TracedFrame;
 use super::acts::{Act, ActKind, Acts};
-use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Phrase, Prominence};
+use super::described_frame::{DescribedFrame, is_virtual_time};
+use super::phrases::{CANDIDACIES, DrawRule, FrameSubject, KeyMeaning, MessageType};
 use super::stamps::Stamps;
 
 /// On real processes an act is reported at most this long after the message that caused it arrived, ns.
@@ -39,12 +35,8 @@ pub struct DrawnMessage {
     /// The caption. One that begins with a comma continues the note of the act.
     pub note: String,
 }
-
-/// A frame with its parsed key: the `phrase`, the broadcast `message`, the `term`, and a log entry's index (`last`). A
-/// protocol step may only refer to its `message`, so `payload()` returns it only for a frame without a phrase.
-pub type DescribedFrame = (TracedFrame, FrameSubject);
 /// What a frame shares with its retransmissions: key, sender and receiver.
-type Identity = (String, usize, usize);
+type FrameIdentity = (String, usize, usize);
 
 /// Adds the moments at which a node asks to lead though nobody has asked it: it has waited for a leader in vain.
 pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
@@ -61,17 +53,18 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
         let at = acts.all.partition_point(|act| act.time <= frame.sent);
         let latest = acts.all[..at].iter().rev().find(|act| act.node == frame.from);
         if latest.is_none_or(|act| act.what != ActKind::TimesOut) {
-            // A timeout has no history line (`index`), so it takes the previous act's. `more` is extra caption text.
+            // A timeout has no history line (`index`), so it takes the previous act's.
             let index = acts.all[..at].last().map_or(0, |act| act.index);
-            let more = String::new();
-            acts.all.insert(at, Act { index, time: frame.sent, node: frame.from, what: ActKind::TimesOut, more });
+            let note_suffix = String::new();
+            acts.all
+                .insert(at, Act { index, time: frame.sent, node: frame.from, what: ActKind::TimesOut, note_suffix });
         }
     }
 }
 
 /// The term that the sender of a frame asks to lead, if it does.
 fn candidacy_term(content: &FrameSubject) -> Option<u64> {
-    CANDIDACIES.contains(&content.phrase?.step).then_some(content.term)
+    CANDIDACIES.contains(&content.message_type?.step).then_some(content.term)
 }
 
 /// Chooses among the first `drawn_count` of the frames, which are oldest first. `wanted` are steps to show in any case.
@@ -83,28 +76,29 @@ pub fn choose(
     wanted: &[&str],
 ) -> Vec<DrawnMessage> {
     let causes = causes(acts, frames);
-    let known = first_seen(acts, frames);
-    let mut choice = Choice { acts, frames, stamps, wanted, known, arrived: BTreeSet::new(), lost: BTreeSet::new() };
+    let first_had_ns = first_seen(acts, frames);
+    let mut selection =
+        FrameSelection { acts, frames, stamps, wanted, first_had_ns, arrived: BTreeSet::new(), lost: BTreeSet::new() };
 
     let mut sent: Vec<DrawnMessage> = Vec::new();
     for (at, (frame, content)) in frames[..drawn_count].iter().enumerate() {
         let act = causes.get(&at).copied();
-        if act.is_none() && !choice.is_worth_drawing(frame, content) {
+        if act.is_none() && !selection.is_worth_drawing(frame, content) {
             continue;
         }
 
         let id = identity(frame, content);
         // The first row of a lost message covers all its copies.
-        if frame.arrived.is_none() && choice.lost.contains(&id) {
+        if frame.arrived.is_none() && selection.lost.contains(&id) {
             continue;
         }
         let lost = frames.iter().filter(|(other, _)| other.arrived.is_none());
         let losses = lost.filter(|(other, subject)| identity(other, subject) == id).count();
-        let note = choice.note(frame, content, act, losses);
+        let note = selection.note(frame, content, act, losses);
         if frame.arrived.is_some() {
-            choice.arrived.insert(id);
+            selection.arrived.insert(id);
         } else {
-            choice.lost.insert(id);
+            selection.lost.insert(id);
         }
         sent.push(DrawnMessage { frame: frame.clone(), act, carries: content.payload(), note });
     }
@@ -112,25 +106,16 @@ pub fn choose(
 }
 
 /// The identity of a frame. All lost log entries on a link share one, since they are sent again with later entries.
-fn identity(frame: &TracedFrame, content: &FrameSubject) -> Identity {
-    let step = content.phrase.filter(|phrase| phrase.about == KeyMeaning::Entry && frame.arrived.is_none());
-    (step.map_or_else(|| frame.key.clone(), |phrase| phrase.step.to_owned()), frame.from, frame.to)
-}
-
-/// Whether the run was in virtual time, which shows in an act at the very time at which its node sent or got a frame.
-pub fn is_exact(acts: &Acts, frames: &[DescribedFrame]) -> bool {
-    // Timeouts prove nothing, because their times were taken from frames.
-    acts.all.iter().filter(|act| act.what != ActKind::TimesOut).any(|Act { node, time, .. }| {
-        frames.iter().any(|(frame, _)| {
-            frame.to == *node && frame.arrived == Some(*time) || frame.from == *node && frame.sent == *time
-        })
-    })
+fn identity(frame: &TracedFrame, content: &FrameSubject) -> FrameIdentity {
+    let step =
+        content.message_type.filter(|message_type| message_type.about == KeyMeaning::Entry && frame.arrived.is_none());
+    (step.map_or_else(|| frame.key.clone(), |message_type| message_type.step.to_owned()), frame.from, frame.to)
 }
 
 /// Maps the position of each frame that caused an act to the position of that act.
 fn causes(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<usize, usize> {
     let mut causes = BTreeMap::new();
-    let lag = if is_exact(acts, frames) { 0 } else { LAG_NS };
+    let lag = if is_virtual_time(acts, frames) { 0 } else { LAG_NS };
     for (at, act) in acts.all.iter().enumerate().filter(|(_, act)| act.what.is_caused()) {
         let earlier = acts.all[..at].iter().rev().find(|earlier| earlier.node == act.node);
         // No frame caused the delivery of a node's own broadcast (`earlier`) if it follows at once: at the same time
@@ -187,67 +172,67 @@ fn first_seen(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<(usize, u64), 
 
     let mut first = BTreeMap::new();
     for (place, time) in had.chain(arrived) {
-        let known = first.entry(place).or_insert(time);
-        *known = time.min(*known);
+        let first_had_ns = first.entry(place).or_insert(time);
+        *first_had_ns = time.min(*first_had_ns);
     }
     first
 }
 
-/// What has been chosen so far.
-struct Choice<'a> {
+/// The frames that have been chosen so far, and what the choice depends on.
+struct FrameSelection<'a> {
     acts: &'a Acts,
     frames: &'a [DescribedFrame],
-    /// The logical timestamp, `(time, node)`, that each frame `carried`, and the one that it `met` at its receiver.
+    /// The logical timestamps of the frames and of their receivers.
     stamps: &'a Stamps,
     wanted: &'a [&'a str],
     /// When each node first had each message, in ns.
-    known: BTreeMap<(usize, u64), u64>,
+    first_had_ns: BTreeMap<(usize, u64), u64>,
     /// The chosen frames that arrived.
-    arrived: BTreeSet<Identity>,
+    arrived: BTreeSet<FrameIdentity>,
     /// The chosen frames that were lost.
-    lost: BTreeSet<Identity>,
+    lost: BTreeSet<FrameIdentity>,
 }
 
-impl Choice<'_> {
+impl FrameSelection<'_> {
     /// Whether to draw a frame that led to nothing.
     fn is_worth_drawing(&self, frame: &TracedFrame, content: &FrameSubject) -> bool {
         let is_new = !self.arrived.contains(&identity(frame, content));
-        let Some(phrase) = content.phrase else {
+        let Some(message_type) = content.message_type else {
             // A payload is drawn until its receiver has the message, unless the receiver is down.
             if frame.fate == "down" {
                 return false;
             }
             let Some(message) = content.message else { return false };
-            let first = self.known.get(&(frame.to, message)).copied().unwrap_or(u64::MAX);
+            let first = self.first_had_ns.get(&(frame.to, message)).copied().unwrap_or(u64::MAX);
             let is_wanted = self.wanted.iter().any(|step| frame.key.starts_with(step));
             return is_new && (is_wanted || frame.arrived.unwrap_or(frame.sent) <= first);
         };
         // A log entry that is sent before any node has broadcast is the empty one with which a term begins.
         let is_empty =
-            phrase.about == KeyMeaning::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
-        match phrase.shown {
-            // That a node is down is drawn already.
-            Prominence::Silently | Prominence::Once if frame.fate == "down" => false,
-            _ if self.wanted.contains(&phrase.step) => !is_empty && (is_new || self.is_reply(frame)),
-            Prominence::Silently | Prominence::AsCause => false,
-            Prominence::IfLost => frame.arrived.is_none() && !is_empty && !self.has_quorum(frame, content),
-            Prominence::Once if matches!(phrase.step, "have" | "stored") => {
-                is_new && self.is_awaited(frame, phrase.step)
+            message_type.about == KeyMeaning::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
+        match message_type.shown {
+            // The diagram already shows that the receiver is down.
+            DrawRule::Uncaptioned | DrawRule::Once if frame.fate == "down" => false,
+            _ if self.wanted.contains(&message_type.step) => !is_empty && (is_new || self.is_reply(frame)),
+            DrawRule::Uncaptioned | DrawRule::OnlyAsCause => false,
+            DrawRule::IfLost => frame.arrived.is_none() && !is_empty && !self.has_quorum(frame, content),
+            DrawRule::Once if matches!(message_type.step, "have" | "stored") => {
+                is_new && self.is_awaited(frame, message_type.step)
             }
-            Prominence::Once if phrase.step == "put" && frame.arrived.is_some() => {
+            DrawRule::Once if message_type.step == "put" && frame.arrived.is_some() => {
                 is_new && self.arrives_in_time(frame)
             }
-            Prominence::Once if phrase.step == "stamp" => is_new && self.is_waiting(frame.to, frame.arrived),
-            Prominence::Once => is_new,
-            Prominence::Always => true,
+            DrawRule::Once if message_type.step == "stamp" => is_new && self.is_waiting(frame.to, frame.arrived),
+            DrawRule::Once => is_new,
+            DrawRule::Always => true,
         }
     }
 
     /// Whether a client's request still waits for this answer. A write's query for the latest timestamp is left out.
     fn is_awaited(&self, frame: &TracedFrame, step: &str) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
-        // `Asked` is a client's request, in words. It is open while it is the node's latest act.
-        let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Asked(_)));
+        // A client's request is open while it is the node's latest act.
+        let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Requested(_)));
         is_open && (step == "stored" || self.is_reading(frame.to, time))
     }
 
@@ -266,18 +251,18 @@ impl Choice<'_> {
     /// Whether a value arrives while its request is open, if requests wait for a quorum.
     fn arrives_in_time(&self, frame: &TracedFrame) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
-        !self.stamps.of_quorum || matches!(self.latest(frame.from, time), Some(ActKind::Asked(_)))
+        !self.stamps.uses_quorum || matches!(self.latest(frame.from, time), Some(ActKind::Requested(_)))
     }
 
     /// Whether a node has a message by then that it has not delivered.
     fn is_waiting(&self, node: usize, time: Option<u64>) -> bool {
-        let mut received = self.known.iter().filter(|((at, _), first)| *at == node && Some(**first) <= time);
+        let mut received = self.first_had_ns.iter().filter(|((at, _), first)| *at == node && Some(**first) <= time);
         let acts = self.acts.all.iter().filter(|act| act.node == node && Some(act.time) <= time);
         received.any(|((_, message), _)| acts.clone().all(|act| act.what != ActKind::Delivers(*message)))
     }
 
     fn is_reading(&self, node: usize, time: u64) -> bool {
-        matches!(self.latest(node, time), Some(ActKind::Asked(note)) if note.contains("reads"))
+        matches!(self.latest(node, time), Some(ActKind::Requested(note)) if note.contains("reads"))
     }
 
     /// What a node did last.
@@ -295,11 +280,11 @@ impl Choice<'_> {
     /// The caption of a frame that caused `act`, if any, and whose copies were lost `losses` times.
     fn note(&self, frame: &TracedFrame, content: &FrameSubject, act: Option<usize>, losses: usize) -> String {
         let times = if losses > 1 { format!(", {losses} times") } else { String::new() };
-        match (frame.arrived, content.phrase) {
+        match (frame.arrived, content.message_type) {
             (None, None) => format!("{} is lost{times}", self.payload_name(content)),
-            (None, Some(phrase)) => format!("{}{times}", self.fill_in(phrase.lost, frame, content)),
+            (None, Some(message_type)) => format!("{}{times}", self.fill_in(message_type.lost, frame, content)),
             (Some(_), None) => self.payload_note(frame, content, act),
-            (Some(_), Some(phrase)) => self.protocol_note(frame, content, phrase, act),
+            (Some(_), Some(message_type)) => self.protocol_note(frame, content, message_type, act),
         }
     }
 
@@ -320,7 +305,7 @@ impl Choice<'_> {
             Some(_) if self.arrived.contains(&id) => ", again".to_owned(),
             Some(_) if self.lost.contains(&id) => format!(", sent again{late}"),
             Some(_) => late.to_owned(),
-            None if self.known.get(&(frame.to, message)).copied() < frame.arrived => {
+            None if self.first_had_ns.get(&(frame.to, message)).copied() < frame.arrived => {
                 format!("{} has {name} already", self.acts.nodes[frame.to])
             }
             None => format!("{name} arrives{late}{}", self.hold_back_suffix(frame, message)),
@@ -332,19 +317,21 @@ impl Choice<'_> {
         &self,
         frame: &TracedFrame,
         content: &FrameSubject,
-        phrase: &Phrase,
+        message_type: &MessageType,
         act: Option<usize>,
     ) -> String {
-        if matches!(phrase.shown, Prominence::Silently | Prominence::IfLost) && !self.wanted.contains(&phrase.step) {
+        if matches!(message_type.shown, DrawRule::Uncaptioned | DrawRule::IfLost)
+            && !self.wanted.contains(&message_type.step)
+        {
             return String::new();
         }
 
         let nodes = &self.acts.nodes;
         let again = self.arrived.contains(&identity(frame, content));
-        let usual = self.fill_in(phrase.arrives, frame, content);
+        let usual = self.fill_in(message_type.arrives, frame, content);
         let late = late_suffix(frame);
 
-        match (phrase.step, self.stamps.carried.get(&frame.key)) {
+        match (message_type.step, self.stamps.in_frame.get(&frame.key)) {
             ("propose", _) if again => String::new(),
             ("vote", _) if self.refuses(frame, content.term) => "\"No, I have voted.\"".to_owned(),
             ("1b", _) if self.has_accepted(frame.from) => "\"I promise. I have accepted this value.\"".to_owned(),
@@ -356,7 +343,7 @@ impl Choice<'_> {
             ("submit", _) if act.is_none() => {
                 usual + late + self.hold_back_suffix(frame, content.message.unwrap_or_default())
             }
-            _ if again && phrase.shown == Prominence::Always => format!("{usual} again"),
+            _ if again && message_type.shown == DrawRule::Always => format!("{usual} again"),
             _ => usual + late,
         }
     }
@@ -372,8 +359,8 @@ impl Choice<'_> {
 
     /// Says whether a value replaces the one that its receiver has, by their timestamps; empty if it has none.
     fn overwrite_suffix(&self, frame: &TracedFrame) -> String {
-        let new = self.stamps.carried[&frame.key];
-        let old = self.stamps.met[&(frame.key.clone(), frame.to)];
+        let new = self.stamps.in_frame[&frame.key];
+        let old = self.stamps.at_receiver[&(frame.key.clone(), frame.to)];
         let text = |stamp| self.acts.stamp(stamp);
         match old {
             (0, _) => String::new(),

@@ -1,15 +1,15 @@
-//! Lays out a *figure*: the space-time diagram of a whole short run, with a *lane* for each node.
+//! Lays out the space-time diagram of a whole short run, with a lane for each node.
 //!
-//! Each *act* (something that a node or client did) gets a *row*, as do the beginnings and ends of faults. Each chosen
-//! message becomes an arrow, which ends at the act that it caused, or else in a row of its own. Its *frame* has its
-//! times and nodes from the trace. A *span* covers the rows during which a fault lasts or a node is down.
+//! Each [`Act`] of a node or client, such as a delivery or a reply, gets a row, as do the beginnings and ends of
+//! faults. Each chosen message becomes an arrow, which ends at the act that it caused, or else in a row of its own. A
+//! [`Span`] covers the rows during which a fault lasts or a node is down.
 
 use std::collections::BTreeSet;
 
 use temblor_checkers::verdict::Witness;
 
 use super::super::faults::FaultSpan;
-use super::super::{Arrow, Cluster, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
+use super::super::{Arrow, Cluster, Diagram, Fate, Mark, MarkKind, Row, Span, SpanKind};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
 use crate::host::sort::SortCold;
@@ -20,7 +20,7 @@ const SOON_NS: u64 = 1_000_000;
 
 /// The source of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+enum RowSource {
     /// An act, as a position in [`Acts::all`].
     Act(usize),
     /// A message that is lost or causes no act, as a position among the chosen messages.
@@ -30,7 +30,7 @@ enum Origin {
     /// The end of the fault at this position.
     End(usize),
     /// What is missing in the end.
-    Close,
+    Final,
 }
 
 /// The order of rows that have the same time.
@@ -39,12 +39,12 @@ enum TieBreak {
     Event,
     Loss,
     Crash,
-    Close,
+    Final,
 }
 
 /// A row, with what is needed to sort it and to attach arrows.
-struct Entry {
-    origin: Origin,
+struct RowEntry {
+    source: RowSource,
     /// Orders the rows of equal time. The number is usually a line of the history.
     order: (TieBreak, u64),
     /// The nodes at which something happens in this row.
@@ -52,26 +52,26 @@ struct Entry {
     row: Row,
 }
 
-/// The diagram of a run with the chosen messages. `lost` is the proof of a violated property, if there is one.
-pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Diagram {
+/// The diagram of a run with the chosen messages. `violation` is the witness of a violated property, if there is one.
+pub fn diagram(acts: &Acts, sent: &[DrawnMessage], violation: Option<&Witness>) -> Diagram {
     let mut entries = Vec::new();
     add_acts(acts, sent, &mut entries);
     add_messages(sent, &mut entries);
     add_faults(acts, &mut entries);
-    entries.extend(closing_row(acts, lost));
+    entries.extend(closing_row(acts, violation));
     // A stable sort, like `sort_by_key` but quicker to compile.
     entries.sort_cold_by_key(|entry| (entry.row.time, entry.order));
 
     let arrows = (0..sent.len()).filter_map(|at| arrow(acts, sent, at, &entries)).collect();
     let spans = spans(acts, &entries);
     // A lane's title is its node's name. The payment workload appends `service` or `shop`.
-    let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.role(at, name)).collect();
+    let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.lane_title(at, name)).collect();
     let rows = entries.into_iter().map(|entry| entry.row).collect();
     let cluster = Cluster { roles: acts.roster.roles(0..acts.nodes.len()), ..Cluster::default() };
     Diagram { lanes, rows, arrows, spans, cluster, ..Diagram::default() }
 }
 
-fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
+fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
     let mut latest = vec![0; acts.nodes.len()];
     let mut previous_time = 0;
     let mut tie_break = TieBreak::Event;
@@ -92,38 +92,42 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
 
         let mark = Mark { lane: act.node, sort: act.what.sort(), label: act.what.label() };
         let row = Row { time, marks: vec![mark], note, ..Row::default() };
-        entries.push(Entry { origin: Origin::Act(at), order: (tie_break, act.index), nodes: vec![act.node], row });
+        entries.push(RowEntry {
+            source: RowSource::Act(at),
+            order: (tie_break, act.index),
+            nodes: vec![act.node],
+            row,
+        });
     }
 }
 
 /// What the row of an act says; `None` for a request that was answered at once, whose reply says it all.
 fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessage]) -> Option<String> {
     let act = &acts.all[at];
-    // A suffix for the note, such as a timestamp; usually empty.
-    let more = &act.more;
+    let suffix = &act.note_suffix;
     // A reply has two texts. `alone` is the one for when its request has no row.
-    let own = match &act.what {
-        ActKind::Asked(_) if replied_at_once(acts, at, sent) => return None,
-        ActKind::Replied(_, alone) if asked_for(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
-            alone.clone() + more
+    let act_note = match &act.what {
+        ActKind::Requested(_) if replied_at_once(acts, at, sent) => return None,
+        ActKind::Replied(_, alone) if request_of(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
+            alone.clone() + suffix
         }
-        what => what.note(&acts.nodes[act.node]) + more,
+        what => what.note(&acts.nodes[act.node]) + suffix,
     };
-    let Some(cause) = cause else { return Some(own) };
+    let Some(cause) = cause else { return Some(act_note) };
 
     if matches!(act.what, ActKind::Replied(..)) {
         let quorum = quorum(acts, cause, sent);
         if !quorum.is_empty() {
-            return Some(format!("{quorum} are a quorum: {own}"));
+            return Some(format!("{quorum} are a quorum: {act_note}"));
         }
     }
 
     // The caption of the cause is a clause to append, a quotation, or a statement of its own.
     Some(match cause.note.as_str() {
-        "" => own,
-        more if more.starts_with(',') => format!("{own}{more}"),
-        before if before.ends_with('"') => format!("{before} {own}"),
-        before => format!("{before}; {own}"),
+        "" => act_note,
+        more if more.starts_with(',') => format!("{act_note}{more}"),
+        before if before.ends_with('"') => format!("{before} {act_note}"),
+        before => format!("{before}; {act_note}"),
     })
 }
 
@@ -146,8 +150,10 @@ fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
 }
 
 /// The request that a reply belongs to.
-fn asked_for(acts: &Acts, reply: usize) -> Option<usize> {
-    acts.all[..reply].iter().rposition(|act| act.node == acts.all[reply].node && matches!(act.what, ActKind::Asked(_)))
+fn request_of(acts: &Acts, reply: usize) -> Option<usize> {
+    acts.all[..reply]
+        .iter()
+        .rposition(|act| act.node == acts.all[reply].node && matches!(act.what, ActKind::Requested(_)))
 }
 
 /// Whether nothing is drawn between a request and its reply.
@@ -164,19 +170,19 @@ fn replied_at_once(acts: &Acts, asked: usize, sent: &[DrawnMessage]) -> bool {
 }
 
 /// Adds a row for each message that caused no act.
-fn add_messages(sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
+fn add_messages(sent: &[DrawnMessage], entries: &mut Vec<RowEntry>) {
     for (at, DrawnMessage { frame, note, .. }) in sent.iter().enumerate().filter(|(_, sent)| sent.act.is_none()) {
         let (order, nodes) = match frame.arrived {
             Some(_) => ((TieBreak::Event, 0), vec![frame.to]),
             None => ((TieBreak::Loss, at as u64), Vec::new()),
         };
         let row = Row { time: frame.arrived.unwrap_or(frame.sent), note: note.clone(), ..Row::default() };
-        entries.push(Entry { origin: Origin::Sent(at), order, nodes, row });
+        entries.push(RowEntry { source: RowSource::Sent(at), order, nodes, row });
     }
 }
 
 /// Adds the beginnings and ends of faults, up to the last row so far.
-fn add_faults(acts: &Acts, entries: &mut Vec<Entry>) {
+fn add_faults(acts: &Acts, entries: &mut Vec<RowEntry>) {
     let last = entries.iter().map(|entry| entry.row.time).max().unwrap_or(0);
     for (at, fault) in acts.faults.all().iter().enumerate() {
         if !needs_rows(fault) || fault.begin_ns() > last {
@@ -184,12 +190,12 @@ fn add_faults(acts: &Acts, entries: &mut Vec<Entry>) {
         }
 
         let (begin_note, end_note) = fault_notes(fault, &acts.nodes);
-        entries.push(fault_entry(Origin::Begin(at), fault.began, begin_note));
+        entries.push(fault_entry(RowSource::Begin(at), fault.began, begin_note));
         // A change of members or versions is permanent, so it has no end to show.
         if !fault.is_change
             && let Some(ended) = fault.ended.filter(|(_, time)| *time <= last)
         {
-            entries.push(fault_entry(Origin::End(at), ended, end_note.to_owned()));
+            entries.push(fault_entry(RowSource::End(at), ended, end_note.to_owned()));
         }
     }
 }
@@ -200,8 +206,8 @@ fn needs_rows(fault: &FaultSpan) -> bool {
     fault.f != "bites" && (fault.node.is_none() || fault.pauses() || fault.label().is_some())
 }
 
-fn fault_entry(origin: Origin, (index, time): (u64, u64), note: String) -> Entry {
-    Entry { origin, order: (TieBreak::Event, index), nodes: Vec::new(), row: Row { time, note, ..Row::default() } }
+fn fault_entry(source: RowSource, (index, time): (u64, u64), note: String) -> RowEntry {
+    RowEntry { source, order: (TieBreak::Event, index), nodes: Vec::new(), row: Row { time, note, ..Row::default() } }
 }
 
 /// The notes for the beginning and the end of a fault.
@@ -229,13 +235,13 @@ fn fault_notes(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
 }
 
 /// The last row: which nodes lack a message that they should have delivered.
-fn closing_row(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
+fn closing_row(acts: &Acts, violation: Option<&Witness>) -> Option<RowEntry> {
     // Nothing is missing until the run has drained: the faults have healed, and the system has settled.
     let (index, time) = acts.drained?;
     let has = |node: usize, message: u64| acts.is_at(node, &ActKind::Delivers(message));
     let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node) && acts.is_receiver(*node)).collect();
     // Prefer the message of a violation that is about this moment, and then any that some node delivered.
-    let witnessed = lost.filter(|witness| witness.steps.iter().any(|step| step.index == index));
+    let witnessed = violation.filter(|witness| witness.steps.iter().any(|step| step.index == index));
     let witnessed = witnessed.and_then(|witness| witness.messages.first().copied());
     let delivered = acts.all.iter().filter_map(|act| match act.what {
         ActKind::Delivers(message) => Some(message),
@@ -243,19 +249,19 @@ fn closing_row(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
     });
     let message = witnessed.into_iter().chain(delivered).find(|message| up.iter().any(|node| !has(*node, *message)))?;
 
-    let sort = |node: usize| if has(node, message) { Sort::Has } else { Sort::Lacks };
+    let sort = |node: usize| if has(node, message) { MarkKind::Has } else { MarkKind::Lacks };
     let marks = up.iter().map(|node| Mark { lane: *node, sort: sort(*node), label: String::new() }).collect();
     let missing = up.iter().filter(|node| !has(**node, message)).map(|node| acts.nodes[*node].as_str());
     let note = format!("in the end, m{message} is missing at {}", listed(missing));
     let row = Row { time, marks, note, wrong: true, step: None };
-    Some(Entry { origin: Origin::Close, order: (TieBreak::Close, index), nodes: up, row })
+    Some(RowEntry { source: RowSource::Final, order: (TieBreak::Final, index), nodes: up, row })
 }
 
 /// The arrow of the message at position `at`; `None` if the act that it caused has no row.
-fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[Entry]) -> Option<Arrow> {
+fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[RowEntry]) -> Option<Arrow> {
     let DrawnMessage { frame, act, carries, .. } = &all[at];
-    let origin = act.map_or(Origin::Sent(at), Origin::Act);
-    let end = entries.iter().position(|entry| entry.origin == origin)?;
+    let source = act.map_or(RowSource::Sent(at), RowSource::Act);
+    let end = entries.iter().position(|entry| entry.source == source)?;
     let from = departure_row(acts, &all[at], &entries[..end]).unwrap_or(end);
 
     let fate = if frame.arrived.is_some() { Fate::Arrived } else { Fate::Lost };
@@ -264,9 +270,9 @@ fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[Entry]) -> Opt
 }
 
 /// The row among the `earlier` ones in which an arrow begins; `None` if it stays in the row where it arrives.
-fn departure_row(acts: &Acts, message: &DrawnMessage, earlier: &[Entry]) -> Option<usize> {
+fn departure_row(acts: &Acts, message: &DrawnMessage, earlier: &[RowEntry]) -> Option<usize> {
     let frame = &message.frame;
-    let at_sender = |entry: &Entry| entry.nodes.contains(&frame.from);
+    let at_sender = |entry: &RowEntry| entry.nodes.contains(&frame.from);
 
     // The broadcast is no candidate if the sender did something else before this copy left: then it was sent again.
     let broadcast = earlier.iter().rposition(|entry| is_broadcast_of(acts, entry, message));
@@ -287,28 +293,28 @@ fn departure_row(acts: &Acts, message: &DrawnMessage, earlier: &[Entry]) -> Opti
 }
 
 /// Whether a row shows the sender of a message broadcasting its content.
-fn is_broadcast_of(acts: &Acts, entry: &Entry, message: &DrawnMessage) -> bool {
-    let (Origin::Act(at), Some(content)) = (entry.origin, message.carries) else { return false };
+fn is_broadcast_of(acts: &Acts, entry: &RowEntry, message: &DrawnMessage) -> bool {
+    let (RowSource::Act(at), Some(content)) = (entry.source, message.carries) else { return false };
     acts.all[at].what == ActKind::Broadcasts(content) && entry.nodes == [message.frame.from]
 }
 
 /// The spans of link faults, pauses and crashed nodes.
-fn spans(acts: &Acts, entries: &[Entry]) -> Vec<Span> {
-    let find = |origin: Origin| entries.iter().position(|entry| entry.origin == origin);
+fn spans(acts: &Acts, entries: &[RowEntry]) -> Vec<Span> {
+    let find = |source: RowSource| entries.iter().position(|entry| entry.source == source);
     let mut spans = Vec::new();
     for (row, entry) in entries.iter().enumerate() {
-        match entry.origin {
+        match entry.source {
             // Of the faults with rows, those without a label are the link faults and the pauses of whole nodes.
-            Origin::Begin(at) if acts.faults.all()[at].label().is_none() => {
+            RowSource::Begin(at) if acts.faults.all()[at].label().is_none() => {
                 let node = acts.faults.all()[at].node;
-                let lasts = node.map_or(Lasts::Links, Lasts::Paused);
-                spans.push(Span { lasts, from: row, to: find(Origin::End(at)) });
+                let lasts = node.map_or(SpanKind::Links, SpanKind::Paused);
+                spans.push(Span { lasts, from: row, to: find(RowSource::End(at)) });
             }
-            Origin::Act(at) if matches!(acts.all[at].what, ActKind::Crashes(_)) => {
+            RowSource::Act(at) if matches!(acts.all[at].what, ActKind::Crashes(_)) => {
                 let node = acts.all[at].node;
                 let restart = acts.all[at..].iter().position(|act| act.node == node && act.what == ActKind::Recovers);
-                let to = restart.and_then(|offset| find(Origin::Act(at + offset)));
-                spans.push(Span { lasts: Lasts::Down(node), from: row, to });
+                let to = restart.and_then(|offset| find(RowSource::Act(at + offset)));
+                spans.push(Span { lasts: SpanKind::Down(node), from: row, to });
             }
             _ => {}
         }

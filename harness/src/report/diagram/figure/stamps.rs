@@ -1,10 +1,10 @@
-//! The timestamps by which nodes without a leader put messages or values into one order. Frames don't show them, so they are counted
-//! as the nodes do it: `node/src/layers/lamport_order.rs` for messages, `node/src/registers.rs` for values.
+//! Recomputes the timestamps by which nodes without a leader order messages or values. Frames don't show them, so they
+//! are counted as the nodes do it: `node/src/layers/lamport_order.rs` for messages, `node/src/registers.rs` for values.
 
 use std::collections::BTreeMap;
 
 use super::acts::{Act, ActKind, Acts};
-use super::messages::{DescribedFrame, is_exact};
+use super::described_frame::{DescribedFrame, is_virtual_time};
 use crate::host::sort::SortCold;
 
 /// Lamport's timestamp, and the node that gave it, which breaks ties.
@@ -14,19 +14,20 @@ pub type Stamp = (u64, usize);
 #[derive(Debug, Default)]
 pub struct Stamps {
     /// Whether requests wait for a quorum, which is asked for its timestamps first.
-    pub of_quorum: bool,
-    /// By the key of a frame: what it carries.
-    pub carried: BTreeMap<String, Stamp>,
+    pub uses_quorum: bool,
+    /// By the key of a frame: the timestamp that it carries.
+    pub in_frame: BTreeMap<String, Stamp>,
     /// By the key of a frame and its receiver: the latest timestamp that was known there.
-    pub met: BTreeMap<(String, usize), Stamp>,
+    pub at_receiver: BTreeMap<(String, usize), Stamp>,
 }
 
-/// Counts them in virtual time, where their order is certain, and notes at each broadcast or write which one it got.
+/// Computes the timestamps, and appends each to the note of its broadcast or write. That needs virtual time, where
+/// their order is certain.
 pub fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
-    let of_quorum = frames.iter().any(|(frame, _)| frame.key.starts_with("have/"));
-    let mut stamps = Stamps { of_quorum, ..Stamps::default() };
+    let uses_quorum = frames.iter().any(|(frame, _)| frame.key.starts_with("have/"));
+    let mut stamps = Stamps { uses_quorum, ..Stamps::default() };
     // Each register has timestamps of its own.
-    if of_quorum || acts.registers.len() > 1 || !is_exact(acts, frames) {
+    if uses_quorum || acts.registers.len() > 1 || !is_virtual_time(acts, frames) {
         return stamps;
     }
     let is_stamped = |key: &str| ["message/", "put/", "stamp-"].iter().any(|step| key.starts_with(step));
@@ -40,31 +41,32 @@ pub fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
     let mut clocks = vec![(0, 0); acts.nodes.len()];
     for (time, is_sent, frame) in events {
         let place = (frame.key.clone(), frame.to);
-        if is_sent && !stamps.carried.contains_key(&frame.key) {
+        if is_sent && !stamps.in_frame.contains_key(&frame.key) {
             let clock = &mut clocks[frame.from];
             if !frame.key.starts_with("stamp-") {
                 *clock = (clock.0 + 1, frame.from);
-                note(acts, *clock, time);
+                annotate_act(acts, *clock, time);
             }
-            stamps.carried.insert(frame.key.clone(), (clock.0, frame.from));
-        } else if !is_sent && !stamps.met.contains_key(&place) {
+            stamps.in_frame.insert(frame.key.clone(), (clock.0, frame.from));
+        } else if !is_sent && !stamps.at_receiver.contains_key(&place) {
             let clock = &mut clocks[frame.to];
-            stamps.met.insert(place, *clock);
-            *clock = stamps.carried[&frame.key].max(*clock);
+            stamps.at_receiver.insert(place, *clock);
+            *clock = stamps.in_frame[&frame.key].max(*clock);
             clock.0 += u64::from(frame.key.starts_with("message/"));
         }
     }
     stamps
 }
 
-/// Notes a timestamp at what its node did at this time.
-fn note(acts: &mut Acts, stamp: Stamp, time: u64) {
+/// Appends a timestamp to the note of what its node did at this time.
+fn annotate_act(acts: &mut Acts, stamp: Stamp, time: u64) {
     let text = format!(" with timestamp {}", acts.stamp(stamp));
     let begins = |act: &&mut Act| {
-        act.node == stamp.1 && matches!(&act.what, ActKind::Broadcasts(_) | ActKind::Asked(_) | ActKind::Replied(..))
+        act.node == stamp.1
+            && matches!(&act.what, ActKind::Broadcasts(_) | ActKind::Requested(_) | ActKind::Replied(..))
     };
-    // Of a request that was answered at once only the reply is drawn.
+    // If a request was answered at once, only its reply is drawn.
     if let Some(act) = acts.all.iter_mut().rev().filter(begins).min_by_key(|act| act.time.abs_diff(time)) {
-        act.more = text;
+        act.note_suffix = text;
     }
 }

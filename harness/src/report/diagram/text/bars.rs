@@ -1,7 +1,8 @@
-//! Draws clients' operations for a terminal, each as a *bar* from its request to its reply, to show which overlap.
+//! Draws clients' operations for a terminal, each as a horizontal bar from its request to its reply, to show which
+//! overlap.
 //!
-//! The axis is not to scale: [`place`] numbers the *moments* at which a bar begins or ends, and each moment gets a
-//! *slot* of the same width.
+//! The axis is not to scale: [`place`] numbers the times at which an operation begins or ends, and these ticks are
+//! evenly spaced.
 
 use temblor_checkers::verdict::Bar;
 
@@ -12,9 +13,9 @@ use crate::report::diagram::Times;
 use crate::report::diagram::bars::{Placed, place};
 
 /// The width of an operation's name, in columns.
-const WHAT_MAX: usize = 24;
-/// The greatest width of a slot, in columns.
-const SLOT_MAX: usize = 5;
+const LABEL_MAX: usize = 24;
+/// The greatest distance between two ticks, in columns.
+const TICK_WIDTH_MAX: usize = 5;
 /// The columns of a line that are reserved for the two times, the spacing and a margin.
 const RESERVED: usize = 31;
 
@@ -25,26 +26,26 @@ pub fn bars(bars: &[Bar], style: Style) -> String {
 
 /// Like [`bars`], for a history that may have no times.
 pub(crate) fn bars_with(bars: &[Bar], times: Times, style: Style) -> String {
-    let (placed, moments) = place(bars);
+    let (placed, ticks) = place(bars);
     if placed.is_empty() {
         return String::new();
     }
-    // The labels get the width that they need, and the slots share the rest.
+    // The labels get the width that they need, and the ticks share the rest.
     let clients =
         label_column(placed.iter().map(|Placed { bar, .. }| format!("client {} at {}", bar.client, bar.node)), style);
     let operations = label_column(placed.iter().map(|placed| placed.bar.what.clone()), style);
-    let room = WIDTH.saturating_sub(clients.width + operations.width + RESERVED).max(moments);
-    let slot = (room / (moments + 1)).clamp(1, SLOT_MAX);
+    let room = WIDTH.saturating_sub(clients.width + operations.width + RESERVED).max(ticks);
+    let tick_width = (room / (ticks + 1)).clamp(1, TICK_WIDTH_MAX);
 
     let mut text = format!("{:>12} {:>9}\n", "request", "reply");
     for (at, placed) in placed.iter().enumerate() {
-        let picture = picture(placed, slot, moments, style.charset);
+        let bar_text = bar_text(placed, tick_width, ticks, style.charset);
         let paint = if placed.bar.is_wrong { Paint::Wrong } else { Paint::Plain };
         let time = |at_ns: u64| times.show(at_ns).trim_end_matches(" ms").to_owned();
         let begin = time(placed.bar.begin_ns);
         let end = placed.bar.end_ns.map_or("none".to_owned(), time);
         let line = format!("{begin:>12} {end:>9}  {}  {}  ", clients.cells[at], operations.cells[at]);
-        text.push_str(&format!("{line}{}\n", style.paint(picture.trim_end(), paint)));
+        text.push_str(&format!("{line}{}\n", style.paint(bar_text.trim_end(), paint)));
     }
     text
 }
@@ -57,35 +58,35 @@ struct LabelColumn {
 
 /// Escapes labels for the terminal, cuts long ones, and pads the rest.
 fn label_column(labels: impl Iterator<Item = String>, style: Style) -> LabelColumn {
-    let labels = Vec::from_iter(labels.map(|label| clipped(&style.charset.text(&harmless(&label)), WHAT_MAX)));
+    let labels = Vec::from_iter(labels.map(|label| clipped(&style.charset.text(&harmless(&label)), LABEL_MAX)));
     let width = labels.iter().map(|label| columns(label)).max().unwrap_or(0);
     let cells = labels.iter().map(|label| format!("{label}{}", " ".repeat(width - columns(label)))).collect();
     LabelColumn { cells, width }
 }
 
 /// One bar: `├───┤`, or a dashed line to the right edge for an operation without a reply. `placed.from` and `placed.to`
-/// are the moments of its request and reply, and `moments` is the number of all moments.
-fn picture(placed: &Placed<'_>, slot: usize, moments: usize, charset: Charset) -> String {
+/// are the ticks of its request and reply, and `ticks` is the number of all ticks.
+fn bar_text(placed: &Placed<'_>, tick_width: usize, ticks: usize, charset: Charset) -> String {
     let solid = charset.line(LEFT | RIGHT, false);
     let dashed = charset.line(LEFT | RIGHT, true);
     let [begin, end] = if charset == Charset::Unicode { ['├', '┤'] } else { ['|', '|'] };
-    let to = placed.to.unwrap_or(moments);
-    let length = (to.saturating_sub(placed.from) * slot).saturating_sub(1);
+    let to = placed.to.unwrap_or(ticks);
+    let length = (to.saturating_sub(placed.from) * tick_width).saturating_sub(1);
 
-    let mut picture = " ".repeat(placed.from * slot);
-    picture.push(begin);
+    let mut bar_text = " ".repeat(placed.from * tick_width);
+    bar_text.push(begin);
     match placed.to {
         Some(_) => {
-            picture.extend(std::iter::repeat_n(solid, length));
-            picture.push(end);
+            bar_text.extend(std::iter::repeat_n(solid, length));
+            bar_text.push(end);
         }
-        None => picture.extend(std::iter::repeat_n(dashed, length + 1)),
+        None => bar_text.extend(std::iter::repeat_n(dashed, length + 1)),
     }
 
     if placed.bar.is_wrong {
-        picture.push_str(if charset == Charset::Unicode { " ✗" } else { " <- wrong" });
+        bar_text.push_str(if charset == Charset::Unicode { " ✗" } else { " <- wrong" });
     }
-    picture
+    bar_text
 }
 
 #[cfg(test)]
@@ -96,7 +97,8 @@ mod tests {
     use crate::report::diagram::text::Colours;
 
     fn bar(client: u32, what: &str, (begin_ns, end_ns): (u64, Option<u64>), is_wrong: bool) -> Bar {
-        let (node, lines) = ("n1".to_owned(), Vec::new());
+        let node = "n1".to_owned();
+        let lines = Vec::new();
         Bar { client, node, what: what.to_owned(), begin_ns, end_ns, lines, is_wrong }
     }
 

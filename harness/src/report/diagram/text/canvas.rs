@@ -1,10 +1,10 @@
-//! A sheet of cells, each one column wide. Lines that meet are joined, and later text never moves earlier text.
+//! A grid of character cells to draw a diagram on. Lines that meet are joined, and later text never moves earlier text.
 
 use super::glyphs::{Glyph, LEFT, RIGHT};
 use super::{Paint, Style};
 use crate::host::text::{columns, harmless};
 
-/// A sheet that grows downwards and to the right.
+/// A grid that grows downwards and to the right.
 #[derive(Debug, Default)]
 pub struct Canvas {
     lines: Vec<Vec<Cell>>,
@@ -16,6 +16,7 @@ struct Cell {
     paint: Paint,
 }
 
+/// What a cell of the grid shows.
 #[derive(Clone, Debug, Default)]
 enum Content {
     #[default]
@@ -62,15 +63,15 @@ impl Canvas {
     /// Whether these cells are blank or only have a horizontal line, which text may interrupt.
     pub fn is_free(&self, (x, y): (usize, usize), width: usize) -> bool {
         let line = self.lines.get(y);
-        let level = |directions: u8| directions & !(LEFT | RIGHT) == 0;
+        let is_horizontal = |directions: u8| directions & !(LEFT | RIGHT) == 0;
         (x..x + width).all(|x| match line.and_then(|line| line.get(x)).map(|cell| &cell.content) {
             None | Some(Content::Blank) => true,
-            Some(Content::Line { directions, .. }) => level(*directions),
+            Some(Content::Line { directions, .. }) => is_horizontal(*directions),
             _ => false,
         })
     }
 
-    /// The sheet as text, without spaces at the ends of lines.
+    /// The grid as text, without spaces at the ends of lines.
     pub fn print(&self, style: Style) -> String {
         self.lines.iter().map(|line| print_line(line, style) + "\n").collect()
     }
@@ -79,7 +80,7 @@ impl Canvas {
         let cell = self.cell(x, y);
         match &mut cell.content {
             Content::Blank => *cell = Cell { content: Content::Line { directions, dashed }, paint },
-            Content::Line { directions: there, .. } => *there |= directions,
+            Content::Line { directions: existing, .. } => *existing |= directions,
             _ => {}
         }
     }
@@ -96,7 +97,7 @@ impl Canvas {
     }
 }
 
-/// A text as characters that take up columns, each with its marks and its first column.
+/// Splits a text into characters that take up columns, each with its combining marks and its first column.
 fn pieces(text: &str) -> Vec<(usize, String)> {
     let mut pieces: Vec<(usize, String)> = Vec::new();
     let mut at = 0;

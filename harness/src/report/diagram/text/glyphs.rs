@@ -1,6 +1,6 @@
 //! The characters of a diagram, in Unicode and in ASCII.
 
-use super::super::Sort;
+use super::super::MarkKind;
 
 /// The character sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,11 +20,11 @@ pub const UP: u8 = 4;
 /// Downwards.
 pub const DOWN: u8 = 8;
 
-/// A character that is no line.
+/// A character that is not part of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Glyph {
     /// A mark on a lane.
-    Mark(Sort),
+    Mark(MarkKind),
     /// An arrowhead to the right.
     HeadRight,
     /// An arrowhead to the left.
@@ -42,9 +42,9 @@ pub enum Glyph {
 impl Charset {
     /// The character set for the locale in the environment: the first of `LC_ALL`, `LC_CTYPE` and `LANG` that is set.
     pub fn of_locale(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let said =
+        let setting =
             ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| variable(name).filter(|value| !value.is_empty()));
-        let locale = said.unwrap_or_default().to_lowercase();
+        let locale = setting.unwrap_or_default().to_lowercase();
         let unicode = locale.contains("utf-8") || locale.contains("utf8");
         if unicode { Charset::Unicode } else { Charset::Ascii }
     }
@@ -102,17 +102,17 @@ impl Charset {
     }
 }
 
-fn mark(sort: Sort) -> (char, char) {
+fn mark(sort: MarkKind) -> (char, char) {
     match sort {
-        Sort::Broadcast => ('◆', 'B'),
-        Sort::Delivery => ('●', 'D'),
-        Sort::Client => ('◇', 'c'),
-        Sort::Leader => ('★', 'L'),
-        Sort::End => ('■', 'X'),
-        Sort::Start => ('□', 'S'),
-        Sort::Has => ('✓', 'y'),
-        Sort::Lacks => ('✗', 'N'),
-        Sort::Other => ('○', 'o'),
+        MarkKind::Broadcast => ('◆', 'B'),
+        MarkKind::Delivery => ('●', 'D'),
+        MarkKind::Client => ('◇', 'c'),
+        MarkKind::Leader => ('★', 'L'),
+        MarkKind::End => ('■', 'X'),
+        MarkKind::Start => ('□', 'S'),
+        MarkKind::Has => ('✓', 'y'),
+        MarkKind::Lacks => ('✗', 'N'),
+        MarkKind::Other => ('○', 'o'),
     }
 }
 

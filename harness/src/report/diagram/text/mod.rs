@@ -6,8 +6,8 @@
 //!   2   33.603  ◆ m1       │           │ broadcasts m1
 //! ```
 //!
-//! From left to right: the number of the step, the time, the lanes, a column for each link fault, and a note. Lines consist of
-//! cells (`canvas`), so lines can cross, lanes continue below a long note, and nothing shifts.
+//! From left to right: the number of the step, the time, the lanes, a column for each link fault, and a note. Lines
+//! consist of cells (`canvas`), so lines can cross, lanes continue below a long note, and nothing shifts.
 
 mod bars;
 mod canvas;
@@ -67,7 +67,8 @@ impl Style {
 
 /// The diagram itself: lanes, rows, arrows, faults.
 pub fn diagram(diagram: &Diagram, style: Style) -> String {
-    let (mut roles, mut canvas) = (Canvas::default(), Canvas::default());
+    let mut roles = Canvas::default();
+    let mut canvas = Canvas::default();
     plot::roles(diagram, &mut roles);
     plot::plot(diagram, &mut canvas);
     roles.print(style) + &canvas.print(style)

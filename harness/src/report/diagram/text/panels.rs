@@ -1,13 +1,12 @@
 //! Formats the panels below a violation's diagram in the terminal: the nodes' orders side by side, which nodes have a
 //! message, which nodes are not drawn, and the legend.
 //!
-//! An order is an excerpt of what a node broadcast or delivered. Its items are *named* if their message is part of the
-//! *witness*, the proof of the violation. Text from a history is escaped ([`harmless`]), wrapped ([`folded`]) and
-//! converted to the terminal's character set.
+//! An order is an excerpt of what a node broadcast or delivered, in which [`Item::named`] marks the messages of the
+//! witness. Text from a history is escaped, wrapped and converted to the terminal's character set.
 
 use std::collections::BTreeSet;
 
-use super::super::{Arrangement, Diagram, Fate, Holders, Item, Lasts, NodeOrder, OrderOf, Sort};
+use super::super::{Arrangement, Diagram, Fate, Holders, Item, MarkKind, NodeOrder, OrderOf, SpanKind};
 use super::glyphs::{Glyph, LEFT, RIGHT};
 use super::{Paint, Style, WIDTH};
 use crate::host::text::{clipped, columns, counted, folded, harmless, listed};
@@ -155,7 +154,8 @@ pub fn legend(diagram: &Diagram, style: Style) -> String {
 /// A symbol and its meaning for each kind of mark, arrow and node state that the diagram uses.
 fn legend_entries(diagram: &Diagram, style: Style) -> Vec<String> {
     let glyph = |glyph: Glyph| style.charset.glyph(glyph).to_string();
-    let sorts: BTreeSet<Sort> = diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
+    let sorts: BTreeSet<MarkKind> =
+        diagram.rows.iter().flat_map(|row| row.marks.iter().map(|mark| mark.sort)).collect();
     let mut entries: Vec<String> =
         sorts.iter().map(|sort| format!("{} {}", glyph(Glyph::Mark(*sort)), meaning(*sort))).collect();
 
@@ -169,10 +169,10 @@ fn legend_entries(diagram: &Diagram, style: Style) -> Vec<String> {
         });
     }
 
-    if diagram.spans.iter().any(|span| matches!(span.lasts, Lasts::Paused(_))) {
+    if diagram.spans.iter().any(|span| matches!(span.lasts, SpanKind::Paused(_))) {
         entries.push(format!("{} paused", glyph(Glyph::Paused)));
     }
-    if diagram.spans.iter().any(|span| matches!(span.lasts, Lasts::Out(_))) {
+    if diagram.spans.iter().any(|span| matches!(span.lasts, SpanKind::Out(_))) {
         entries.push(format!("{} not a member", glyph(Glyph::Out)));
     }
     entries
@@ -194,16 +194,16 @@ fn fill_lines(entries: Vec<String>) -> Vec<String> {
     lines
 }
 
-fn meaning(sort: Sort) -> &'static str {
+fn meaning(sort: MarkKind) -> &'static str {
     match sort {
-        Sort::Broadcast => "broadcast",
-        Sort::Delivery => "delivery",
-        Sort::Client => "request or reply of a client",
-        Sort::Leader => "leader",
-        Sort::End => "crash",
-        Sort::Start => "starts again",
-        Sort::Has => "has it",
-        Sort::Lacks => "lacks it",
-        Sort::Other => "another step of a node",
+        MarkKind::Broadcast => "broadcast",
+        MarkKind::Delivery => "delivery",
+        MarkKind::Client => "request or reply of a client",
+        MarkKind::Leader => "leader",
+        MarkKind::End => "crash",
+        MarkKind::Start => "starts again",
+        MarkKind::Has => "has it",
+        MarkKind::Lacks => "lacks it",
+        MarkKind::Other => "another step of a node",
     }
 }

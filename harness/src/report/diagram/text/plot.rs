@@ -1,14 +1,13 @@
 //! Draws a space-time diagram on a grid of characters, with time running down.
 //!
-//! Each *row* is an event, and takes as many lines as its note needs. From left to right, a line has the number of the
-//! *step* (if the event is part of the violation's proof), the time, a vertical *lane* for each node, a bracket or
-//! *band* for each link fault in force, and the note. *Marks* are the symbols on lanes, and arrows are messages.
+//! Each row is an event, and takes as many lines as its note needs. From left to right, a line has the number of the
+//! witness's step (if the event is one), the time, a vertical lane for each node, a bracket for each link fault in
+//! force, and the note.
 //!
-//! A `Span` is a link fault or a node's state (its `lasts`) over a range of rows. Canvas positions are
-//! `(column, line)`. `UP`, `DOWN`, `LEFT` and `RIGHT` are bits for the neighbours that a cell's box-drawing character
-//! connects to.
+//! Canvas positions are `(column, line)`. `UP`, `DOWN`, `LEFT` and `RIGHT` are bits for the neighbours that a cell's
+//! box-drawing character connects to.
 
-use super::super::{Arrow, Diagram, Fate, Lasts, Row, Sort, Span};
+use super::super::{Arrow, Diagram, Fate, MarkKind, Row, Span, SpanKind};
 use super::canvas::Canvas;
 use super::glyphs::{DOWN, Glyph, LEFT, RIGHT, UP};
 use super::{Paint, WIDTH};
@@ -20,22 +19,22 @@ const LANES_X: usize = 16;
 /// The column before which the right-aligned times end.
 const TIMES_END_X: usize = 14;
 /// The smallest and greatest width of a lane, in columns.
-const PITCH: (usize, usize) = (7, 12);
+const LANE_WIDTH: (usize, usize) = (7, 12);
 /// The smallest width of the notes, if the lanes leave enough room.
 const NOTE_MIN: usize = 31;
 /// How much of [`NOTE_MIN`] the notes give up, so that names are not cut.
-const NOTE_GIVES: usize = 9;
+const NOTE_SHRINK_MAX: usize = 9;
 /// The most link faults with their own column.
-const BANDS_MAX: usize = 4;
+const BRACKETS_MAX: usize = 4;
 
 /// The positions of all parts.
 struct Layout {
     /// The distance between two lanes, in columns.
-    pitch: usize,
+    lane_width: usize,
     /// The number of lanes.
     lanes: usize,
     /// Each link fault with its column.
-    bands: Vec<(usize, Span)>,
+    brackets: Vec<(usize, Span)>,
     note_x: usize,
     /// The first line of each row.
     row_y: Vec<usize>,
@@ -49,7 +48,7 @@ pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
     let layout = Layout::new(diagram);
     draw_heading(diagram, &layout, canvas);
     draw_lanes(diagram, &layout, canvas);
-    draw_bands(&layout, canvas);
+    draw_brackets(&layout, canvas);
     for at in 0..diagram.arrows.len() {
         draw_arrow(diagram, at, &layout, canvas);
     }
@@ -63,21 +62,22 @@ pub fn plot(diagram: &Diagram, canvas: &mut Canvas) {
 impl Layout {
     fn new(diagram: &Diagram) -> Self {
         let lanes = diagram.lanes.len();
-        let bands = columns_of_bands(&diagram.spans);
-        let band_columns = bands.iter().map(|(column, _)| column + 1).max().unwrap_or(0);
-        // The lanes share the width that the bands and the notes leave.
-        let spare = WIDTH - LANES_X - 2 * band_columns - NOTE_MIN;
-        let pitch = (spare / lanes.max(1)).clamp(PITCH.0, PITCH.1);
+        let brackets = columns_of_brackets(&diagram.spans);
+        let bracket_columns = brackets.iter().map(|(column, _)| column + 1).max().unwrap_or(0);
+        // The lanes share the width that the brackets and the notes leave.
+        let spare = WIDTH - LANES_X - 2 * bracket_columns - NOTE_MIN;
+        let lane_width = (spare / lanes.max(1)).clamp(LANE_WIDTH.0, LANE_WIDTH.1);
         // Nodes with roles have longer names, such as `broker1`. Widen the lanes for the longest that can fit.
         let needed = diagram.lanes.iter().take(diagram.cluster.roles.len()).map(|name| columns(name) + 1);
-        let possible = needed.filter(|pitch| *pitch <= PITCH.1 && pitch * lanes <= spare + NOTE_GIVES);
-        let pitch = possible.fold(pitch, usize::max);
-        let note_x = LANES_X + pitch * lanes + 2 * band_columns;
+        let possible =
+            needed.filter(|lane_width| *lane_width <= LANE_WIDTH.1 && lane_width * lanes <= spare + NOTE_SHRINK_MAX);
+        let lane_width = possible.fold(lane_width, usize::max);
+        let note_x = LANES_X + lane_width * lanes + 2 * bracket_columns;
         // The rows begin below the heading and one line of bare lanes.
-        let mut layout = Layout { pitch, lanes, bands, note_x, row_y: Vec::new(), gaps: Vec::new(), height: 2 };
+        let mut layout = Layout { lane_width, lanes, brackets, note_x, row_y: Vec::new(), gaps: Vec::new(), height: 2 };
         for (at, row) in diagram.rows.iter().enumerate() {
-            if let Some(passed) = diagram.gap_before(at) {
-                layout.gaps.push((layout.height, passed));
+            if let Some(gap_ns) = diagram.gap_before(at) {
+                layout.gaps.push((layout.height, gap_ns));
                 layout.height += 1;
             }
             layout.row_y.push(layout.height);
@@ -87,7 +87,7 @@ impl Layout {
     }
 
     fn x(&self, lane: usize) -> usize {
-        LANES_X + self.pitch * lane
+        LANES_X + self.lane_width * lane
     }
 
     fn is_gap(&self, y: usize) -> bool {
@@ -95,16 +95,17 @@ impl Layout {
     }
 }
 
-/// Gives each link fault the first column that is free during its rows. Without one, it gets no band.
-fn columns_of_bands(spans: &[Span]) -> Vec<(usize, Span)> {
-    let mut bands: Vec<(usize, Span)> = Vec::new();
-    for span in spans.iter().filter(|span| span.lasts == Lasts::Links) {
-        let free = (0..BANDS_MAX).find(|column| !bands.iter().any(|(at, other)| at == column && overlap(span, other)));
+/// Gives each link fault the first column that is free during its rows. Without one, it gets no bracket.
+fn columns_of_brackets(spans: &[Span]) -> Vec<(usize, Span)> {
+    let mut brackets: Vec<(usize, Span)> = Vec::new();
+    for span in spans.iter().filter(|span| span.lasts == SpanKind::Links) {
+        let free =
+            (0..BRACKETS_MAX).find(|column| !brackets.iter().any(|(at, other)| at == column && overlap(span, other)));
         if let Some(column) = free {
-            bands.push((column, span.clone()));
+            brackets.push((column, span.clone()));
         }
     }
-    bands
+    brackets
 }
 
 /// Whether two spans share a row. One without an end lasts to the bottom.
@@ -118,11 +119,11 @@ fn draw_heading(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
     }
     canvas.text((12, 0), "ms", Paint::Faint);
     for (lane, name) in diagram.lanes.iter().enumerate() {
-        canvas.text((layout.x(lane), 0), &fitted(name, layout.pitch - 1), Paint::Strong);
+        canvas.text((layout.x(lane), 0), &fitted(name, layout.lane_width - 1), Paint::Strong);
     }
 }
 
-/// Draws the name of each role (kind of node) above its first lane.
+/// Draws the name of each role above its first lane.
 pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
     let layout = Layout::new(diagram);
     let roles = &diagram.cluster.roles;
@@ -130,7 +131,7 @@ pub fn roles(diagram: &Diagram, canvas: &mut Canvas) {
         let Some(role) = diagram.cluster.role_from(lane) else { continue };
         let lanes = roles[lane..].iter().take_while(|other| *other == role).count();
         canvas.text((9, 0), "roles", Paint::Faint);
-        canvas.text((layout.x(lane), 0), &clipped(role, lanes * layout.pitch - 1), Paint::Faint);
+        canvas.text((layout.x(lane), 0), &clipped(role, lanes * layout.lane_width - 1), Paint::Faint);
     }
 }
 
@@ -148,35 +149,35 @@ fn draw_lanes(diagram: &Diagram, layout: &Layout, canvas: &mut Canvas) {
         for lane in 0..layout.lanes {
             let at = (layout.x(lane), y);
             match state(diagram, lane, y, layout) {
-                Some(Lasts::Out(_)) => canvas.glyph(at, Glyph::Out, Paint::Fault),
-                Some(Lasts::Down(_)) => {}
+                Some(SpanKind::Out(_)) => canvas.glyph(at, Glyph::Out, Paint::Fault),
+                Some(SpanKind::Down(_)) => {}
                 _ if layout.is_gap(y) => canvas.glyph(at, Glyph::Gap, Paint::Faint),
-                Some(Lasts::Paused(_)) => canvas.glyph(at, Glyph::Paused, Paint::Fault),
+                Some(SpanKind::Paused(_)) => canvas.glyph(at, Glyph::Paused, Paint::Fault),
                 _ => canvas.line(at, UP | DOWN, Paint::Plain),
             }
         }
     }
 
-    for (y, passed) in &layout.gaps {
-        let length = format!("+{} ms", passed / 1_000_000);
+    for (y, gap_ns) in &layout.gaps {
+        let length = format!("+{} ms", gap_ns / 1_000_000);
         canvas.text((TIMES_END_X.saturating_sub(columns(&length)), *y), &length, Paint::Faint);
     }
 }
 
 /// The state of a lane's node at a line. Being out of the cluster hides being down, which hides being paused.
-fn state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<Lasts> {
+fn state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<SpanKind> {
     let active = diagram.spans.iter().filter(|span| {
         let begin = layout.row_y[span.from];
         let end = span.to.map_or(layout.height, |row| layout.row_y[row]);
         begin <= y && y < end
     });
-    [Lasts::Out(lane), Lasts::Down(lane), Lasts::Paused(lane)]
+    [SpanKind::Out(lane), SpanKind::Down(lane), SpanKind::Paused(lane)]
         .into_iter()
         .find(|state| active.clone().any(|span| span.lasts == *state))
 }
 
-fn draw_bands(layout: &Layout, canvas: &mut Canvas) {
-    for (column, span) in &layout.bands {
+fn draw_brackets(layout: &Layout, canvas: &mut Canvas) {
+    for (column, span) in &layout.brackets {
         let x = layout.x(layout.lanes) + 2 * column;
         let begin = layout.row_y[span.from];
         let end = span.to.map_or(layout.height - 1, |row| layout.row_y[row]);
@@ -202,7 +203,7 @@ fn draw_arrow(diagram: &Diagram, at: usize, layout: &Layout, canvas: &mut Canvas
     let before_target = |distance: usize| if rightward { x_to - distance } else { x_to + distance };
 
     // `turn` is the column in which the arrow goes down. The column next to the target is kept for the head.
-    let turn = if y_from == y_to { x_to } else { before_target(2 + channel(diagram, at)) };
+    let turn = if y_from == y_to { x_to } else { before_target(2 + descent_column(diagram, at)) };
     draw_shaft((x_from, y_from), ahead, outcome, canvas);
     for x in between(x_from, turn) {
         draw_shaft((x, y_from), LEFT | RIGHT, outcome, canvas);
@@ -243,7 +244,7 @@ fn between(a: usize, b: usize) -> std::ops::Range<usize> {
 }
 
 /// Which of the three columns beside its target an arrow goes down in, to avoid earlier arrows.
-fn channel(diagram: &Diagram, at: usize) -> usize {
+fn descent_column(diagram: &Diagram, at: usize) -> usize {
     diagram.arrows[..at].iter().filter(|other| is_in_the_way(other, &diagram.arrows[at])).count() % 3
 }
 
@@ -259,17 +260,17 @@ fn is_in_the_way(other: &Arrow, arrow: &Arrow) -> bool {
 fn draw_marks(row: &Row, y: usize, layout: &Layout, canvas: &mut Canvas) {
     for mark in &row.marks {
         // In the row of a missing message, the nodes that have it are not at fault.
-        let wrong = row.wrong && !matches!(mark.sort, Sort::Has);
+        let wrong = row.wrong && !matches!(mark.sort, MarkKind::Has);
         let paint = if wrong { Paint::Wrong } else { Paint::Strong };
         let x = layout.x(mark.lane);
         canvas.glyph((x, y), Glyph::Mark(mark.sort), paint);
-        let room = if mark.lane + 1 < layout.lanes { x + layout.pitch } else { layout.x(layout.lanes) };
-        draw_label(&mark.label, Place { x, y, room, paint }, canvas);
+        let room = if mark.lane + 1 < layout.lanes { x + layout.lane_width } else { layout.x(layout.lanes) };
+        draw_label(&mark.label, LabelAnchor { x, y, room, paint }, canvas);
     }
 }
 
 /// A mark with a label: its position, the last free column for the label, and its colour.
-struct Place {
+struct LabelAnchor {
     x: usize,
     y: usize,
     room: usize,
@@ -277,7 +278,7 @@ struct Place {
 }
 
 /// Writes a label after its mark, or before it, if no line is in the way. Otherwise the note has it.
-fn draw_label(label: &str, Place { x, y, room, paint }: Place, canvas: &mut Canvas) {
+fn draw_label(label: &str, LabelAnchor { x, y, room, paint }: LabelAnchor, canvas: &mut Canvas) {
     let width = columns(label);
     if width == 0 {
         return;

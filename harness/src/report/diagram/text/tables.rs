@@ -1,4 +1,4 @@
-//! Tables as text: terms, logs, charges. If a row is too wide for a line, its cells are below one another.
+//! Formats a diagram's tables for the terminal. If a table is too wide, each cell gets a line of its own.
 
 use super::super::{Diagram, Table, TableRow};
 use super::{Paint, Style, WIDTH};
@@ -16,22 +16,22 @@ fn table(table: &Table, style: Style) -> String {
             cells.chain([&table.head[at]]).map(|cell| columns(&harmless(cell))).max().unwrap_or(0)
         })
         .collect();
-    let remarks = table.rows.iter().map(|row| columns(&row.remark)).max().unwrap_or(0);
-    let whole = 4 + widths.iter().map(|width| width + 2).sum::<usize>() + remarks;
+    let note_width = table.rows.iter().map(|row| columns(&row.remark)).max().unwrap_or(0);
+    let total_width = 4 + widths.iter().map(|width| width + 2).sum::<usize>() + note_width;
     let title = folded(&style.charset.text(&table.title), WIDTH - 4);
     let mut text: String = title.iter().map(|line| format!("    {line}\n")).collect();
-    if whole > WIDTH {
-        table.rows.iter().for_each(|row| text.push_str(&below(table, row, style)));
+    if total_width > WIDTH {
+        table.rows.iter().for_each(|row| text.push_str(&stacked_row(table, row, style)));
         return text;
     }
     let head = TableRow { cells: table.head.clone(), ..TableRow::default() };
-    text.push_str(&beside(&head, &widths, style));
-    table.rows.iter().for_each(|row| text.push_str(&beside(row, &widths, style)));
+    text.push_str(&one_line_row(&head, &widths, style));
+    table.rows.iter().for_each(|row| text.push_str(&one_line_row(row, &widths, style)));
     text
 }
 
 /// A row on one line.
-fn beside(row: &TableRow, widths: &[usize], style: Style) -> String {
+fn one_line_row(row: &TableRow, widths: &[usize], style: Style) -> String {
     let cells = row.cells.iter().zip(widths).map(|(cell, width)| {
         let cell = style.charset.text(&harmless(cell));
         format!("{cell}{}", " ".repeat(width + 2 - columns(&cell)))
@@ -44,7 +44,7 @@ fn beside(row: &TableRow, widths: &[usize], style: Style) -> String {
 }
 
 /// A row with a line for each cell.
-fn below(table: &Table, row: &TableRow, style: Style) -> String {
+fn stacked_row(table: &Table, row: &TableRow, style: Style) -> String {
     let titles = table.head.iter().zip(&row.cells).filter(|(_, cell)| !cell.is_empty());
     let width = table.head.iter().map(|title| columns(&harmless(title))).max().unwrap_or(0).min(24);
     let mut text = String::new();

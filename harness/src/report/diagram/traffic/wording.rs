@@ -1,17 +1,15 @@
 //! Describes the traffic during a violation, in sentences and in a table of the links.
 //!
-//! [`Traffic`] has counted the *frames* (network messages) on each link by their *outcome*, such as being dropped
-//! by a partition. For a real system it has counted the bytes of *flows* of packets instead. A *carrier* is a frame with
-//! a value from the violation's proof, and a *culprit* if it was late, lost or hit by a fault. The *target* is the node
-//! of the proof's last *step*, which usually lacks such a value.
+//! [`Traffic`] has counted the frames on each link by their outcome, such as `dropped by partition #1`. For a real
+//! system it has counted the bytes of packet flows instead.
 //!
-//! `Naming` says what is known of each frame: a name from its sender (`Keys`), the start of its body (`Bodies`), or
-//! only packets (`Flows`). A link's `disturbed` maps each outcome, such as `dropped by partition #1`, to its amount and
-//! first frame. `first_hits` returns the outcome and first frame for the faults that did most to keep the nodes apart.
+//! If a frame with a value from the witness was late, lost or hit by a fault, the sentences are about that frame.
+//! Otherwise they are about the faults that did most to keep the nodes apart. Links to the node of the witness's last
+//! step (`target`) come first, since that node usually lacks the value.
 
 use std::collections::BTreeSet;
 
-use super::{IN_FLIGHT, LinkTraffic, NAMED, Naming, Traffic, UNTOUCHED};
+use super::{IN_FLIGHT, LinkTraffic, NAMED_MAX, TraceDetail, Traffic, UNTOUCHED};
 use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, counted};
 use crate::report::diagram::evidence::Evidence;
@@ -19,17 +17,17 @@ use crate::report::diagram::frames::TracedFrame;
 use crate::report::diagram::{Table, TableRow, body};
 
 /// The most links in the table.
-const LISTED: usize = 8;
+const LINKS_MAX: usize = 8;
 
 impl Traffic {
-    /// What came between the nodes, in sentences without full stops. At most `NAMED` frames or faults are named.
+    /// What came between the nodes, in sentences without full stops. At most `NAMED_MAX` frames or faults are named.
     /// `evidence` supplies the run's node names and faults.
     pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
-        if self.has_culprit() {
-            let carriers = self.carriers().into_iter();
-            return carriers
-                .filter_map(|(value, frame)| self.carrier_sentence(*value, frame, evidence))
-                .take(NAMED)
+        if self.has_disturbed_value_frame() {
+            let value_frames = self.value_frames().into_iter();
+            return value_frames
+                .filter_map(|(value, frame)| self.value_frame_sentence(*value, frame, evidence))
+                .take(NAMED_MAX)
                 .collect();
         }
 
@@ -42,7 +40,7 @@ impl Traffic {
         // been cut for a while sends hardly any packets.
         let is_untouched =
             self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
-        if is_untouched && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
+        if is_untouched && self.detail != TraceDetail::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
             sentences.push(UNTOUCHED.to_owned());
         }
         if let Some(first) = sentences.first_mut() {
@@ -52,7 +50,7 @@ impl Traffic {
     }
 
     /// What happened to a frame that contains `value`; `None` if it arrived in time and untouched (an empty outcome).
-    fn carrier_sentence(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
+    fn value_frame_sentence(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
         let outcome = self.outcome(frame, evidence);
         if outcome.is_empty() {
             return None;
@@ -64,18 +62,18 @@ impl Traffic {
         let what = format!("a message ({name}) containing {value} on its way from {from} to {to}");
         let sentence = match outcome.split_once(" by ") {
             Some((did, fault)) => format!("{fault} {did} {what}"),
-            // The frame was only late. `latest` is the number of the proof's latest step.
+            // The frame was only late. `latest` is the number of the witness's latest step.
             None if outcome == IN_FLIGHT => {
                 format!("at step {}, {}", self.latest, what.replace(" on its way", " was still on its way"))
             }
             None => format!("{what} was {outcome}"),
         };
 
-        let again = match self.losses.get(&(value, frame.from, frame.to)) {
+        let repeats = match self.losses.get(&(value, frame.from, frame.to)) {
             Some(lost @ 2..) if frame.arrived.is_none() => format!("; this link lost {lost} such messages in all"),
             _ => String::new(),
         };
-        Some(capitalised(&(sentence + &again)))
+        Some(capitalised(&(sentence + &repeats)))
     }
 
     /// What the fault that hit `first` did: `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`.
@@ -98,8 +96,8 @@ impl Traffic {
             all = all.saturating_add(disturbed).saturating_add(link.undisturbed);
         }
 
-        let amount = match self.naming {
-            Naming::Flows => "packets".to_owned(),
+        let amount = match self.detail {
+            TraceDetail::Flows => "packets".to_owned(),
             _ if hit == all => "every message".to_owned(),
             _ => format!("{hit} of {}", counted(all, "message", "messages")),
         };
@@ -110,8 +108,8 @@ impl Traffic {
 
     fn when(&self) -> String {
         let (first, last) = self.steps;
-        match self.naming {
-            Naming::Flows => format!("around steps {first} to {last}"),
+        match self.detail {
+            TraceDetail::Flows => format!("around steps {first} to {last}"),
             _ => format!("during steps {first} to {last}"),
         }
     }
@@ -119,18 +117,17 @@ impl Traffic {
     /// The links that matter most, with a row for each outcome. `None` if single frames show the cause, or if the
     /// frames have keys and `first_hits` blames no fault.
     pub fn table(&self, nodes: &[String]) -> Option<Table> {
-        if self.has_culprit() || self.naming == Naming::Keys && self.first_hits().is_empty() {
+        if self.has_disturbed_value_frame() || self.detail == TraceDetail::Keys && self.first_hits().is_empty() {
             return None;
         }
 
         // `link_rank` puts the links among backend nodes first, or without backends those to and then from the target.
-        // `sort_cold_by_key` is an ordinary stable sort.
         let mut links: Vec<_> = self.links.iter().collect();
         links.sort_cold_by_key(|(ends, link)| (self.link_rank(**ends), link.disturbed.is_empty()));
-        let is_of_flows = self.naming == Naming::Flows;
+        let is_of_flows = self.detail == TraceDetail::Flows;
 
         let mut rows = Vec::new();
-        for ((from, to), link) in links.iter().take(LISTED) {
+        for ((from, to), link) in links.iter().take(LINKS_MAX) {
             let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
             if is_of_flows {
                 front.push(Vec::from_iter(link.ports.iter().take(2).map(u16::to_string)).join(", "));
@@ -144,7 +141,8 @@ impl Traffic {
             }
         }
 
-        let part = if links.len() > LISTED { format!(" ({LISTED} of {} links)", links.len()) } else { String::new() };
+        let part =
+            if links.len() > LINKS_MAX { format!(" ({LINKS_MAX} of {} links)", links.len()) } else { String::new() };
         let title = format!("{} {}{part}", if is_of_flows { "Bytes sent" } else { "Messages sent" }, self.when());
         let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| is_of_flows || *title != "ports");
         Some(Table { title, head: head.map(str::to_owned).collect(), rows })
@@ -161,8 +159,10 @@ impl Traffic {
         outcomes.sort_cold_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
 
         let mut cells =
-            Vec::from_iter(outcomes.iter().take(NAMED).map(|(outcome, (amount, _))| format!("{amount} {outcome}")));
-        if let Some(amount) = outcomes.iter().skip(NAMED).map(|(_, (amount, _))| *amount).reduce(u64::saturating_add) {
+            Vec::from_iter(outcomes.iter().take(NAMED_MAX).map(|(outcome, (amount, _))| format!("{amount} {outcome}")));
+        if let Some(amount) =
+            outcomes.iter().skip(NAMED_MAX).map(|(_, (amount, _))| *amount).reduce(u64::saturating_add)
+        {
             cells.push(format!("{amount} more"));
         }
         cells
@@ -170,7 +170,7 @@ impl Traffic {
 
     /// A hint to give frames keys, if temblor had to search their bodies.
     pub fn advice(&self) -> Option<String> {
-        if self.naming != Naming::Bodies {
+        if self.detail != TraceDetail::Bodies {
             return None;
         }
 

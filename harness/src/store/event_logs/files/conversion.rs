@@ -1,14 +1,9 @@
 //! Writes the history of one test run in the user's log files, and lists what was read, assumed and skipped.
 //!
-//! Logs only show events. The rest of a history is made up here from the user's flags: the header with the *promises*
-//! (the properties to check), the kills of crashed nodes, and whether the run had *settled*, so that every message had
-//! time to arrive.
+//! Logs only show events. The rest of a history is made up here from the user's flags: the header with the promises,
+//! the kills of crashed nodes, and whether every message had time to arrive (`--settled`).
 //!
-//! `texts` are the user's patterns, each with the `Key` of its event. A file is *shared* if it has lines of several
-//! nodes. The *members* are those of the names in the logs that count as nodes of the system.
-//!
-//! For example, `--text 'deliver=got <id>'` has the key `Deliver`. After all files are read, the parent module calls
-//! `sentences` once, and `write` for each test run.
+//! After all files are read, the parent module calls `sentences` once, and `write` for each test run.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -25,10 +20,10 @@ use super::inputs::{Inputs, number_in};
 use super::reading::{LogNode, Reading, TestRun};
 use crate::store::event_logs::texts::{Key, Naming};
 use crate::store::event_logs::writer::Writer;
-use crate::store::event_logs::{Arrival, Ending, EventLogs, Promised};
+use crate::store::event_logs::{Arrival, Ending, EventLogs, OrderPromises};
 
 /// The properties that are checked by default, each if there is a pattern with its key.
-const USUAL: [(&str, Key); 6] = [
+const DEFAULT_PROMISES: [(&str, Key); 6] = [
     ("no-duplication", Key::Deliver),
     ("no-creation", Key::Broadcast),
     ("validity", Key::Broadcast),
@@ -46,13 +41,13 @@ impl Conversion<'_> {
         let Reading { nodes, matches, notes, unused, .. } = self.reading;
         let mut sentences = Vec::new();
         for (at, node) in nodes.iter().enumerate() {
-            let remark = match self.number_of(at) {
+            let note = match self.number_of(at) {
                 _ if !self.members.contains(&at) => " (no events, so not taken for a node)".to_owned(),
                 Some(number) => format!(" (number {number})"),
                 None => String::new(),
             };
             sentences.push(format!(
-                "{}{remark}: {}, {}",
+                "{}{note}: {}, {}",
                 node.name,
                 joined(&inputs.logs[node.log].paths),
                 matches.of_node(at)
@@ -85,19 +80,19 @@ impl Conversion<'_> {
             );
         }
         // A `leader` line has a word that suggests several groups, but its pattern has no `<group>`.
-        if let Some(word) = self.reading.clues.group_word {
+        if let Some(word) = self.reading.leader_hints.group_word {
             sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
         // Which nodes send messages.
         sentences.extend(self.role_sentences());
-        // What the logs cover. A *cut* is a place where lines are missing.
+        // What the logs cover.
         sentences.extend(self.cut_sentences());
-        if self.texts.iter().all(|(key, _)| *key != Key::Run) {
+        if self.patterns.iter().all(|(key, _)| *key != Key::Run) {
             let advice = "if the logs have several tests, add --text 'run=PATTERN'";
             sentences.push(format!("assumed: all lines are of one life of one cluster ({advice})"));
         }
         let has_no_content = |text: &str| text.contains("<pos") && !text.contains("<entry>") && !text.contains("<id>");
-        if let Some((_, text)) = self.texts.iter().find(|(key, text)| *key == Key::Deliver && has_no_content(text)) {
+        if let Some((_, text)) = self.patterns.iter().find(|(key, text)| *key == Key::Deliver && has_no_content(text)) {
             sentences.push(format!(
                 "not checked: whether nodes apply the same entries, since {text:?} has no <entry> or <id>"
             ));
@@ -126,9 +121,9 @@ impl Conversion<'_> {
     /// The result of `number` for a node, unless another member has the same.
     fn unique_number(&self, node: usize, number: impl Fn(&LogNode) -> Option<u64>) -> Option<u64> {
         let nodes = &self.reading.nodes;
-        let own = number(&nodes[node]);
-        let is_shared = self.members.iter().any(|other| *other != node && number(&nodes[*other]) == own);
-        if is_shared { None } else { own }
+        let own_number = number(&nodes[node]);
+        let is_shared = self.members.iter().any(|other| *other != node && number(&nodes[*other]) == own_number);
+        if is_shared { None } else { own_number }
     }
 
     /// The Compose service that a node is, unless another node or replica has that name too.
@@ -139,7 +134,8 @@ impl Conversion<'_> {
         (namesakes.count() == 1).then_some(service)
     }
 
-    /// Writes the history of a test run. Returns for each op the number of its *quote*, the line that it was made from.
+    /// Writes the history of a test run. Returns for each op the number of the log line that it was made from, among
+    /// the quotes.
     pub(super) fn write(&self, run: TestRun, out: &mut dyn Write) -> io::Result<Vec<u32>> {
         let TestRun { mut events, present, may_have_restarted, .. } = run;
         self.finish(&mut events);
@@ -155,7 +151,7 @@ impl Conversion<'_> {
         events.subscriptions = self.messaging.subscriptions;
         let mut guarantees = Guarantees::default();
         guarantees.messaging = self.messaging.clone();
-        for (key, _) in self.texts {
+        for (key, _) in self.patterns {
             let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
         }
@@ -164,7 +160,7 @@ impl Conversion<'_> {
 
         // Match deliveries with broadcasts. The two flags say whether a recorded history already has the requests and
         // the leaders; here there is none.
-        let resolved = events.resolve(Promised::of(&header), false, false);
+        let resolved = events.resolve(OrderPromises::of(&header), false, false);
         // `false` writes the ids of messages as strings. Log files have no times, so all events are due at op 0 and
         // time 0.
         let mut writer = Writer::new(out, &events, resolved, false);
@@ -223,9 +219,9 @@ impl Conversion<'_> {
     /// The properties that the patterns allow to check, for a user who has named none. `naming` says how the patterns
     /// identify a message, for example by its index in a log.
     fn default_promises(&self, naming: Naming) -> Vec<&'static str> {
-        let usual = USUAL.iter().filter(|(_, key)| self.texts.iter().any(|(other, _)| other == key));
+        let usual = DEFAULT_PROMISES.iter().filter(|(_, key)| self.patterns.iter().any(|(other, _)| other == key));
         let mut promised: Vec<&str> = usual.map(|(name, _)| *name).collect();
-        if self.texts.iter().any(|(key, text)| *key == Key::Follows && text.contains("<term")) {
+        if self.patterns.iter().any(|(key, text)| *key == Key::Follows && text.contains("<term")) {
             promised.push("one-leader-per-term");
         }
 
@@ -234,7 +230,7 @@ impl Conversion<'_> {
             // leader proposed.
             promised.retain(|name| !["no-duplication", "validity"].contains(name));
             // A single log has no other one to compare with. Without contents, its indexes are a consumer's offsets.
-            let has_contents = self.texts.iter().any(|(_, text)| text.contains("<entry>") || text.contains("<hash"));
+            let has_contents = self.patterns.iter().any(|(_, text)| text.contains("<entry>") || text.contains("<hash"));
             promised.push(if self.members.len() == 1 && !has_contents { "fifo-order" } else { "gap-free-order" });
         }
         if !self.messaging.consumer_groups.is_empty() {

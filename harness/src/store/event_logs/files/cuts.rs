@@ -1,4 +1,4 @@
-//! Which log files are not whole: by the user's word, or by what they show.
+//! Decides which log files lack lines: because the user says so with `--cut`, or because their content shows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::store::event_logs::gaps::LateBeginning;
 /// Stands for every node.
 const ALL: &str = "all";
 
-/// A value of `--cut`.
+/// A value of `--cut`: a node, and the place where its log lacks lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cut {
     node: String,
@@ -32,10 +32,13 @@ pub(super) enum Place {
 /// Why a log is taken to lack lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
+    /// The user says so with `--cut`.
     Declared(Place),
+    /// The file has no lines.
     Empty,
-    /// journald says so.
+    /// journald says that the log has been rotated.
     Rotated,
+    /// The events show that the beginning is missing.
     Late(LateBeginning),
 }
 
@@ -43,12 +46,12 @@ pub(super) enum Reason {
 pub(super) type Reasons = BTreeMap<Reason, BTreeSet<usize>>;
 
 impl Cut {
-    /// Its node; `None` if it is about all.
+    /// The node that lacks lines; `None` if all do.
     pub(super) fn node(&self) -> Option<&str> {
         (self.node != ALL).then_some(&self.node)
     }
 
-    /// Whether it is between these two files of one log.
+    /// Whether the lines are missing between these two files of one log.
     pub(super) fn is_between(&self, older: &Path, newer: &Path) -> bool {
         self.place == Place::End && older.ends_with(&self.node)
             || self.place == Place::Start && newer.ends_with(&self.node)
@@ -100,7 +103,8 @@ impl Conversion<'_> {
             return;
         }
         // A role without patterns, such as a broker, has no lines that could be missing.
-        let logging = self.members.iter().filter(|node| self.texts.iter().any(|(key, _)| self.logs_key(**node, *key)));
+        let logging =
+            self.members.iter().filter(|node| self.patterns.iter().any(|(key, _)| self.logs_key(**node, *key)));
         let (empty, others): (Vec<usize>, Vec<usize>) = logging.partition(|node| self.reading.is_empty(**node));
         // A crashed node's log may lack all its lines anyway.
         for node in empty.into_iter().filter(|node| !self.crashed.contains(node)) {
@@ -131,8 +135,10 @@ impl Conversion<'_> {
                     _ => continue,
                 }
                 let may_be_whole =
-                    *reason == Reason::Late(LateBeginning::NoStart) && events.may_begin_with_first_life(node);
-                lacking.extend((!may_be_whole).then_some(node));
+                    *reason == Reason::Late(LateBeginning::NoStart) && events.may_begin_with_first_incarnation(node);
+                if !may_be_whole {
+                    lacking.insert(node);
+                }
             }
         }
         run.sparse.iter().for_each(|node| events.make_sparse(*node));
@@ -147,7 +153,7 @@ impl Conversion<'_> {
     }
 
     fn logs_starts(&self) -> bool {
-        self.texts.iter().any(|(key, _)| *key == Key::Start)
+        self.patterns.iter().any(|(key, _)| *key == Key::Start)
     }
 
     /// What is assumed about the completeness of the logs.
@@ -168,7 +174,7 @@ impl Conversion<'_> {
             format!("assumed for {names}: {what}")
         };
         let mut sentences = Vec::from_iter(self.cuts.iter().map(sentence));
-        let otherwise = if sentences.is_empty() && !self.reading.has_holes { "" } else { "otherwise " };
+        let otherwise = if sentences.is_empty() && !self.reading.has_missing_lines { "" } else { "otherwise " };
         sentences.push(format!("assumed: the logs are {otherwise}whole (declare missing lines with --cut)"));
         sentences
     }

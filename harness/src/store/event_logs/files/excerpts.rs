@@ -1,4 +1,5 @@
-//! What happens to a log on its way into a bug report: parts are left out or pasted twice, lines wrap, and the newest comes first.
+//! Detects what happens to a log that is pasted into a bug report: parts are left out or pasted twice, lines wrap, or
+//! the newest line comes first.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashSet};
@@ -7,18 +8,19 @@ use temblor_workloads::chance::of_bytes;
 
 /// Only so many lines of a file are looked at. Nobody pastes more.
 pub(super) const LINES_MAX: u64 = 20_000;
-/// A timestamp is within so many bytes of the beginning of its line, and its date within so many before the time.
+/// A timestamp is within this many bytes of the beginning of its line.
 const PREFIX_MAX: usize = 200;
-const DATE: usize = 11;
-/// The most lines that one is wrapped into.
+/// The date is within this many bytes before the time.
+const DATE_LENGTH: usize = 11;
+/// The most lines that a long line is wrapped into.
 const WRAPPED_MAX: usize = 8;
-/// A clock may step back once.
+/// A file is in reverse order if its time goes back at least this often. A clock may step back once.
 const STEPS_BACK_MIN: u32 = 2;
 
 /// The timestamps of the events in one file. Only those of the same node are compared, since clocks differ.
 #[derive(Default)]
 pub(super) struct Timeline {
-    /// By node: that of its previous event.
+    /// By node: the timestamp of its previous event.
     previous: BTreeMap<usize, Timestamp>,
     lines: HashSet<u64>,
     is_within_copy: bool,
@@ -26,13 +28,15 @@ pub(super) struct Timeline {
     steps_back: u32,
 }
 
+/// A timestamp as it is written. It is compared as text.
 struct Timestamp {
     date: Vec<u8>,
     time: Vec<u8>,
 }
 
 impl Timeline {
-    /// Takes a line with an event. Returns whether it has come before, date and time included, and later ones since.
+    /// Records a line with an event. Returns whether it is a copy: it has come before, date and time included, and
+    /// later lines since.
     pub fn is_repeated(&mut self, node: usize, line: &str) -> bool {
         let Some(now) = Timestamp::of(line) else { return false };
         let order = self.previous.get(&node).and_then(|previous| now.compare(previous));
@@ -43,13 +47,16 @@ impl Timeline {
             return true;
         }
         self.is_within_copy = false;
-        self.steps_forward += u32::from(order == Some(Ordering::Greater));
-        self.steps_back += u32::from(order == Some(Ordering::Less));
+        match order {
+            Some(Ordering::Greater) => self.steps_forward += 1,
+            Some(Ordering::Less) => self.steps_back += 1,
+            Some(Ordering::Equal) | None => {}
+        }
         self.previous.insert(node, now);
         false
     }
 
-    /// Each test run may have a clock of its own.
+    /// Forgets the earlier lines, since each test run may have a clock of its own.
     pub fn begin_run(&mut self) {
         self.previous.clear();
         self.lines.clear();
@@ -66,10 +73,10 @@ impl Timestamp {
         let bytes = &line.as_bytes()[..line.len().min(PREFIX_MAX)];
         let at = bytes.windows(8).position(|text| has_form(text, b"00:00:00"))?;
         let time = bytes[at..].iter().take_while(|byte| byte.is_ascii_digit() || b":.,".contains(byte));
-        Some(Self { date: bytes[at.saturating_sub(DATE)..at].to_vec(), time: time.copied().collect() })
+        Some(Self { date: bytes[at.saturating_sub(DATE_LENGTH)..at].to_vec(), time: time.copied().collect() })
     }
 
-    /// A time without one may count from the start of its program.
+    /// Whether the timestamp has a date. A time without one may count from the start of its program.
     fn has_date(&self) -> bool {
         matches!(self.date[..], [.., b'0'..=b'9' | b' ', b'0'..=b'9', b' ' | b'T'])
     }
@@ -117,10 +124,10 @@ fn unquoted(line: &str) -> &str {
 
 /// A line with a timestamp and the lines without one after it, as long as none of them has an event.
 #[derive(Default)]
-pub(super) struct Paragraph(Vec<String>);
+pub(super) struct WrappedLine(Vec<String>);
 
-impl Paragraph {
-    /// Takes such a line. Returns what may have been logged, if it is the rest of another one.
+impl WrappedLine {
+    /// Adds a line without an event. If it may continue earlier ones, returns the ways to join them.
     pub fn add(&mut self, line: &str) -> Vec<String> {
         if Timestamp::of(line).is_some() {
             self.0 = vec![line.to_owned()];

@@ -16,6 +16,7 @@ use crate::host::exit::usage;
 /// The endings of compressed files.
 const COMPRESSED: [&str; 2] = [".gz", ".zst"];
 
+/// The logs that the arguments name.
 #[derive(Default)]
 pub(super) struct Inputs {
     pub logs: Vec<Log>,
@@ -146,14 +147,14 @@ impl Inputs {
                 log.name = format!("pipe{position}");
             }
         }
-        // Use the first of these ways that gives all logs different names.
-        let ways: [fn(&Path) -> Option<&str>; 4] = [
+        // Use the first of these rules that gives all logs different names.
+        let naming_rules: [fn(&Path) -> Option<&str>; 4] = [
             |path| path.file_name()?.to_str()?.split('.').next(),
             |path| path.file_stem()?.to_str(),
             |path| path.file_name()?.to_str(),
             |path| path.parent()?.file_name()?.to_str(),
         ];
-        let names = ways.into_iter().find_map(|way| self.names_by(way));
+        let names = naming_rules.into_iter().find_map(|rule| self.names_by(rule));
         let names = names.ok_or_else(|| usage("each log needs a unique name; write NAME=FILE".to_owned()))?;
         for (log, name) in self.logs.iter_mut().zip(names) {
             log.name = name;

@@ -15,14 +15,15 @@ const KEPT_MAX: usize = 32 << 20;
 /// Input with a longer line is no log.
 const LINE_MAX: usize = 1 << 30;
 
+/// Reads a log line by line, into one buffer.
 pub(super) struct Lines {
     input: BufReader<Utf8<Box<dyn Read>>>,
     /// The current line, without its ending.
     pub bytes: Vec<u8>,
-    /// Its number, from 1.
+    /// The number of the current line, from 1.
     pub number: u64,
     has_line_feeds: bool,
-    /// Whether it ended with a CR alone.
+    /// Whether the current line ended with a CR alone.
     is_after_return: bool,
 }
 
@@ -91,5 +92,5 @@ impl Lines {
 
 /// Whether a path can be read only once.
 pub(super) fn is_pipe(path: &Path) -> bool {
-    path == Path::new("-") || path.metadata().is_ok_and(|facts| facts.file_type().is_fifo())
+    path == Path::new("-") || path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo())
 }

@@ -1,21 +1,18 @@
 //! Makes a history from the log files of a run that temblor did not make (`temblor check --text`).
 //!
-//! The user gives patterns (`texts`), each with a `Key` for the event that its lines show, such as a delivery. Without
-//! patterns, the logs must have the *course format* of university assignments. `inputs` finds the files, `reading`
-//! collects their events, and `conversion` writes the history. This file runs those steps, and resolves the node names
-//! in the user's flags.
+//! The user gives patterns such as `--text 'deliver=got <id>'`, each with a [`Key`] for the event that its lines show.
+//! Without patterns, the logs must have the format of university assignments ([`COURSE`]). A file may be shared by
+//! several nodes; `<self>` in a pattern then matches the writer's name. The files may hold several runs of the user's
+//! test, which are checked separately.
 //!
-//! The files may hold several *test runs*, which are checked separately. A *cut* is a place where a log lacks lines,
-//! and a *quote* is the line from which an op was made.
-//!
-//! `convert` is the entry point. A pattern looks like `--text 'deliver=got <id>'`. A file is *shared* if it has the
-//! lines of several nodes; `<self>` in a pattern then matches the writer's name.
+//! `convert` is the entry point. `inputs` finds the files, `reading` collects their events, and `conversion` writes the
+//! history. This file runs those steps, and resolves the node names in the user's flags.
 
-mod clues;
 mod conversion;
 mod cuts;
 mod excerpts;
 mod inputs;
+mod leader_hints;
 mod lines;
 mod notices;
 mod reading;
@@ -49,7 +46,7 @@ use crate::host::terminal::Ticker;
 use crate::host::text::{counted, listed};
 use crate::store::decompression::{FromStart, unpacked_from};
 
-/// The patterns of the course format.
+/// The patterns of the course format, which university assignments prescribe: `b 7` and `d 2 7`.
 const COURSE: [(Key, &str); 2] = [(Key::Broadcast, "b <number>"), (Key::Deliver, "d <sender> <number>")];
 /// The most nodes that the checker supports.
 const NODES_MAX: usize = 1_024;
@@ -79,7 +76,9 @@ pub(crate) struct Settings {
     /// The sets of nodes that each count as one receiver.
     pub consumer_groups: Vec<Vec<String>>,
     pub restart_forgets: bool,
+    /// The nodes that crashed (`--crashed`).
     pub crashed: Vec<String>,
+    /// The places where logs lack lines (`--cut`).
     pub cuts: Vec<Cut>,
     /// Whether logs are whole even if they are empty or seem to begin late.
     pub are_whole: bool,
@@ -100,7 +99,7 @@ pub(crate) struct Source {
 /// Writes the histories of the test runs that were read.
 struct Conversion<'a> {
     settings: &'a Settings,
-    texts: &'a [(Key, &'a str)],
+    patterns: &'a [(Key, &'a str)],
     reading: &'a Reading<'a>,
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
@@ -143,7 +142,7 @@ impl Source {
 pub(crate) fn are_of_course(paths: &[PathBuf]) -> bool {
     let mut inputs = Inputs::default();
     for path in paths.iter().filter(|path| !path.join("history.jsonl").exists()) {
-        // Whoever reads the path reports what is wrong with it.
+        // An error is reported later, when the path is read.
         let _ = inputs.add(path);
     }
 
@@ -158,35 +157,35 @@ fn first_line(path: &Path) -> Option<String> {
 }
 
 /// Writes the history to a file without a name. Of several test runs, one decides the result and is written: the first
-/// with a violation, or else the first undecided one, or else the one with the most checks.
+/// with a violation, or else the first without a verdict, or else the one with the most checks.
 pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, Source)> {
-    let own: Vec<(Key, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
-    let texts = if own.is_empty() { &COURSE[..] } else { &own };
+    let user_patterns: Vec<(Key, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
+    let patterns = if user_patterns.is_empty() { &COURSE[..] } else { &user_patterns };
     settings.check_owners()?;
     let inputs = Inputs::from_arguments(paths)?;
     // `false`: don't trust a last line that has no newline.
-    let reading = Reading::read(&inputs, texts, settings, false)?;
+    let reading = Reading::read(&inputs, patterns, settings, false)?;
 
     // A last line without a newline was skipped, though it is usually whole. Read again with such lines, and use that
     // history unless it has a violation: none may rest on a line that could be cut off.
     let can_read_again = !inputs.logs.iter().flat_map(|log| &log.paths).any(|path| lines::is_pipe(path));
     if reading.has_open_last_line
         && can_read_again
-        && let Ok(trusting) = Reading::read(&inputs, texts, settings, true)
+        && let Ok(trusting) = Reading::read(&inputs, patterns, settings, true)
     {
-        let (file, source) = history_of(trusting, &inputs, texts, settings)?;
+        let (file, source) = history_of(trusting, &inputs, patterns, settings)?;
         if check(|| Ok(FromStart { file: &file, at: 0 }), &settings.options)?.outcome != Outcome::Violation {
             return Ok((file, source));
         }
     }
-    history_of(reading, &inputs, texts, settings)
+    history_of(reading, &inputs, patterns, settings)
 }
 
 /// Applies the user's flags to the events that were read, and writes the history.
 fn history_of(
     mut reading: Reading<'_>,
     inputs: &Inputs,
-    texts: &[(Key, &str)],
+    patterns: &[(Key, &str)],
     settings: &Settings,
 ) -> Result<(File, Source)> {
     let is_truncated = reading.is_full();
@@ -233,8 +232,17 @@ fn history_of(
     }
 
     let cuts = declared_cuts(settings, inputs, &reading, &members, is_truncated)?;
-    let mut conversion =
-        Conversion { settings, texts, reading: &reading, members, publishers, messaging, crashed, cuts, is_truncated };
+    let mut conversion = Conversion {
+        settings,
+        patterns,
+        reading: &reading,
+        members,
+        publishers,
+        messaging,
+        crashed,
+        cuts,
+        is_truncated,
+    };
     // Add the logs that are rotated, are empty, or seem to begin late in the given test run.
     conversion.infer_cuts(if has_beginning { None } else { runs.first() });
     let mut sentences = conversion.sentences(inputs);
@@ -267,7 +275,7 @@ fn declared_cuts(
         match cut.node() {
             Some(name) => {
                 let node = node_called("--cut", name, &reading.nodes, inputs)?;
-                nodes.extend(with_neighbours(node, name, reading, members));
+                nodes.extend(nodes_covered_by(node, name, reading, members));
             }
             None => nodes.extend(members),
         }
@@ -301,7 +309,7 @@ fn write_deciding_run(
         let mut history = SpooledTempFile::new(IN_MEMORY_MAX);
         let numbers = conversion.write(run, &mut history).context(failed)?;
         let history = history.into_inner();
-        let verdict = judged(&history, &conversion.settings.options)?;
+        let verdict = check_history(&history, &conversion.settings.options)?;
         results.add(title, (history, numbers), &verdict);
     }
 
@@ -332,7 +340,7 @@ fn node_called(flag: &str, name: &str, nodes: &[LogNode], inputs: &Inputs) -> Re
 }
 
 /// The nodes that `name` covers: `node` alone, or all members in its file if `name` is that of the file.
-fn with_neighbours(node: usize, name: &str, reading: &Reading<'_>, members: &BTreeSet<usize>) -> Vec<usize> {
+fn nodes_covered_by(node: usize, name: &str, reading: &Reading<'_>, members: &BTreeSet<usize>) -> Vec<usize> {
     let nodes = &reading.nodes;
     // With an empty path, only the node's own names can match.
     if nodes[node].is_called(name, Path::new("")) {
@@ -341,7 +349,7 @@ fn with_neighbours(node: usize, name: &str, reading: &Reading<'_>, members: &BTr
     members.iter().copied().filter(|other| nodes[*other].log == nodes[node].log).collect()
 }
 
-fn judged(history: &SpooledData, options: &Options) -> Result<Verdict> {
+fn check_history(history: &SpooledData, options: &Options) -> Result<Verdict> {
     Ok(match history {
         SpooledData::InMemory(bytes) => check(|| Ok(bytes.get_ref().as_slice()), options)?,
         SpooledData::OnDisk(file) => check(|| Ok(FromStart { file, at: 0 }), options)?,

@@ -1,4 +1,4 @@
-//! What journald and syslog write in place of lines that they dropped or folded.
+//! Parses the notices that journald and syslog write in place of lines that they dropped or folded.
 
 use std::sync::LazyLock;
 
@@ -7,6 +7,7 @@ use memchr::memmem::Finder;
 /// rsyslog keeps so many bytes of a folded message.
 const FOLDED_MAX: usize = 800;
 
+/// A line that a log collector has written about other lines.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Notice<'a> {
     /// The beginning of the log is gone.
@@ -31,9 +32,10 @@ impl<'a> Notice<'a> {
             let rotated = WORDS[1].find(line.as_bytes()).map(|_| Self::Rotated);
             return rotated.or((line == "-- No entries --").then_some(Self::NoEntries));
         }
-        if let Some((before, times, after)) = counted(line, "message repeated ", " time") {
+        if let Some((before, times, after)) = split_at_number(line, "message repeated ", " time") {
             if let Some(folded) = after.strip_prefix("s: [").and_then(|rest| rest.trim_end().strip_suffix(']')) {
-                let (line, is_shortened) = ([before, folded.trim_start()].concat(), folded.len() >= FOLDED_MAX);
+                let line = [before, folded.trim_start()].concat();
+                let is_shortened = folded.len() >= FOLDED_MAX;
                 return Some(Self::Folded { times, line, is_shortened });
             }
             let before = before.strip_suffix("last ").or(before.strip_suffix("Last "))?;
@@ -44,21 +46,21 @@ impl<'a> Notice<'a> {
             let program = before.split_whitespace().next_back().filter(is_program);
             return Some(Self::Repeated { times, program, host: words.next().filter(|word| !word.contains(':')) });
         }
-        if counted(line, "Forwarding to syslog missed ", " message").is_some() {
+        if split_at_number(line, "Forwarding to syslog missed ", " message").is_some() {
             return Some(Self::DroppedEarlier);
         }
         let is_of_rsyslog = line.contains("due to rate-limiting") && (line.contains("drop") || line.contains("lost"));
-        (is_of_rsyslog || counted(line, "Suppressed ", " messages from").is_some()).then_some(Self::DroppedHere)
+        (is_of_rsyslog || split_at_number(line, "Suppressed ", " messages from").is_some()).then_some(Self::DroppedHere)
     }
 }
 
 /// Whether a line has this word, such as the name of a host.
 pub(super) fn has_word(line: &str, word: &str) -> bool {
-    line.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c)).any(|its| its == word)
+    line.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c)).any(|other| other == word)
 }
 
 /// The number between two texts, with what precedes and follows them.
-fn counted<'a>(line: &'a str, first: &str, second: &str) -> Option<(&'a str, u64, &'a str)> {
+fn split_at_number<'a>(line: &'a str, first: &str, second: &str) -> Option<(&'a str, u64, &'a str)> {
     let (before, rest) = line.split_once(first)?;
     let (digits, after) = rest.split_once(second)?;
     Some((before, digits.parse().ok()?, after))

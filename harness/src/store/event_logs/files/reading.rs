@@ -1,16 +1,15 @@
 //! Reads the user's log files line by line, and collects their events for `temblor check --text`.
 //!
-//! `texts` are the user's patterns, each with the `Key` of its event; without any, the logs have the fixed format of
-//! university courses. A *log* is one file, or several that the user has joined. It belongs to one node, unless files
-//! are *shared* and patterns name the writer of each line. A line that matches the `run` pattern is a *separator*, and
-//! begins the next *test run*.
+//! A [`Log`] is one file, or several that the user has joined. It belongs to one node, unless patterns name the writer
+//! of each line; the files are then shared. A line that matches the `run` pattern separates one [`TestRun`] from the
+//! next.
 //!
 //! This file walks the files and checks them as a whole. `events` handles one line, `nodes` identifies its writer,
-//! `holes` handles missing lines, and `damage` garbled ones.
+//! `missing_lines` handles dropped lines, and `damage` garbled ones.
 
 mod damage;
 mod events;
-mod holes;
+mod missing_lines;
 mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +21,9 @@ use anyhow::{Context as _, Result};
 pub(super) use self::nodes::LogNode;
 use self::nodes::reader_for;
 use super::Settings;
-use super::clues::Clues;
-use super::excerpts::{self, Paragraph, Timeline};
+use super::excerpts::{self, Timeline, WrappedLine};
 use super::inputs::{Inputs, Log, distinct, number_in};
+use super::leader_hints::LeaderHints;
 use super::lines::Lines;
 use crate::host::exit::usage;
 use crate::host::terminal::progress;
@@ -39,11 +38,11 @@ use crate::store::event_logs::{Arrival, EVENTS_MAX, EventLogs};
 const PROGRESS: Duration = Duration::from_secs(3);
 const RUNS_MAX: usize = 100_000;
 
-/// All that has been read.
+/// The state of reading the log files: the nodes, events and problems found so far.
 pub(super) struct Reading<'a> {
     settings: &'a Settings,
     /// The patterns in use: those of the course format if `settings.texts`, the user's own, is empty.
-    texts: &'a [(Key, &'a str)],
+    patterns: &'a [(Key, &'a str)],
     /// How the patterns identify messages.
     pub naming: Naming,
     has_shared_files: bool,
@@ -64,12 +63,12 @@ pub(super) struct Reading<'a> {
     /// The lines that became events, kept for reports.
     pub quotes: Quotes,
     /// Signs in the lines that nodes are numbered or grouped otherwise than assumed.
-    pub clues: Clues,
+    pub leader_hints: LeaderHints,
     events: usize,
     /// What was not read, in words.
     pub notes: Vec<String>,
     /// Whether a line says that others are missing.
-    pub has_holes: bool,
+    pub has_missing_lines: bool,
     /// The positions of the logs that have no line but blank ones.
     empty_logs: BTreeSet<usize>,
     /// The positions of the logs which say that their beginning is gone.
@@ -79,7 +78,7 @@ pub(super) struct Reading<'a> {
     /// By key: why a matching line was not used.
     pub unused: BTreeMap<Key, String>,
     /// When progress was last shown.
-    shown: Instant,
+    progress_shown_at: Instant,
 }
 
 /// The events between two separators, from all logs.
@@ -113,7 +112,7 @@ struct Cursor {
     /// Whether copied lines have been reported.
     has_copies: bool,
     /// The latest lines without an event, which may be one wrapped line.
-    paragraph: Paragraph,
+    wrapped_line: WrappedLine,
     /// Whether the number at the end of this line goes on in the next.
     is_wrapped: bool,
     /// The previous line, in case syslog reports that it was repeated.
@@ -131,14 +130,14 @@ impl<'a> Reading<'a> {
     /// Reads all logs.
     pub fn read(
         inputs: &Inputs,
-        texts: &'a [(Key, &'a str)],
+        patterns: &'a [(Key, &'a str)],
         settings: &'a Settings,
         trusts_last_lines: bool,
     ) -> Result<Self> {
-        let naming = Naming::of_files(texts).map_err(|(at, why)| usage(format!("{:?}: {why}", texts[at].1)))?;
+        let naming = Naming::of_files(patterns).map_err(|(at, why)| usage(format!("{:?}: {why}", patterns[at].1)))?;
         let mut reading = Self {
             settings,
-            texts,
+            patterns,
             naming,
             has_shared_files: settings.has_shared_files(),
             trusts_last_lines,
@@ -147,20 +146,20 @@ impl<'a> Reading<'a> {
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
             // `OF_FILES` has the keys `node` and `run`. `to_owned` leaves variables such as `{name}` unfilled.
-            prefix_reader: LineReader::new(texts, str::to_owned).only(|key| Key::OF_FILES.contains(&key)),
+            prefix_reader: LineReader::new(patterns, str::to_owned).only(|key| Key::OF_FILES.contains(&key)),
             // The node's name and number are unknown, so any text (`<*>`) matches in their place.
-            shared_reader: reader_for(texts, "<*>", None),
-            matches: Matches::new(texts),
+            shared_reader: reader_for(patterns, "<*>", None),
+            matches: Matches::new(patterns),
             quotes: Quotes::default(),
-            clues: Clues::default(),
+            leader_hints: LeaderHints::default(),
             events: 0,
             notes: Vec::new(),
-            has_holes: false,
+            has_missing_lines: false,
             empty_logs: BTreeSet::new(),
             rotated_logs: BTreeSet::new(),
             applied_cuts: BTreeSet::new(),
             unused: BTreeMap::new(),
-            shown: Instant::now(),
+            progress_shown_at: Instant::now(),
         };
         // Each log is a node. It gets the number in its name if these all differ, and else its position.
         if !settings.has_shared_files() {
@@ -223,7 +222,7 @@ impl<'a> Reading<'a> {
     /// Marks the `follows` lines (a node names its leader) as unusable if only one of `leader` and `follows` names the
     /// group of the election, such as a shard.
     fn check_groups(&mut self) {
-        let has_group = |wanted| self.texts.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
+        let has_group = |wanted| self.patterns.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
         let have_both_matched = self.matches.has(Key::Leader) && self.matches.has(Key::Follows);
         if have_both_matched && has_group(Key::Leader) != has_group(Key::Follows) {
             let why = "`leader` and `follows` lines can't be compared unless both patterns have <group>, or neither";
@@ -236,7 +235,7 @@ impl<'a> Reading<'a> {
     fn check_numbers(&mut self) {
         let numbers = Vec::from_iter(self.nodes.iter().map(|node| node.number));
         if self.matches.has(Key::Follows)
-            && let Some((node, id)) = self.clues.misnumbered(&numbers)
+            && let Some((node, id)) = self.leader_hints.misnumbered(&numbers)
         {
             let name = &self.nodes[node].name;
             self.notes
@@ -275,7 +274,7 @@ impl<'a> Reading<'a> {
         let owes_messages = self.settings.texts.is_empty()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
         let may_deliver =
-            self.texts.iter().any(|text| text.0 == Key::Deliver && self.settings.applies(&log.name, *text));
+            self.patterns.iter().any(|text| text.0 == Key::Deliver && self.settings.applies(&log.name, *text));
         if log.is_guessed && owes_messages && may_deliver && other_lines > 0 && self.events == earlier_events {
             return Err(usage(format!(
                 "{} has no events, so it may not be a node's log; list the log files instead of their directory",
@@ -317,7 +316,7 @@ impl<'a> Reading<'a> {
             cursor.is_wrapped = is_excerpt && excerpts::wraps_in_number(text, &decoded(lines.peek()));
             // The call returns whether the line has an event or is a logger's notice, such as "message repeated".
             if self.read_line_or_notice(text, end, cursor)? || text.trim().is_empty() {
-                cursor.paragraph.end();
+                cursor.wrapped_line.end();
             } else {
                 if is_excerpt {
                     self.look_for_lost_events(text, cursor);
@@ -325,10 +324,10 @@ impl<'a> Reading<'a> {
                 other_lines += 1;
                 first_other.get_or_insert(cursor.line);
             }
-            self.apply_declared_holes(cursor);
+            self.apply_cuts_at_line(cursor);
 
-            if cursor.line.is_multiple_of(1_024) && self.shown.elapsed() >= PROGRESS {
-                self.shown = Instant::now();
+            if cursor.line.is_multiple_of(1_024) && self.progress_shown_at.elapsed() >= PROGRESS {
+                self.progress_shown_at = Instant::now();
                 progress(&format!("reading {}: {} lines, {} events so far", cursor.file, cursor.line, self.events));
             }
         }
@@ -377,7 +376,7 @@ impl<'a> Reading<'a> {
         if let Err(error) = self.note_left_out_events(path)
             && path.to_string_lossy().contains(".log")
         {
-            for (key, _) in self.texts {
+            for (key, _) in self.patterns {
                 self.unused
                     .entry(*key)
                     .or_insert_with(|| format!("{} was left out, and can't be read: {error}", path.display()));
@@ -390,13 +389,13 @@ impl<'a> Reading<'a> {
         while lines.advance()?.is_some() {
             let text = decoded(&lines.bytes);
             // A configuration or a script that contains the patterns themselves is no log.
-            if self.texts.iter().any(|(_, pattern)| pattern.contains('<') && text.contains(pattern)) {
+            if self.patterns.iter().any(|(_, pattern)| pattern.contains('<') && text.contains(pattern)) {
                 continue;
             }
             // `None`: the line's node is unknown.
-            for fact in self.facts_in(&without_colours(&text), None) {
+            for matched in self.matches_in(&without_colours(&text), None) {
                 let why = "its file was left out (list the files to read; NAME=OLDER NAME=NEWER joins two)";
-                self.leave_unused(fact.key, &format!("{}:{}", path.display(), lines.number), why);
+                self.leave_unused(matched.key, &format!("{}:{}", path.display(), lines.number), why);
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Which log files are those of senders, and which those of receivers.
+//! Decides which log files are those of senders, and which those of receivers.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use temblor_checkers::messaging::Messaging;
 use super::{Conversion, Key, NODES_MAX, Settings};
 use crate::host::exit::usage;
 use crate::host::text::listed;
-use crate::store::event_logs::{Arrival, Ending, EventLogs, What};
+use crate::store::event_logs::{Arrival, Ending, EventKind, EventLogs};
 
 /// The name of the only sender, if it has no log.
 const UNLOGGED_SENDER: &str = "the sender";
@@ -50,7 +50,7 @@ impl Conversion<'_> {
             return false;
         }
         let name = &self.reading.nodes[node].name;
-        self.texts.iter().any(|text| text.0 == key && self.settings.applies(name, *text))
+        self.patterns.iter().any(|text| text.0 == key && self.settings.applies(name, *text))
     }
 
     /// What is assumed about senders.
@@ -77,13 +77,13 @@ impl Conversion<'_> {
 impl EventLogs {
     /// Adds the senders that deliveries name, but that have no log. Their numbers then still have an order.
     pub(super) fn add_senders(&mut self) {
-        let senders = self.nodes.iter().flat_map(|log| log.events()).filter_map(|what| match what {
-            What::Deliver { sender, .. } => *sender,
+        let senders = self.nodes.iter().flat_map(|log| log.events()).filter_map(|kind| match kind {
+            EventKind::Deliver { sender, .. } => *sender,
             _ => None,
         });
-        for word in BTreeSet::from_iter(senders) {
+        for symbol in BTreeSet::from_iter(senders) {
             if self.nodes.len() < NODES_MAX {
-                self.add_sender(&self.words.texts[word as usize].clone());
+                self.add_sender(&self.strings.texts[symbol as usize].clone());
             }
         }
     }
@@ -100,7 +100,7 @@ impl EventLogs {
 
     /// Gives all deliveries the same sender, because their lines have only a number.
     pub(super) fn assume_one_sender(&mut self) -> Result<()> {
-        let senders = self.nodes.iter().filter(|log| log.events().any(|what| what.broadcast().is_some()));
+        let senders = self.nodes.iter().filter(|log| log.events().any(|kind| kind.broadcast().is_some()));
         let name = match Vec::from_iter(senders.map(|log| log.name.as_str()))[..] {
             [] => UNLOGGED_SENDER.to_owned(),
             [name] => name.to_owned(),
@@ -114,12 +114,12 @@ impl EventLogs {
 
         self.add_sender(&name);
         self.naming.has_senders = true;
-        let word = self.words.intern(&name);
+        let symbol = self.strings.intern(&name);
         for log in &mut self.nodes {
             let mut numbers = BTreeSet::new();
             for event in log.segments.iter_mut().flat_map(|segment| &mut segment.events) {
-                let What::Deliver { sender, key } = &mut event.what else { continue };
-                *sender = Some(word);
+                let EventKind::Deliver { sender, key } = &mut event.kind else { continue };
+                *sender = Some(symbol);
                 if !numbers.insert(*key) {
                     self.summary.repeated_number.get_or_insert(*key);
                 }

@@ -1,4 +1,5 @@
-//! Logs that hold many test runs. Each is judged alone, and the one that decides the result is shown.
+//! Sums up logs that hold many runs of the user's test. Each is checked alone, and the one that decides the result is
+//! shown.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +8,23 @@ use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 use crate::host::text::counted;
 
 /// The most failed runs to name.
-const NAMED: usize = 10;
+const NAMED_MAX: usize = 10;
 
 /// The results so far. `T` is the history of a run.
 pub(super) struct TestRuns<T> {
     count: usize,
     failed: Vec<String>,
-    first_failed: Option<Titled<T>>,
+    first_failed: Option<TitledRun<T>>,
     /// The first run that had a property's events, and still left it unknown.
-    first_undecided: Option<Titled<T>>,
+    first_without_verdict: Option<TitledRun<T>>,
     /// The run with the most checks, clean ones first.
-    best: Option<((bool, u64), Titled<T>)>,
+    best: Option<((bool, u64), TitledRun<T>)>,
     /// How many runs lacked the events of each property. A test of elections applies no entries.
     lacking: BTreeMap<String, usize>,
 }
 
-struct Titled<T> {
+/// The history of one test run, with the place and text of its separator.
+struct TitledRun<T> {
     title: String,
     history: T,
 }
@@ -33,7 +35,7 @@ impl<T> TestRuns<T> {
             count: 0,
             failed: Vec::new(),
             first_failed: None,
-            first_undecided: None,
+            first_without_verdict: None,
             best: None,
             lacking: BTreeMap::new(),
         }
@@ -42,14 +44,14 @@ impl<T> TestRuns<T> {
     pub fn add(&mut self, title: String, history: T, verdict: &Verdict) {
         self.count += 1;
         let title = if title.is_empty() { "the beginning".to_owned() } else { title };
-        let run = Titled { title, history };
+        let run = TitledRun { title, history };
         let promised = || verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
         let unknown = || promised().filter(|property| property.judgement == Judgement::Unknown);
         if verdict.outcome == Outcome::Violation {
             self.failed.push(run.title.clone());
             self.first_failed.get_or_insert(run);
         } else if unknown().any(|property| property.exercised > 0) {
-            self.first_undecided.get_or_insert(run);
+            self.first_without_verdict.get_or_insert(run);
         } else {
             unknown().for_each(|property| *self.lacking.entry(property.property.clone()).or_default() += 1);
             let score = (verdict.outcome == Outcome::Clean, promised().map(|property| property.exercised).sum());
@@ -63,13 +65,13 @@ impl<T> TestRuns<T> {
     pub fn finish(self) -> (T, Vec<String>) {
         let runs = counted(self.count, "test run", "test runs");
         let mut sentences = vec![format!("checked {runs} with events, {} with a violation", self.failed.len())];
-        sentences.extend(self.failed.iter().take(NAMED).map(|title| format!("violation in the run from {title}")));
+        sentences.extend(self.failed.iter().take(NAMED_MAX).map(|title| format!("violation in the run from {title}")));
         for (property, count) in &self.lacking {
             sentences.push(format!("not checked: {property} in {} without its events", counted(count, "run", "runs")));
         }
         let shown = self
             .first_failed
-            .or(self.first_undecided)
+            .or(self.first_without_verdict)
             .or(self.best.map(|(_, run)| run))
             .expect("there are several runs");
         sentences.push(format!("shown below: the run from {}", shown.title));

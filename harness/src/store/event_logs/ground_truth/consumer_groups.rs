@@ -1,11 +1,12 @@
-//! Three consumers share a partition that moves between them. They fetch batches, commit now and then, and are killed.
+//! Tests the verdicts on a simulated consumer group. Three consumers share a partition that moves between them. They
+//! fetch batches, commit now and then, and are killed.
 
 use temblor_checkers::logs::Flushing;
 use temblor_checkers::messaging::Messaging;
 use temblor_checkers::verdict::Judgement;
 
 use super::seeds;
-use super::setup::Dice;
+use super::setup::Rng;
 use super::watched_run::{NODES, WatchedRun, name};
 use crate::store::event_logs::texts::Key;
 
@@ -13,7 +14,7 @@ const MESSAGES: usize = 12;
 const BATCH: usize = 3;
 
 /// Runs a consumer group. Returns the messages in the order in which they were handled.
-fn consume(run: &mut WatchedRun, commits_first: bool, dice: &mut Dice) -> Vec<usize> {
+fn consume(run: &mut WatchedRun, commits_first: bool, rng: &mut Rng) -> Vec<usize> {
     let mut handled = Vec::new();
     let mut batches: [Vec<usize>; NODES] = Default::default();
     let mut owner = 1;
@@ -21,10 +22,10 @@ fn consume(run: &mut WatchedRun, commits_first: bool, dice: &mut Dice) -> Vec<us
     let mut fetched = 0;
     while fetched < MESSAGES || batches.iter().any(|batch| !batch.is_empty()) {
         run.now_ms += 200;
-        let node = 1 + dice.below(NODES - 1);
-        if dice.one_in(12) {
+        let node = 1 + rng.below(NODES - 1);
+        if rng.one_in(12) {
             // A consumer that loses the partition without a kill still handles the rest of its batch.
-            if dice.one_in(2) {
+            if rng.one_in(2) {
                 run.restart(owner);
                 batches[owner].clear();
             }
@@ -34,7 +35,7 @@ fn consume(run: &mut WatchedRun, commits_first: bool, dice: &mut Dice) -> Vec<us
             run.log(node, format!("handled {message}"));
             handled.push(message);
         } else if node == owner {
-            if dice.one_in(2) {
+            if rng.one_in(2) {
                 committed = fetched;
             }
             batches[node] = Vec::from_iter((fetched..MESSAGES.min(fetched + BATCH)).rev());
@@ -50,9 +51,9 @@ fn consume(run: &mut WatchedRun, commits_first: bool, dice: &mut Dice) -> Vec<us
 #[test]
 fn a_consumer_group_is_red_if_and_only_if_it_skips_or_swaps() {
     let mut violations = 0;
-    for mut dice in seeds() {
-        let flushing = dice.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
-        let has_offsets = dice.one_in(2);
+    for mut rng in seeds() {
+        let flushing = rng.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
+        let has_offsets = rng.one_in(2);
         let patterns: &[_] = match has_offsets {
             true => &[(Key::Deliver, "handled <pos>")],
             false => &[(Key::Broadcast, "sent <id>"), (Key::Deliver, "handled <id>")],
@@ -62,7 +63,7 @@ fn a_consumer_group_is_red_if_and_only_if_it_skips_or_swaps() {
 
         let mut run = WatchedRun::new("fifo-order", patterns, messaging, flushing);
         (0..MESSAGES).for_each(|message| run.log(0, format!("sent {message}")));
-        let handled = consume(&mut run, dice.one_in(2), &mut dice);
+        let handled = consume(&mut run, rng.one_in(2), &mut rng);
         let (verdict, history) = run.finish();
 
         // Offsets alone don't show what is missing before the first one.

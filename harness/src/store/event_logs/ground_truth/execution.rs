@@ -1,8 +1,9 @@
-//! Generates what really happens in a system that keeps its promises, with kills and restarts.
+//! Generates a random execution of a simulated system that keeps its promises, with kills and restarts. This is the
+//! ground truth, of which temblor sees only a part.
 
 use std::collections::VecDeque;
 
-use super::setup::{Dice, Logging, Restart, Setup};
+use super::setup::{Logging, Restart, Rng, Setup};
 
 /// The steps of all nodes, in the order of real time.
 #[derive(Default)]
@@ -11,6 +12,7 @@ pub(super) struct Execution {
     pub messages: Vec<Message>,
 }
 
+/// One action of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub node: usize,
@@ -36,33 +38,36 @@ pub(super) enum Action {
     },
 }
 
+/// A broadcast message, with what the generator needs to keep the promised orders.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Message {
     pub sender: usize,
-    /// The life of the sender, from 1.
-    pub life: usize,
-    /// The messages that it must not overtake.
+    /// The incarnation of the sender, from 1.
+    pub incarnation: usize,
+    /// The messages that this one must not overtake.
     causes: Vec<usize>,
     is_acknowledged: bool,
 }
 
+/// The state of a simulated node.
 #[derive(Default)]
 struct Node {
     is_up: bool,
-    life: usize,
-    /// Its first deliveries, in all lives.
+    incarnation: usize,
+    /// The node's first delivery of each message, in all incarnations.
     delivered: Vec<usize>,
     /// The messages that were sent before one of its sessions began.
     missed: Vec<usize>,
-    /// The messages that this life is going to get again.
+    /// The messages that this incarnation is going to get again.
     repeats: VecDeque<usize>,
     /// A message that is logged but not sent, or the reverse. Other nodes go on meanwhile, as in a pause.
     half_sent: Option<usize>,
 }
 
+/// Extends an execution with random steps.
 struct Generator<'a> {
     setup: &'a Setup,
-    dice: &'a mut Dice,
+    rng: &'a mut Rng,
     execution: Execution,
     nodes: Vec<Node>,
     /// The messages that every receiver will get, in the order in which they were sent.
@@ -72,10 +77,10 @@ struct Generator<'a> {
 }
 
 impl Execution {
-    pub fn draw(setup: &Setup, dice: &mut Dice) -> Self {
+    pub fn draw(setup: &Setup, rng: &mut Rng) -> Self {
         let nodes = setup.nodes().map(|_| Node::default()).collect();
         let mut generator =
-            Generator { setup, dice, execution: Self::default(), nodes, network: Vec::new(), leaders: Vec::new() };
+            Generator { setup, rng, execution: Self::default(), nodes, network: Vec::new(), leaders: Vec::new() };
 
         generator.run();
         generator.drain();
@@ -91,12 +96,12 @@ impl Generator<'_> {
 
         let mut kills = self.setup.kills;
         while self.execution.messages.len() + self.leaders.len() < self.setup.messages {
-            let node = self.dice.below(self.nodes.len());
+            let node = self.rng.below(self.nodes.len());
             if !self.nodes[node].is_up {
-                if self.dice.one_in(3) {
+                if self.rng.one_in(3) {
                     self.start(node);
                 }
-            } else if kills > 0 && self.dice.one_in(2 * self.setup.messages) {
+            } else if kills > 0 && self.rng.one_in(2 * self.setup.messages) {
                 kills -= 1;
                 self.kill(node);
             } else if self.setup.is_election() {
@@ -110,7 +115,7 @@ impl Generator<'_> {
     /// Restarts the nodes, perhaps except the last one, and lets all messages arrive.
     fn drain(&mut self) {
         for node in self.setup.nodes() {
-            let stays_down = node + 1 == self.nodes.len() && self.dice.one_in(2);
+            let stays_down = node + 1 == self.nodes.len() && self.rng.one_in(2);
             if !self.nodes[node].is_up && !stays_down {
                 self.start(node);
             }
@@ -134,7 +139,7 @@ impl Generator<'_> {
         self.record(node, Action::Start);
         let state = &mut self.nodes[node];
         state.is_up = true;
-        state.life += 1;
+        state.incarnation += 1;
         if self.setup.has_sessions() {
             state.missed.clone_from(&self.network);
         }
@@ -143,8 +148,8 @@ impl Generator<'_> {
         state.repeats = match self.setup.restart {
             Restart::Remembers => VecDeque::new(),
             Restart::Forgets | Restart::Replays => earlier.collect(),
-            Restart::RepeatsLast => earlier.skip(self.dice.below(state.delivered.len() + 1)).collect(),
-            Restart::RepeatsSome | Restart::RepeatsLate => earlier.filter(|_| self.dice.one_in(2)).collect(),
+            Restart::RepeatsLast => earlier.skip(self.rng.below(state.delivered.len() + 1)).collect(),
+            Restart::RepeatsSome | Restart::RepeatsLate => earlier.filter(|_| self.rng.one_in(2)).collect(),
         };
         if self.setup.restart == Restart::Replays {
             self.repeat_all(node);
@@ -162,11 +167,11 @@ impl Generator<'_> {
         self.nodes[node].is_up = false;
         self.nodes[node].half_sent = None;
 
-        // Its last messages may die with it, unless somebody relies on them.
+        // The node's last messages may be lost with it, unless they were delivered or acknowledged.
         while let Some(at) = self.network.iter().rposition(|sent| self.execution.messages[*sent].sender == node) {
             let message = self.network[at];
             let is_delivered = self.nodes.iter().any(|other| other.delivered.contains(&message));
-            if is_delivered || self.execution.messages[message].is_acknowledged || self.dice.one_in(2) {
+            if is_delivered || self.execution.messages[message].is_acknowledged || self.rng.one_in(2) {
                 break;
             }
             self.network.remove(at);
@@ -175,7 +180,7 @@ impl Generator<'_> {
 
     fn elect(&mut self, node: usize) {
         match self.leaders.last() {
-            Some(&leader) if leader != node && self.dice.one_in(2) => {
+            Some(&leader) if leader != node && self.rng.one_in(2) => {
                 self.record(node, Action::Follow { term: self.leaders.len(), leader });
             }
             _ => {
@@ -188,10 +193,10 @@ impl Generator<'_> {
     fn work(&mut self, node: usize) {
         if self.nodes[node].half_sent.is_some() {
             // A program that promises causal order must not deliver between a send and its line.
-            if self.setup.promises("causal-order") || self.dice.one_in(2) {
+            if self.setup.promises("causal-order") || self.rng.one_in(2) {
                 return self.finish_broadcast(node);
             }
-        } else if self.setup.sends(node) && self.dice.one_in(3) {
+        } else if self.setup.sends(node) && self.rng.one_in(3) {
             return self.begin_broadcast(node);
         }
         self.deliver(node);
@@ -201,8 +206,8 @@ impl Generator<'_> {
         let message = self.execution.messages.len();
         let mut causes = self.causes_at(node);
         causes.retain(|cause| self.setup.group(*cause) == self.setup.group(message));
-        let life = self.nodes[node].life;
-        self.execution.messages.push(Message { sender: node, life, causes, is_acknowledged: false });
+        let incarnation = self.nodes[node].incarnation;
+        self.execution.messages.push(Message { sender: node, incarnation, causes, is_acknowledged: false });
         self.nodes[node].half_sent = Some(message);
 
         if self.setup.has_requests {
@@ -221,7 +226,7 @@ impl Generator<'_> {
             Logging::AfterSending => self.record(node, Action::Broadcast(message)),
         }
 
-        if self.setup.has_requests && !self.dice.one_in(3) {
+        if self.setup.has_requests && !self.rng.one_in(3) {
             self.execution.messages[message].is_acknowledged = true;
             self.record(node, Action::Acknowledge(message));
         }
@@ -234,7 +239,9 @@ impl Generator<'_> {
 
         if is_causal || self.setup.promises("fifo-order") {
             for (at, message) in self.execution.messages.iter().enumerate() {
-                if message.sender == node && (message.life == self.nodes[node].life || message.is_acknowledged) {
+                if message.sender == node
+                    && (message.incarnation == self.nodes[node].incarnation || message.is_acknowledged)
+                {
                     causes.push(at);
                 }
             }
@@ -260,10 +267,10 @@ impl Generator<'_> {
             !delivered.contains(message) && causes.iter().all(|cause| delivered.contains(cause))
         });
         let next = match (self.setup.has_total_order(), self.setup.groups) {
-            (false, _) => self.dice.try_pick(ready),
+            (false, _) => self.rng.try_pick(ready),
             (true, 1) => ready.clone().next(),
             (true, groups) => self
-                .dice
+                .rng
                 .try_pick((0..groups).filter_map(|group| ready.clone().find(|message| message % groups == group))),
         };
         let Some(message) = next else { return false };

@@ -1,4 +1,5 @@
-//! Three peers keep messages only in memory, and pass them on to each other. They are killed now and then.
+//! Tests the verdicts on simulated peers that keep messages only in memory, and pass them on to each other. They are
+//! killed now and then.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ const MESSAGES: usize = 8;
 #[derive(Default)]
 struct Peer {
     memory: BTreeSet<usize>,
-    /// What it has delivered in any of its lives.
+    /// The messages that the peer has delivered in any of its incarnations.
     delivered: BTreeSet<usize>,
 }
 
@@ -31,7 +32,7 @@ impl Peer {
 #[test]
 fn only_what_a_peer_still_has_binds_the_others() {
     let mut violations = 0;
-    for mut dice in seeds() {
+    for mut rng in seeds() {
         let mut messaging = Messaging::default();
         messaging.restart_forgets = true;
         let patterns = [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")];
@@ -41,16 +42,16 @@ fn only_what_a_peer_still_has_binds_the_others() {
         for message in 0..MESSAGES {
             run.now_ms += 10;
             run.log(0, format!("sent {message}"));
-            let node = 1 + dice.below(NODES - 1);
+            let node = 1 + rng.below(NODES - 1);
             peers[node].receive(node, message, &mut run);
-            if dice.one_in(3) {
+            if rng.one_in(3) {
                 run.restart(node);
                 peers[node].memory.clear();
             }
         }
 
         // A flawed peer keeps one message to itself.
-        let withheld = dice.below(2 * MESSAGES);
+        let withheld = rng.below(2 * MESSAGES);
         let known = BTreeSet::from_iter(peers.iter().flat_map(|peer| peer.memory.iter().copied()));
         for (node, peer) in peers.iter_mut().enumerate().skip(1) {
             for &message in known.iter().filter(|message| **message != withheld) {

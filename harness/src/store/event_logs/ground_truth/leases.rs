@@ -1,11 +1,12 @@
-//! Three candidates compete for a lease. They are cut off from its server, paused and killed.
+//! Tests the verdicts on a simulated lease, for which three candidates compete. They are cut off from its server,
+//! paused and killed.
 
 use temblor_checkers::logs::Flushing;
 use temblor_checkers::messaging::Messaging;
 use temblor_checkers::verdict::Judgement;
 
 use super::seeds;
-use super::setup::Dice;
+use super::setup::Rng;
 use super::watched_run::{NODES, WatchedRun};
 use crate::store::event_logs::texts::Key;
 
@@ -16,12 +17,13 @@ const CLEAR_TICKS: u32 = 7;
 
 #[derive(Clone, Copy, Default)]
 struct Candidate {
-    /// Until when it believes that it leads.
+    /// Until when the candidate believes that it leads.
     leads_until_ms: Option<u64>,
     is_cut_off: bool,
     is_paused: bool,
 }
 
+/// The server that grants the lease.
 #[derive(Default)]
 struct Server {
     holder: usize,
@@ -29,8 +31,8 @@ struct Server {
 }
 
 impl Candidate {
-    fn suffer(&mut self, node: usize, run: &mut WatchedRun, dice: &mut Dice) {
-        match dice.below(40) {
+    fn draw_fault(&mut self, node: usize, run: &mut WatchedRun, rng: &mut Rng) {
+        match rng.below(40) {
             0..4 if self.is_paused => {
                 run.resume(node);
                 self.is_paused = false;
@@ -49,7 +51,8 @@ impl Candidate {
         }
     }
 
-    /// Works and renews the lease. A flawed leader goes on until the server tells it otherwise. Returns whether it worked.
+    /// Works and renews the lease. A flawed leader goes on until the server tells it otherwise. Returns whether it
+    /// worked.
     fn act(&mut self, node: usize, is_flawed: bool, server: &mut Server, run: &mut WatchedRun) -> bool {
         let now_ms = run.now_ms;
         // Even a correct leader may work once more when it wakes.
@@ -77,7 +80,7 @@ impl Candidate {
 }
 
 /// Runs the candidates. Returns the most ticks in a row in which the same two have worked.
-fn compete(run: &mut WatchedRun, is_flawed: bool, dice: &mut Dice) -> u32 {
+fn compete(run: &mut WatchedRun, is_flawed: bool, rng: &mut Rng) -> u32 {
     let mut candidates = [Candidate::default(); NODES];
     let mut server = Server::default();
     // By the third node: for how many ticks the two others have worked.
@@ -88,7 +91,7 @@ fn compete(run: &mut WatchedRun, is_flawed: bool, dice: &mut Dice) -> u32 {
         let mut workers = Vec::new();
         for (node, candidate) in candidates.iter_mut().enumerate().skip(1) {
             if tick > 2 {
-                candidate.suffer(node, run, dice);
+                candidate.draw_fault(node, run, rng);
             }
             if !candidate.is_paused && candidate.act(node, is_flawed, &mut server, run) {
                 workers.push(node);
@@ -107,14 +110,14 @@ fn compete(run: &mut WatchedRun, is_flawed: bool, dice: &mut Dice) -> u32 {
 #[test]
 fn a_correct_lease_is_never_red_and_a_clear_overlap_never_a_plain_ok() {
     let mut violations = 0;
-    for mut dice in seeds() {
-        let flushing = dice.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
+    for mut rng in seeds() {
+        let flushing = rng.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
         let patterns = [(Key::Leader, "won"), (Key::StepsDown, "resigned"), (Key::Works, "job")];
-        let patterns = &patterns[..2 + dice.below(2)];
-        let is_flawed = dice.one_in(2);
+        let patterns = &patterns[..2 + rng.below(2)];
+        let is_flawed = rng.one_in(2);
 
         let mut run = WatchedRun::new("one-leader-at-a-time", patterns, Messaging::default(), flushing);
-        let is_broken = compete(&mut run, is_flawed, &mut dice) >= CLEAR_TICKS;
+        let is_broken = compete(&mut run, is_flawed, &mut rng) >= CLEAR_TICKS;
         let (verdict, history) = run.finish();
 
         let case = format!("{flushing:?} {verdict:?}\n{history}");

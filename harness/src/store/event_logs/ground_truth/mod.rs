@@ -1,13 +1,13 @@
 //! Compares verdicts on broadcasts and elections with what really happened.
 //!
-//! Each case is a correct [`execution`], with at most one piece of [`damage`]. Its [`observation`] is what temblor would see of
-//! it, and goes through the real log reader and the judge. The [`oracle`] knows only the definitions of the properties: it tries
-//! everything that the lost lines could have held.
+//! Each case is a correct [`execution`], with at most one [`defect`]. Its [`observation`] is what temblor would see of
+//! it, and goes through the real log reader and the judge. The [`oracle`] knows only the definitions of the properties:
+//! it tries everything that the lost lines could have held.
 //!
 //! [`consumer_groups`] and [`leases`] depend on time, so they simulate a server instead, with and without a flaw.
 
 mod consumer_groups;
-mod damage;
+mod defect;
 mod execution;
 mod forgetful_peers;
 mod leases;
@@ -25,11 +25,11 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Verdict};
 
-use self::damage::Damage;
+use self::defect::Defect;
 use self::execution::Execution;
 use self::observation::Observation;
 use self::oracle::LostLines;
-use self::setup::{Dice, Names, Setup, View};
+use self::setup::{EventSource, MessageNaming, Rng, Setup};
 use crate::host::terminal::progress;
 
 /// The most messages for which the oracle is fast enough.
@@ -40,12 +40,12 @@ const CASES: u32 = 2_000;
 const INCONCLUSIVE_MAX: f64 = 0.1;
 
 /// Draws a system with so many messages.
-type Draw = fn(&mut Dice, usize, Names) -> Setup;
+type Draw = fn(&mut Rng, usize, MessageNaming) -> Setup;
 
 /// An observation with its verdict.
 struct Case {
     setup: Setup,
-    seen: Observation,
+    observation: Observation,
     verdict: Verdict,
 }
 
@@ -56,14 +56,14 @@ struct Results {
     /// The descriptions of those with a wrong verdict.
     wrong: Vec<String>,
     /// The number of inconclusive ones, by view.
-    inconclusive: BTreeMap<View, usize>,
+    inconclusive: BTreeMap<EventSource, usize>,
 }
 
 impl Case {
-    fn new(execution: &Execution, setup: Setup, dice: &mut Dice) -> Self {
-        let seen = Observation::new(execution, &setup, dice);
-        let verdict = recording::verdict(&seen, &setup);
-        Self { setup, seen, verdict }
+    fn new(execution: &Execution, setup: Setup, rng: &mut Rng) -> Self {
+        let observation = Observation::new(execution, &setup, rng);
+        let verdict = recording::verdict(&observation, &setup);
+        Self { setup, observation, verdict }
     }
 
     fn promised(&self) -> impl Iterator<Item = &PropertyVerdict> {
@@ -75,7 +75,7 @@ impl Case {
     }
 
     fn describe(&self) -> String {
-        let mut text = format!("{:?}\n{}", self.setup, self.seen);
+        let mut text = format!("{:?}\n{}", self.setup, self.observation);
         for property in self.promised() {
             let detail = property.witnesses.first().map(|witness| &witness.sentence).or(property.reason.as_ref());
             text += &format!("{}: {:?}, {detail:?}\n", property.property, property.judgement);
@@ -88,7 +88,7 @@ impl Results {
     fn count(&mut self, case: &Case) {
         self.cases += 1;
         if case.judgement() == Judgement::Unknown {
-            *self.inconclusive.entry(case.setup.view).or_default() += 1;
+            *self.inconclusive.entry(case.setup.source).or_default() += 1;
         }
     }
 
@@ -107,10 +107,10 @@ impl Results {
 }
 
 /// The choices for each case, from the seed in `PROPTEST_RNG_SEED`.
-fn seeds() -> impl Iterator<Item = Dice> {
+fn seeds() -> impl Iterator<Item = Rng> {
     let mut runner = TestRunner::default();
     let cases = runner.config().cases.max(quick_tier::cases(CASES));
-    (0..cases).map(move |_| Dice::new(any::<u64>().new_tree(&mut runner).unwrap().current()))
+    (0..cases).map(move |_| Rng::new(any::<u64>().new_tree(&mut runner).unwrap().current()))
 }
 
 #[test]
@@ -125,11 +125,16 @@ fn no_correct_execution_of_a_broker_is_a_violation() {
 
 fn check_correct(draw: Draw) {
     let mut results = Results::default();
-    for mut dice in seeds() {
-        let messages = dice.pick(&[SMALL, 12, 40]);
-        let names = dice.pick(&[Names::Ids, Names::Ids, Names::Numbers, Names::NumbersPerLife]);
-        let setup = draw(&mut dice, messages, names);
-        let case = Case::new(&Execution::draw(&setup, &mut dice), setup, &mut dice);
+    for mut rng in seeds() {
+        let messages = rng.pick(&[SMALL, 12, 40]);
+        let naming = rng.pick(&[
+            MessageNaming::Ids,
+            MessageNaming::Ids,
+            MessageNaming::Numbers,
+            MessageNaming::NumbersPerIncarnation,
+        ]);
+        let setup = draw(&mut rng, messages, naming);
+        let case = Case::new(&Execution::draw(&setup, &mut rng), setup, &mut rng);
 
         results.count(&case);
         if case.judgement() == Judgement::Invalid {
@@ -151,22 +156,22 @@ fn damage_to_a_broker_passes_only_if_a_correct_execution_looks_the_same() {
 
 fn check_damaged(draw: Draw) {
     let mut results = Results::default();
-    for mut dice in seeds() {
-        let setup = draw(&mut dice, SMALL, Names::Ids);
-        let mut execution = Execution::draw(&setup, &mut dice);
-        let damage = Damage::plant(&mut execution, &setup, &mut dice);
-        let case = Case::new(&execution, setup, &mut dice);
+    for mut rng in seeds() {
+        let setup = draw(&mut rng, SMALL, MessageNaming::Ids);
+        let mut execution = Execution::draw(&setup, &mut rng);
+        let defect = Defect::plant(&mut execution, &setup, &mut rng);
+        let case = Case::new(&execution, setup, &mut rng);
 
         let is_right = match case.judgement() {
-            Judgement::Valid => oracle::can_be_correct(&case.seen, &case.setup, LostLines::Any),
+            Judgement::Valid => oracle::can_be_correct(&case.observation, &case.setup, LostLines::Any),
             // The oracle lets a buffer hold its lines for ever, even while later ones arrive.
-            Judgement::Invalid if case.setup.view == View::Buffered => true,
-            Judgement::Invalid => !oracle::can_be_correct(&case.seen, &case.setup, LostLines::Plain),
+            Judgement::Invalid if case.setup.source == EventSource::Buffered => true,
+            Judgement::Invalid => !oracle::can_be_correct(&case.observation, &case.setup, LostLines::Plain),
             Judgement::Unknown => true,
         };
         results.count(&case);
         if !is_right {
-            results.wrong.push(format!("{damage:?} in {}", case.describe()));
+            results.wrong.push(format!("{defect:?} in {}", case.describe()));
         }
     }
     results.assert_right("damaged");
@@ -174,11 +179,11 @@ fn check_damaged(draw: Draw) {
 
 #[test]
 fn the_oracle_accepts_every_correct_execution() {
-    for mut dice in seeds() {
-        let draw = dice.pick::<Draw>(&[Setup::draw, Setup::draw_broker]);
-        let setup = draw(&mut dice, SMALL, Names::Ids);
-        let seen = Observation::new(&Execution::draw(&setup, &mut dice), &setup, &mut dice);
+    for mut rng in seeds() {
+        let draw = rng.pick::<Draw>(&[Setup::draw, Setup::draw_broker]);
+        let setup = draw(&mut rng, SMALL, MessageNaming::Ids);
+        let observation = Observation::new(&Execution::draw(&setup, &mut rng), &setup, &mut rng);
 
-        assert!(oracle::can_be_correct(&seen, &setup, LostLines::Any), "{setup:?}\n{seen}");
+        assert!(oracle::can_be_correct(&observation, &setup, LostLines::Any), "{setup:?}\n{observation}");
     }
 }

@@ -3,19 +3,20 @@
 use std::fmt;
 
 use super::execution::{Action, Execution, Message, Step};
-use super::setup::{Dice, Setup, View};
+use super::setup::{EventSource, Rng, Setup};
 
 /// The steps that temblor learns of, in the order in which it does.
 pub(super) struct Observation {
-    pub sightings: Vec<Sighting>,
+    pub steps: Vec<ObservedStep>,
     /// The messages, only for their names.
     pub messages: Vec<Message>,
     /// The time at which the programs get SIGTERM, and empty their buffers.
     pub end: usize,
 }
 
+/// A step of the execution that temblor learns of.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sighting {
+pub(super) struct ObservedStep {
     /// The time of the arrival. Each step of the execution takes one second.
     pub second: usize,
     pub node: usize,
@@ -23,13 +24,13 @@ pub(super) struct Sighting {
 }
 
 impl Observation {
-    pub fn new(execution: &Execution, setup: &Setup, dice: &mut Dice) -> Self {
-        let capacities = Vec::from_iter(setup.nodes().map(|_| match setup.view {
-            View::Adapter | View::Flushed => 1,
-            View::Buffered | View::Files => dice.pick(&[1, 2, 3, 5, 100]),
+    pub fn new(execution: &Execution, setup: &Setup, rng: &mut Rng) -> Self {
+        let capacities = Vec::from_iter(setup.nodes().map(|_| match setup.source {
+            EventSource::Adapter | EventSource::Flushed => 1,
+            EventSource::Buffered | EventSource::Files => rng.pick(&[1, 2, 3, 5, 100]),
         }));
         let mut buffers = vec![Vec::new(); capacities.len()];
-        let mut sightings = Vec::new();
+        let mut steps = Vec::new();
 
         for (second, &Step { node, action }) in execution.steps.iter().enumerate() {
             let buffer = &mut buffers[node];
@@ -37,32 +38,32 @@ impl Observation {
                 buffer.clear();
             }
             if matches!(action, Action::Start | Action::Kill | Action::Request(_) | Action::Acknowledge(_)) {
-                sightings.push(Sighting { second, node, action });
+                steps.push(ObservedStep { second, node, action });
                 continue;
             }
 
             // Even a program that flushes each line can die between an event and its line.
             let next = execution.steps[second + 1..].iter().find(|later| later.node == node);
             let is_last = next.is_some_and(|next| next.action == Action::Kill);
-            if is_last && setup.view != View::Adapter && dice.one_in(2) {
+            if is_last && setup.source != EventSource::Adapter && rng.one_in(2) {
                 continue;
             }
 
             buffer.push(action);
             if buffer.len() == capacities[node] {
-                sightings.extend(buffer.drain(..).map(|action| Sighting { second, node, action }));
+                steps.extend(buffer.drain(..).map(|action| ObservedStep { second, node, action }));
             }
         }
 
         let end = execution.steps.len();
         for (node, buffer) in buffers.into_iter().enumerate() {
-            sightings.extend(buffer.into_iter().map(|action| Sighting { second: end, node, action }));
+            steps.extend(buffer.into_iter().map(|action| ObservedStep { second: end, node, action }));
         }
-        Self { sightings, messages: execution.messages.clone(), end }
+        Self { steps, messages: execution.messages.clone(), end }
     }
 
-    pub fn at_node(&self, node: usize) -> impl Iterator<Item = Sighting> {
-        self.sightings.iter().copied().filter(move |sighting| sighting.node == node)
+    pub fn at_node(&self, node: usize) -> impl Iterator<Item = ObservedStep> {
+        self.steps.iter().copied().filter(move |observed| observed.node == node)
     }
 
     /// Whether a node is up in the end.
@@ -73,10 +74,10 @@ impl Observation {
 
 impl fmt::Display for Observation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let last_node = self.sightings.iter().map(|sighting| sighting.node).max().unwrap_or(0);
+        let last_node = self.steps.iter().map(|observed| observed.node).max().unwrap_or(0);
         for node in 0..=last_node {
             write!(out, "n{}:", node + 1)?;
-            for Sighting { second, action, .. } in self.at_node(node) {
+            for ObservedStep { second, action, .. } in self.at_node(node) {
                 write!(out, " {action:?}@{second}")?;
             }
             writeln!(out)?;

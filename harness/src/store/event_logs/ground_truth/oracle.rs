@@ -1,15 +1,16 @@
 //! Decides by brute force whether some correct execution looks like an observation.
 //!
-//! It inserts every possible sequence of deliveries before every kill, and then applies the definitions of the properties to the
-//! complete logs. A message whose `broadcast` line is lost has no known sender, so no FIFO or causal order binds it.
+//! The oracle inserts every possible sequence of deliveries before every kill, and then applies the definitions of the
+//! properties to the complete logs. A message whose `broadcast` line is lost has no known sender, so no FIFO or causal
+//! order binds it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_checkers::messaging::Redelivery;
 
 use super::execution::Action;
-use super::observation::{Observation, Sighting};
-use super::setup::{Setup, View};
+use super::observation::{Observation, ObservedStep};
+use super::setup::{EventSource, Setup};
 
 /// What the lost lines may hold.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,36 +21,38 @@ pub(super) enum LostLines {
     Any,
 }
 
+/// The state of the search for a correct execution.
 struct Oracle<'a> {
-    seen: &'a Observation,
+    observation: &'a Observation,
     setup: &'a Setup,
-    lost: LostLines,
+    lost_lines: LostLines,
     /// The logged broadcasts, by message.
     broadcasts: BTreeMap<usize, Broadcast>,
     /// The pairs of messages whose order FIFO or causal order fixes.
     precedes: BTreeSet<(usize, usize)>,
 }
 
+/// What the observation shows about the broadcast of one message.
 struct Broadcast {
     sender: usize,
     is_acknowledged: bool,
-    /// Whether the life that sent it ran until the end.
+    /// Whether the incarnation that sent it ran until the end.
     has_survived: bool,
 }
 
 /// All that one node did, lost lines included.
-type Log = Vec<Sighting>;
+type Log = Vec<ObservedStep>;
 
-pub(super) fn can_be_correct(seen: &Observation, setup: &Setup, lost: LostLines) -> bool {
+pub(super) fn can_be_correct(observation: &Observation, setup: &Setup, lost_lines: LostLines) -> bool {
     if setup.is_election() {
-        return has_one_leader_per_term(seen, setup);
+        return has_one_leader_per_term(observation, setup);
     }
     // The smaller search usually succeeds.
-    if lost == LostLines::Any && can_be_correct(seen, setup, LostLines::Plain) {
+    if lost_lines == LostLines::Any && can_be_correct(observation, setup, LostLines::Plain) {
         return true;
     }
 
-    let mut oracle = Oracle { seen, setup, lost, broadcasts: BTreeMap::new(), precedes: BTreeSet::new() };
+    let mut oracle = Oracle { observation, setup, lost_lines, broadcasts: BTreeMap::new(), precedes: BTreeSet::new() };
     for node in setup.nodes() {
         oracle.read_broadcasts(node);
     }
@@ -60,18 +63,19 @@ pub(super) fn can_be_correct(seen: &Observation, setup: &Setup, lost: LostLines)
 }
 
 /// Lost lines can only add claims, so the visible ones decide.
-fn has_one_leader_per_term(seen: &Observation, setup: &Setup) -> bool {
+fn has_one_leader_per_term(observation: &Observation, setup: &Setup) -> bool {
     let mut leaders = BTreeMap::new();
-    let mut lives = BTreeMap::new();
+    let mut incarnations = BTreeMap::new();
     setup.nodes().all(|node| {
-        let mut life = 0;
-        seen.at_node(node).all(|sighting| match sighting.action {
+        let mut incarnation = 0;
+        observation.at_node(node).all(|observed| match observed.action {
             Action::Lead { term } => {
-                *leaders.entry(term).or_insert(node) == node && *lives.entry(term).or_insert(life) == life
+                *leaders.entry(term).or_insert(node) == node
+                    && *incarnations.entry(term).or_insert(incarnation) == incarnation
             }
             Action::Follow { term, leader } => *leaders.entry(term).or_insert(leader) == leader,
             _ => {
-                life += 1;
+                incarnation += 1;
                 true
             }
         })
@@ -82,7 +86,7 @@ impl Oracle<'_> {
     fn read_broadcasts(&mut self, node: usize) {
         let is_causal = self.setup.promises("causal-order");
         let is_fifo = is_causal || self.setup.promises("fifo-order");
-        let actions = Vec::from_iter(self.seen.at_node(node).map(|sighting| sighting.action));
+        let actions = Vec::from_iter(self.observation.at_node(node).map(|observed| observed.action));
 
         for (at, action) in actions.iter().enumerate() {
             let Action::Broadcast(message) = *action else { continue };
@@ -91,11 +95,15 @@ impl Oracle<'_> {
             self.broadcasts.insert(message, Broadcast { sender: node, is_acknowledged, has_survived });
 
             for earlier in 0..at {
-                let is_same_life = !actions[earlier..at].contains(&Action::Kill);
+                let is_same_incarnation = !actions[earlier..at].contains(&Action::Kill);
                 let cause = match actions[earlier] {
-                    Action::Broadcast(cause) if is_fifo && is_same_life => cause,
+                    Action::Broadcast(cause) if is_fifo && is_same_incarnation => cause,
                     Action::Acknowledge(cause) if is_fifo => cause,
-                    Action::Deliver(cause) if is_causal && (is_same_life || self.setup.view == View::Adapter) => cause,
+                    Action::Deliver(cause)
+                        if is_causal && (is_same_incarnation || self.setup.source == EventSource::Adapter) =>
+                    {
+                        cause
+                    }
                     _ => continue,
                 };
                 if self.setup.group(cause) == self.setup.group(message) {
@@ -106,7 +114,7 @@ impl Oracle<'_> {
     }
 
     fn close_transitively(&mut self) {
-        for middle in 0..self.seen.messages.len() {
+        for middle in 0..self.observation.messages.len() {
             let pairs = self.precedes.clone();
             for (first, _) in pairs.iter().filter(|(_, second)| *second == middle) {
                 self.precedes.extend(pairs.range((middle, 0)..(middle + 1, 0)).map(|(_, last)| (*first, *last)));
@@ -116,9 +124,9 @@ impl Oracle<'_> {
 
     /// Whether each delivered message has a `broadcast` line, or a kill that may have lost it.
     fn creates_nothing(&self) -> bool {
-        self.seen.sightings.iter().all(|sighting| match sighting.action {
+        self.observation.steps.iter().all(|observed| match observed.action {
             Action::Deliver(message) if !self.broadcasts.contains_key(&message) => {
-                self.setup.nodes().any(|node| self.may_lack_broadcast(node, sighting.second))
+                self.setup.nodes().any(|node| self.may_lack_broadcast(node, observed.second))
             }
             _ => true,
         })
@@ -126,17 +134,17 @@ impl Oracle<'_> {
 
     /// Whether a kill of this node can have cut off the line of a message that was sent by this time.
     fn may_lack_broadcast(&self, node: usize, second: usize) -> bool {
-        let view = self.setup.view;
-        if view == View::Adapter || view != View::Files && !self.setup.sends(node) {
+        let source = self.setup.source;
+        if source == EventSource::Adapter || source != EventSource::Files && !self.setup.sends(node) {
             return false;
         }
 
         let mut earliest = 0;
-        for sighting in self.seen.at_node(node) {
-            match sighting.action {
-                Action::Start if view != View::Files => earliest = sighting.second,
-                Action::Broadcast(_) if view == View::Flushed && self.lost == LostLines::Plain => {
-                    earliest = sighting.second
+        for observed in self.observation.at_node(node) {
+            match observed.action {
+                Action::Start if source != EventSource::Files => earliest = observed.second,
+                Action::Broadcast(_) if source == EventSource::Flushed && self.lost_lines == LostLines::Plain => {
+                    earliest = observed.second
                 }
                 Action::Kill if earliest <= second => return true,
                 _ => {}
@@ -147,21 +155,22 @@ impl Oracle<'_> {
 
     /// Every way to fill in the lost lines of a node that keeps its own promises.
     fn completions(&self, node: usize) -> Vec<Log> {
-        let visible = Vec::from_iter(self.seen.at_node(node));
-        let mut hidden = BTreeSet::from_iter(self.broadcasts.keys().copied().chain(deliveries(&self.seen.sightings)));
-        if self.setup.view == View::Adapter || !self.setup.receives(node) {
+        let visible = Vec::from_iter(self.observation.at_node(node));
+        let mut hidden =
+            BTreeSet::from_iter(self.broadcasts.keys().copied().chain(deliveries(&self.observation.steps)));
+        if self.setup.source == EventSource::Adapter || !self.setup.receives(node) {
             hidden.clear();
         }
-        if self.lost == LostLines::Plain {
+        if self.lost_lines == LostLines::Plain {
             hidden.retain(|message| !delivers(&visible, *message));
         }
 
         let mut logs = vec![Log::new()];
-        for sighting in visible {
-            if sighting.action == Action::Kill {
-                add_lost_lines(&mut logs, sighting, &hidden);
+        for observed in visible {
+            if observed.action == Action::Kill {
+                add_lost_lines(&mut logs, observed, &hidden);
             }
-            logs.iter_mut().for_each(|log| log.push(sighting));
+            logs.iter_mut().for_each(|log| log.push(observed));
         }
         logs.retain(|log| self.is_correct_alone(log));
         logs
@@ -175,7 +184,7 @@ impl Oracle<'_> {
         }
 
         let has_gap = self.precedes.iter().any(|(cause, effect)| order.contains(effect) && !order.contains(cause));
-        let lacks_message = if self.setup.has_sessions() { self.has_hole(log) } else { has_gap };
+        let lacks_message = if self.setup.has_sessions() { self.session_lacks_message(log) } else { has_gap };
         let has_swap = self.orders(log).iter().any(|order| {
             self.precedes
                 .iter()
@@ -188,36 +197,36 @@ impl Oracle<'_> {
     fn orders(&self, log: &Log) -> Vec<Vec<usize>> {
         let mut orders = vec![first_deliveries(log)];
         if self.setup.redelivery == Redelivery::InOrder {
-            orders.extend(lives(log).map(first_deliveries));
+            orders.extend(incarnations(log).map(first_deliveries));
         }
         orders
     }
 
     /// Whether a session lacks a message after its first delivery: before its last one or, if it stays open, at all.
-    fn has_hole(&self, log: &Log) -> bool {
+    fn session_lacks_message(&self, log: &Log) -> bool {
         let missing = Vec::from_iter(self.broadcasts.iter().filter(|(message, _)| !delivers(log, **message)));
-        lives(log).enumerate().any(|(nth, life)| {
+        incarnations(log).enumerate().any(|(nth, incarnation)| {
             missing.iter().any(|&(&message, broadcast)| {
-                let is_due =
-                    (broadcast.is_acknowledged || broadcast.has_survived) && self.seen.is_correct(broadcast.sender);
-                let has_later = deliveries(life).any(|later| self.precedes.contains(&(message, later)));
-                let is_open = nth + 1 == lives(log).count();
-                life.iter().any(|step| self.shows_session(step, message)) && (has_later || is_open && is_due)
+                let is_due = (broadcast.is_acknowledged || broadcast.has_survived)
+                    && self.observation.is_correct(broadcast.sender);
+                let has_later = deliveries(incarnation).any(|later| self.precedes.contains(&(message, later)));
+                let is_open = nth + 1 == incarnations(log).count();
+                incarnation.iter().any(|step| self.shows_session(step, message)) && (has_later || is_open && is_due)
             })
         })
     }
 
     /// Whether this step delivers a message that the same sender had sent to the same group before that one.
-    fn shows_session(&self, step: &Sighting, message: usize) -> bool {
+    fn shows_session(&self, step: &ObservedStep, message: usize) -> bool {
         let Action::Deliver(earlier) = step.action else { return false };
         let Broadcast { sender, has_survived, .. } = self.broadcasts[&message];
         let is_related = self.setup.group(earlier) == self.setup.group(message)
             && self.broadcasts.get(&earlier).is_some_and(|other| other.sender == sender);
         let starts_later =
-            self.seen.at_node(sender).any(|other| other.action == Action::Start && other.second > step.second);
+            self.observation.at_node(sender).any(|other| other.action == Action::Start && other.second > step.second);
 
         self.precedes.contains(&(earlier, message))
-            || is_related && has_survived && starts_later && self.setup.view != View::Files
+            || is_related && has_survived && starts_later && self.setup.source != EventSource::Files
     }
 
     /// The messages of one group in a sequence.
@@ -259,7 +268,7 @@ impl Oracle<'_> {
     }
 
     fn owes_deliveries(&self, log: &Log) -> bool {
-        self.seen.is_correct(log[0].node) && self.setup.receives(log[0].node)
+        self.observation.is_correct(log[0].node) && self.setup.receives(log[0].node)
     }
 
     /// Agreement and total order: whether `log` does what the deliveries of `other` require.
@@ -334,10 +343,10 @@ impl Oracle<'_> {
         let start = earlier.iter().rposition(|step| step.action == Action::Start).unwrap();
         let previous = earlier.iter().rposition(|step| matches!(step.action, Action::Start | Action::Broadcast(_)));
         let previous = previous.unwrap();
-        let is_in_time = match self.setup.view {
-            View::Flushed => earlier[previous].second <= second,
-            View::Buffered => earlier[start].second <= second,
-            View::Adapter | View::Files => true,
+        let is_in_time = match self.setup.source {
+            EventSource::Flushed => earlier[previous].second <= second,
+            EventSource::Buffered => earlier[start].second <= second,
+            EventSource::Adapter | EventSource::Files => true,
         };
 
         let cause = earlier.iter().rposition(|step| match step.action {
@@ -352,32 +361,32 @@ impl Oracle<'_> {
 }
 
 /// Adds a copy of each log for every sequence of these messages that it can deliver for the first time before a kill.
-fn add_lost_lines(logs: &mut Vec<Log>, kill: Sighting, messages: &BTreeSet<usize>) {
+fn add_lost_lines(logs: &mut Vec<Log>, kill: ObservedStep, messages: &BTreeSet<usize>) {
     let mut next = 0;
     while let Some(log) = logs.get(next).cloned() {
         for &message in messages.iter().filter(|message| !delivers(&log, **message)) {
-            logs.push([&log[..], &[Sighting { action: Action::Deliver(message), ..kill }]].concat());
+            logs.push([&log[..], &[ObservedStep { action: Action::Deliver(message), ..kill }]].concat());
         }
         next += 1;
     }
 }
 
-fn lives(log: &[Sighting]) -> impl Iterator<Item = &[Sighting]> {
-    log.split(|sighting| sighting.action == Action::Kill)
+fn incarnations(log: &[ObservedStep]) -> impl Iterator<Item = &[ObservedStep]> {
+    log.split(|observed| observed.action == Action::Kill)
 }
 
-fn deliveries(log: &[Sighting]) -> impl Iterator<Item = usize> {
-    log.iter().filter_map(|sighting| match sighting.action {
+fn deliveries(log: &[ObservedStep]) -> impl Iterator<Item = usize> {
+    log.iter().filter_map(|observed| match observed.action {
         Action::Deliver(message) => Some(message),
         _ => None,
     })
 }
 
-fn delivers(log: &[Sighting], message: usize) -> bool {
+fn delivers(log: &[ObservedStep], message: usize) -> bool {
     deliveries(log).any(|delivered| delivered == message)
 }
 
-fn first_deliveries(log: &[Sighting]) -> Vec<usize> {
+fn first_deliveries(log: &[ObservedStep]) -> Vec<usize> {
     let mut known = BTreeSet::new();
     deliveries(log).filter(|message| known.insert(*message)).collect()
 }

@@ -1,4 +1,4 @@
-//! Prints an observation as reports or log lines, and has the real reader and judge check them.
+//! Turns an observation into an adapter's reports or into log lines, and has the real log reader and judge check them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,8 +12,8 @@ use temblor_checkers::options::{FifoGaps, Options};
 use temblor_checkers::verdict::Verdict;
 
 use super::execution::Action;
-use super::observation::{Observation, Sighting};
-use super::setup::{Names, Setup, View};
+use super::observation::{Observation, ObservedStep};
+use super::setup::{EventSource, MessageNaming, Setup};
 use crate::store::decompression::FromStart;
 use crate::store::event_logs::files::{Settings, convert};
 use crate::store::event_logs::reader::LineReader;
@@ -24,7 +24,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// Stands in for an executor: it records ops, and collects log lines.
 struct Run<'a> {
-    seen: &'a Observation,
+    observation: &'a Observation,
     setup: &'a Setup,
     history: Vec<String>,
     now_ns: u64,
@@ -32,26 +32,28 @@ struct Run<'a> {
     reader: LineReader,
 }
 
-pub(super) fn verdict(seen: &Observation, setup: &Setup) -> Verdict {
+pub(super) fn verdict(observation: &Observation, setup: &Setup) -> Verdict {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let history = match setup.view {
-        View::Files => history_of_files(seen, setup, folder.path()),
-        View::Adapter | View::Flushed | View::Buffered => history_of_run(seen, setup, folder.path()),
+    let history = match setup.source {
+        EventSource::Files => history_of_files(observation, setup, folder.path()),
+        EventSource::Adapter | EventSource::Flushed | EventSource::Buffered => {
+            history_of_run(observation, setup, folder.path())
+        }
     };
     check(|| Ok(FromStart { file: &history, at: 0 }), &Options::default()).unwrap()
 }
 
-fn history_of_files(seen: &Observation, setup: &Setup, folder: &Path) -> File {
+fn history_of_files(observation: &Observation, setup: &Setup, folder: &Path) -> File {
     let paths = Vec::from_iter(setup.nodes().map(|node| folder.join(name(node) + ".log")));
     for (node, path) in paths.iter().enumerate() {
-        let lines = seen.at_node(node).map(|sighting| line(sighting.action, seen, setup) + "\n");
+        let lines = observation.at_node(node).map(|observed| line(observed.action, observation, setup) + "\n");
         fs::write(path, String::from_iter(lines)).unwrap();
     }
 
     let texts = patterns(setup).into_iter().chain([(Key::Start, "up")]);
     let settings = Settings {
         texts: texts.map(|(key, text)| (key, text.to_owned())).collect(),
-        crashed: names(setup, |node| !seen.is_correct(node)),
+        crashed: names(setup, |node| !observation.is_correct(node)),
         publishers: names(setup, |node| !setup.receives(node)),
         is_settled: true,
         subscriptions: Some(setup.subscriptions),
@@ -62,35 +64,35 @@ fn history_of_files(seen: &Observation, setup: &Setup, folder: &Path) -> File {
     convert(&paths, &settings).unwrap().0
 }
 
-fn history_of_run(seen: &Observation, setup: &Setup, folder: &Path) -> File {
+fn history_of_run(observation: &Observation, setup: &Setup, folder: &Path) -> File {
     let nodes = names(setup, |_| true);
     let header = json!({ "format": 1, "system": "", "nodes": nodes, "crashes": "recover", "faulty_max": nodes.len(),
         "ok": "delivered", "promises": {} });
     let header = serde_json::from_value::<Header>(header).unwrap().judged_by(&options(setup));
 
     // Buffered lines don't show which messages were sent before the heal, so their user has to say that all were.
-    let mut logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.view == View::Buffered);
+    let mut logs = EventLogs::new(&nodes, Naming::of(&patterns(setup)).unwrap(), setup.source == EventSource::Buffered);
     logs.subscriptions = setup.subscriptions;
     let reader = LineReader::new(&patterns(setup), str::to_owned);
-    let mut run = Run { seen, setup, history: Vec::new(), now_ns: 0, logs, reader };
+    let mut run = Run { observation, setup, history: Vec::new(), now_ns: 0, logs, reader };
     run.op("nemesis", "info", "run", guarantees(setup).header_with_checksum(&header));
-    for sighting in &seen.sightings {
-        run.observe(*sighting);
+    for observed in &observation.steps {
+        run.observe(*observed);
     }
     run.finish();
 
     let path = folder.join("history.jsonl");
     fs::write(&path, run.history.concat()).unwrap();
-    if setup.view != View::Adapter {
+    if setup.source != EventSource::Adapter {
         run.logs.merge_into(&path, &header, &BTreeMap::new(), &Default::default()).unwrap();
     }
     File::open(path).unwrap()
 }
 
 impl Run<'_> {
-    fn observe(&mut self, Sighting { second, node, action }: Sighting) {
+    fn observe(&mut self, ObservedStep { second, node, action }: ObservedStep) {
         self.now_ns = second as u64 * SECOND_NS;
-        let reports = self.setup.view == View::Adapter;
+        let reports = self.setup.source == EventSource::Adapter;
 
         match action {
             Action::Start => {
@@ -124,28 +126,29 @@ impl Run<'_> {
     }
 
     fn read_line(&mut self, node: usize, action: Action) {
-        for fact in self.reader.read(&line(action, self.seen, self.setup)) {
+        for matched in self.reader.read(&line(action, self.observation, self.setup)) {
             // A run records claims to lead at once, because faults aim at leaders.
-            if fact.key == Key::Leader && self.arrival().ops != Arrival::AFTER_STOP {
-                self.op(name(node), "info", "leader", fact.claim());
+            if matched.key == Key::Leader && self.arrival().ops != Arrival::AFTER_STOP {
+                self.op(name(node), "info", "leader", matched.claim());
             }
-            self.logs.push(node, 0, self.arrival(), fact);
+            self.logs.push(node, 0, self.arrival(), matched);
         }
     }
 
     fn finish(&mut self) {
-        self.now_ns = self.seen.end as u64 * SECOND_NS;
-        for node in self.setup.nodes().filter(|node| self.seen.is_correct(*node)) {
+        self.now_ns = self.observation.end as u64 * SECOND_NS;
+        for node in self.setup.nodes().filter(|node| self.observation.is_correct(*node)) {
             self.logs.end(node, self.arrival(), Ending::Complete);
         }
 
-        let publishers = names(self.setup, |node| self.setup.view == View::Adapter && !self.setup.receives(node));
+        let publishers =
+            names(self.setup, |node| self.setup.source == EventSource::Adapter && !self.setup.receives(node));
         self.op("nemesis", "ok", "heal", json!({}));
         self.op("nemesis", "ok", "drained", json!({ "senders_only": publishers }));
     }
 
     fn arrival(&self) -> Arrival {
-        let has_stopped = self.now_ns == self.seen.end as u64 * SECOND_NS;
+        let has_stopped = self.now_ns == self.observation.end as u64 * SECOND_NS;
         let ops = if has_stopped { Arrival::AFTER_STOP } else { self.history.len() as u32 };
         Arrival { ops, quote: 0, ns: self.now_ns }
     }
@@ -165,7 +168,7 @@ fn guarantees(setup: &Setup) -> Guarantees {
     let mut guarantees = Guarantees::default();
     guarantees.messaging.subscriptions = setup.subscriptions;
     guarantees.messaging.redelivery = setup.redelivery;
-    if setup.view == View::Adapter {
+    if setup.source == EventSource::Adapter {
         return guarantees;
     }
 
@@ -189,26 +192,28 @@ fn options(setup: &Setup) -> Options {
 }
 
 fn patterns(setup: &Setup) -> [(Key, &'static str); 2] {
-    match setup.names {
+    match setup.naming {
         _ if setup.is_election() => [(Key::Leader, "won <term>"), (Key::Follows, "following <node> in <term>")],
-        Names::Ids if setup.groups > 1 => {
+        MessageNaming::Ids if setup.groups > 1 => {
             [(Key::Broadcast, "sent <id> in <group>"), (Key::Deliver, "got <id> from <*> in <group>")]
         }
         _ if setup.groups > 1 => {
             [(Key::Broadcast, "sent <number> in <group>"), (Key::Deliver, "got <number> from <sender>")]
         }
-        Names::Ids => [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")],
+        MessageNaming::Ids => [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")],
         _ => [(Key::Broadcast, "sent <number>"), (Key::Deliver, "got <number> from <sender>")],
     }
 }
 
-fn line(action: Action, seen: &Observation, setup: &Setup) -> String {
+fn line(action: Action, observation: &Observation, setup: &Setup) -> String {
     match action {
         Action::Start => "up".to_owned(),
-        Action::Broadcast(message) => format!("sent {} in {}", label(message, seen, setup), setup.group(message)),
+        Action::Broadcast(message) => {
+            format!("sent {} in {}", label(message, observation, setup), setup.group(message))
+        }
         Action::Deliver(message) => {
-            let sender = name(seen.messages[message].sender);
-            format!("got {} from {sender} in {}", label(message, seen, setup), setup.group(message))
+            let sender = name(observation.messages[message].sender);
+            format!("got {} from {sender} in {}", label(message, observation, setup), setup.group(message))
         }
         Action::Lead { term } => format!("won {term}"),
         Action::Follow { term, leader } => format!("following {} in {term}", name(leader)),
@@ -217,13 +222,15 @@ fn line(action: Action, seen: &Observation, setup: &Setup) -> String {
 }
 
 /// The id or the number of a message.
-fn label(message: usize, seen: &Observation, setup: &Setup) -> usize {
-    let own = &seen.messages[message];
-    let of_sender = seen.messages[..=message].iter().filter(|other| other.sender == own.sender);
-    match setup.names {
-        Names::Ids => message,
-        Names::Numbers => of_sender.count(),
-        Names::NumbersPerLife => of_sender.filter(|other| other.life == own.life).count(),
+fn label(message: usize, observation: &Observation, setup: &Setup) -> usize {
+    let labelled = &observation.messages[message];
+    let of_sender = observation.messages[..=message].iter().filter(|other| other.sender == labelled.sender);
+    match setup.naming {
+        MessageNaming::Ids => message,
+        MessageNaming::Numbers => of_sender.count(),
+        MessageNaming::NumbersPerIncarnation => {
+            of_sender.filter(|other| other.incarnation == labelled.incarnation).count()
+        }
     }
 }
 

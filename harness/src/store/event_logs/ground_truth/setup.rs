@@ -1,4 +1,5 @@
-//! The traits of a system, and how temblor watches it.
+//! Draws the configuration of one random test case: the simulated system's roles, promises and restarts, and how
+//! temblor learns of its events.
 
 use temblor_checkers::messaging::{Redelivery, Subscriptions};
 use temblor_workloads::chance::mix;
@@ -6,18 +7,21 @@ use temblor_workloads::chance::mix;
 /// Everything about a case that is fixed before it runs.
 #[derive(Debug)]
 pub(super) struct Setup {
+    /// The role of each node.
     pub roles: Vec<Role>,
+    /// The properties that are checked.
     pub promises: Vec<&'static str>,
-    /// Whether FIFO and causal order are promised in their weak forms.
+    /// Whether FIFO and causal order allow a node to skip messages, as long as it swaps none.
     pub allows_gaps: bool,
     pub restart: Restart,
-    pub view: View,
+    pub source: EventSource,
     pub logging: Logging,
-    pub names: Names,
+    pub naming: MessageNaming,
     /// Whether clients ask for the broadcasts, and get acknowledgements.
     pub has_requests: bool,
     /// How many messages are broadcast, or how many terms begin.
     pub messages: usize,
+    /// The most kills during the execution.
     pub kills: usize,
     /// Message m belongs to group m % `groups`. A single group is not named.
     pub groups: usize,
@@ -25,8 +29,10 @@ pub(super) struct Setup {
     pub redelivery: Redelivery,
 }
 
+/// Whether a node sends, receives, or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
+    /// The node sends and receives.
     Peer,
     Publisher,
     Subscriber,
@@ -35,25 +41,30 @@ pub(super) enum Role {
 /// What a restarted node does with the messages that it had delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Restart {
+    /// The node gets none of them again.
     Remembers,
-    /// It gets them all again, at the usual pace.
+    /// The node gets them all again, at the usual pace.
     Forgets,
-    /// It delivers them all again at once.
+    /// The node delivers them all again at once.
     Replays,
-    /// It gets the last ones again, which it had not confirmed.
+    /// The node gets the last ones again, which it had not confirmed.
     RepeatsLast,
-    /// It gets any of them again, before new ones.
+    /// The node gets any of them again, before new ones.
     RepeatsSome,
-    /// It gets any of them again, after all new ones.
+    /// The node gets any of them again, after all new ones.
     RepeatsLate,
 }
 
 /// How events reach temblor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum View {
+pub(super) enum EventSource {
+    /// An adapter reports each event, so none is lost.
     Adapter,
+    /// temblor watches a log whose lines are flushed one by one. A kill may lose the last line.
     Flushed,
+    /// temblor watches a buffered log. A kill loses the lines in the buffer.
     Buffered,
+    /// `temblor check --text` reads buffered logs after the run, so the lines have no times.
     Files,
 }
 
@@ -66,18 +77,22 @@ pub(super) enum Logging {
 
 /// How logs name a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Names {
+pub(super) enum MessageNaming {
+    /// Each message has a unique id.
     Ids,
+    /// Each sender numbers its messages, and keeps counting after a restart.
     Numbers,
-    NumbersPerLife,
+    /// Each sender numbers its messages, and starts at 1 again after a restart.
+    NumbersPerIncarnation,
 }
 
-/// A seeded source of choices.
-pub(super) struct Dice {
+/// A seeded random number generator.
+pub(super) struct Rng {
     seed: u64,
-    throws: u64,
+    draws: u64,
 }
 
+/// The combinations of ordering properties to draw from. One that is listed twice is twice as likely.
 const ORDERS: [&[&str]; 8] = [
     &[],
     &["fifo-order"],
@@ -90,7 +105,8 @@ const ORDERS: [&[&str]; 8] = [
 ];
 
 impl Setup {
-    pub fn draw(dice: &mut Dice, messages: usize, names: Names) -> Self {
+    /// Draws a system of peers, or of publishers and subscribers, that sends this many messages.
+    pub fn draw(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
         use Restart::{Forgets, Remembers, RepeatsLast, RepeatsLate, RepeatsSome, Replays};
         use Role::{Peer, Publisher, Subscriber};
 
@@ -101,21 +117,21 @@ impl Setup {
             &[Publisher, Publisher, Subscriber, Subscriber],
             &[Publisher, Peer, Subscriber],
         ];
-        let restart = dice.pick(&[Remembers, Remembers, Forgets, Replays, RepeatsLast, RepeatsSome, RepeatsLate]);
-        let view = dice.pick(&[View::Adapter, View::Flushed, View::Buffered, View::Files]);
-        let logs_first = view == View::Adapter || dice.one_in(2);
+        let restart = rng.pick(&[Remembers, Remembers, Forgets, Replays, RepeatsLast, RepeatsSome, RepeatsLate]);
+        let source = rng.pick(&[EventSource::Adapter, EventSource::Flushed, EventSource::Buffered, EventSource::Files]);
+        let logs_first = source == EventSource::Adapter || rng.one_in(2);
 
         Self {
-            roles: dice.pick(&roles).to_vec(),
-            promises: draw_promises(dice, restart),
-            allows_gaps: dice.one_in(6),
+            roles: rng.pick(&roles).to_vec(),
+            promises: draw_promises(rng, restart),
+            allows_gaps: rng.one_in(6),
             restart,
-            view,
+            source,
             logging: if logs_first { Logging::BeforeSending } else { Logging::AfterSending },
-            names,
-            has_requests: view == View::Adapter,
+            naming,
+            has_requests: source == EventSource::Adapter,
             messages,
-            kills: 1 + dice.below(3),
+            kills: 1 + rng.below(3),
             groups: 1,
             subscriptions: Subscriptions::FromStart,
             redelivery: Redelivery::AnyOrder,
@@ -123,17 +139,17 @@ impl Setup {
     }
 
     /// Draws a system that has groups, sessions or ordered redelivery, as a broker does.
-    pub fn draw_broker(dice: &mut Dice, messages: usize, names: Names) -> Self {
-        // Numbers that each life reuses can't serve as ids within groups.
-        let groups = if names == Names::NumbersPerLife { 1 } else { 1 + dice.below(3) };
-        let mut setup = Self { groups, ..Self::draw(dice, messages, names) };
+    pub fn draw_broker(rng: &mut Rng, messages: usize, naming: MessageNaming) -> Self {
+        // Numbers that each incarnation reuses can't serve as ids within groups.
+        let groups = if naming == MessageNaming::NumbersPerIncarnation { 1 } else { 1 + rng.below(3) };
+        let mut setup = Self { groups, ..Self::draw(rng, messages, naming) };
 
-        if dice.one_in(3) {
+        if rng.one_in(3) {
             setup.subscriptions = Subscriptions::FromNow;
             setup.restart = Restart::Remembers;
             setup.promises.retain(|name| name.ends_with("total-order"));
             setup.promises.extend(["fifo-order", "no-creation", "no-duplication"]);
-        } else if setup.restart != Restart::RepeatsLate && dice.one_in(2) {
+        } else if setup.restart != Restart::RepeatsLate && rng.one_in(2) {
             setup.redelivery = Redelivery::InOrder;
         }
         setup
@@ -172,17 +188,17 @@ impl Setup {
     }
 }
 
-fn draw_promises(dice: &mut Dice, restart: Restart) -> Vec<&'static str> {
-    if dice.one_in(12) {
+fn draw_promises(rng: &mut Rng, restart: Restart) -> Vec<&'static str> {
+    if rng.one_in(12) {
         return vec!["one-leader-per-term"];
     }
 
-    let mut promises = dice.pick(&ORDERS).to_vec();
+    let mut promises = rng.pick(&ORDERS).to_vec();
     promises.push("no-creation");
-    if !dice.one_in(4) {
-        promises.push(dice.pick(&["agreement", "agreement", "uniform-agreement"]));
+    if !rng.one_in(4) {
+        promises.push(rng.pick(&["agreement", "agreement", "uniform-agreement"]));
     }
-    if !dice.one_in(3) {
+    if !rng.one_in(3) {
         promises.push("validity");
     }
     if restart == Restart::Remembers {
@@ -191,14 +207,15 @@ fn draw_promises(dice: &mut Dice, restart: Restart) -> Vec<&'static str> {
     promises
 }
 
-impl Dice {
+impl Rng {
     pub fn new(seed: u64) -> Self {
-        Self { seed, throws: 0 }
+        Self { seed, draws: 0 }
     }
 
+    /// A number from 0 to `bound - 1`.
     pub fn below(&mut self, bound: usize) -> usize {
-        self.throws += 1;
-        (mix(self.seed, &[self.throws]) % bound as u64) as usize
+        self.draws += 1;
+        (mix(self.seed, &[self.draws]) % bound as u64) as usize
     }
 
     pub fn one_in(&mut self, odds: usize) -> bool {

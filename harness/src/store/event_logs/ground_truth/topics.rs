@@ -1,4 +1,5 @@
-//! A publisher sends to four topics. Three subscribers have filters, and their broker may lose or misroute messages.
+//! Tests the verdicts on a simulated broker with four topics. Three subscribers have filters, and the broker may lose
+//! or misroute messages.
 
 use temblor_checkers::logs::Flushing;
 use temblor_checkers::messaging::{Messaging, Subscriptions, Wildcards};
@@ -33,38 +34,38 @@ fn assert_verdict((verdict, history): (PropertyVerdict, String), is_broken: bool
 
 #[test]
 fn a_subscriber_owes_exactly_the_topics_of_its_filter() {
-    for mut dice in seeds() {
-        let (wildcards, filters) = dice.pick(&FILTERS);
+    for mut rng in seeds() {
+        let (wildcards, filters) = rng.pick(&FILTERS);
         let mut messaging = Messaging::default();
         messaging.wildcards = wildcards;
         messaging.subscribes = (1..NODES).map(|node| (name(node), vec![filters[node - 1].0.to_owned()])).collect();
 
         // The first subscriber gets everything. One of the others gets nothing of one topic.
-        let deaf_node = 2 + dice.below(2);
-        let lost_topic = dice.below(TOPICS.len());
+        let deprived_node = 2 + rng.below(2);
+        let lost_topic = rng.below(TOPICS.len());
         let mut run = WatchedRun::new("agreement", &PATTERNS[..2], messaging, Flushing::Declared);
         for message in 0..MESSAGES {
             run.now_ms += 10;
             let position = message % TOPICS.len();
             run.log(0, format!("sent {message} on {}", topic(message, wildcards)));
             for node in 1..NODES {
-                if filters[node - 1].1.contains(&position) && (node, position) != (deaf_node, lost_topic) {
+                if filters[node - 1].1.contains(&position) && (node, position) != (deprived_node, lost_topic) {
                     run.log(node, format!("got {message} on {}", topic(message, wildcards)));
                 }
             }
         }
-        assert_verdict(run.finish(), filters[deaf_node - 1].1.contains(&lost_topic));
+        assert_verdict(run.finish(), filters[deprived_node - 1].1.contains(&lost_topic));
     }
 }
 
 #[test]
 fn a_message_in_another_topic_is_red_unless_that_is_its_route() {
-    for mut dice in seeds() {
-        let [from, to, arrival] = [(); 3].map(|()| dice.pick(&TOPICS));
+    for mut rng in seeds() {
+        let [from, to, arrival] = [(); 3].map(|()| rng.pick(&TOPICS));
         let mut messaging = Messaging::default();
         messaging.routes.insert(from.to_owned(), vec![to.to_owned()]);
 
-        let moved = dice.below(MESSAGES);
+        let moved = rng.below(MESSAGES);
         let mut run = WatchedRun::new("no-creation", &PATTERNS[..2], messaging, Flushing::Declared);
         for message in 0..MESSAGES {
             run.now_ms += 10;
@@ -80,11 +81,11 @@ fn a_message_in_another_topic_is_red_unless_that_is_its_route() {
 
 #[test]
 fn a_confirmed_session_owes_what_is_sent_afterwards() {
-    for mut dice in seeds() {
+    for mut rng in seeds() {
         let mut messaging = Messaging::default();
         messaging.subscriptions = Subscriptions::FromNow;
-        let confirmed = dice.below(MESSAGES / 2);
-        let first = dice.below(MESSAGES / 2);
+        let confirmed = rng.below(MESSAGES / 2);
+        let first = rng.below(MESSAGES / 2);
 
         let mut run = WatchedRun::new("fifo-order", &PATTERNS, messaging, Flushing::Declared);
         for message in 0..MESSAGES {

@@ -1,5 +1,5 @@
-//! Stands in for a run that watches its logs: it takes lines and faults with their times, and has the real reader and judge
-//! check them.
+//! Stands in for a run that watches its logs: it takes lines and faults with their times, and has the real reader and
+//! judge check them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,6 +23,7 @@ pub(super) const NODES: usize = 4;
 /// A buffered log is written once it has so many lines.
 const BUFFER_LINES: usize = 3;
 
+/// A history and its logs, which a test builds step by step.
 pub(super) struct WatchedRun {
     pub now_ms: u64,
     header: Header,
@@ -124,12 +125,12 @@ impl WatchedRun {
 
     fn flush(&mut self, node: usize) {
         for line in std::mem::take(&mut self.buffers[node]) {
-            for fact in self.reader.read(&line) {
+            for matched in self.reader.read(&line) {
                 // A run records claims to lead at once, because faults aim at leaders.
-                if fact.key == Key::Leader {
-                    self.op(&name(node), "info", "leader", &fact.claim());
+                if matched.key == Key::Leader {
+                    self.op(&name(node), "info", "leader", &matched.claim());
                 }
-                self.logs.push(node, 0, self.arrival(), fact);
+                self.logs.push(node, 0, self.arrival(), matched);
             }
         }
     }

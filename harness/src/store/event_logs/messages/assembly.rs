@@ -1,13 +1,8 @@
 //! Puts the ops of a node into their final order, once the message of each log line is known.
 //!
-//! A *segment* is what the node logged from one start to the next, and its *draft* has an op for each line. This file
-//! adds the inferred broadcasts whose lines were lost, and two marks for the checker. A *cut* says that lines may be
-//! missing at the end of a segment. `NEW_SEQUENCE` says that later broadcasts owe no order to earlier ones.
-//!
-//! A *position* identifies a message. An `Arrival` says when a line was read, and which line it was (its `quote`).
-//!
-//! `Arrival::ops` is the length of the history by then. A *gap* stands for missing lines within a segment. An *epoch*
-//! is a range of segments that share one series of message numbers.
+//! Each [`LogSegment`] comes with a draft that has an op for each of its lines. This file adds the inferred broadcasts
+//! whose lines were lost, and two marks for the checker. A `cut` op says that lines may be missing at the end of a
+//! segment. `NEW_SEQUENCE` says that later broadcasts owe no order to earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,10 +10,10 @@ use serde_json::json;
 use temblor_checkers::applied::START;
 use temblor_checkers::logs::NEW_SEQUENCE;
 
-use super::Resolver;
-use crate::store::event_logs::{Arrival, Op, Segment};
+use super::MessageResolver;
+use crate::store::event_logs::{Arrival, LogSegment, Op};
 
-impl Resolver<'_> {
+impl MessageResolver<'_> {
     /// The sender's number for a message, if this op is its broadcast.
     fn broadcast_number(&self, op: &Op) -> Option<u64> {
         let Op::Broadcast(position) = op else { return None };
@@ -60,7 +55,7 @@ impl Resolver<'_> {
     pub(super) fn assemble(
         &mut self,
         node: usize,
-        segments: &[Segment],
+        segments: &[LogSegment],
         drafts: Vec<Vec<(Arrival, Op)>>,
         is_pending: &mut [bool],
     ) -> VecDeque<(Arrival, Op)> {
@@ -76,11 +71,11 @@ impl Resolver<'_> {
             if let Some(unlogged) = self.unlogged.remove(&(node, nth)) {
                 draft = self.with_unlogged(draft, unlogged, segment.ended);
             }
-            // If some message was provably never sent (an *invention*), drop the deliveries of `anonymous` ones, whose
-            // broadcast may be in any missing lines. The checker would take them for inventions too, and might show one
+            // If some message was provably never sent (`has_invention`), drop the deliveries of `unplaced` ones, whose
+            // broadcast may be in any missing lines. The checker would take them for never sent too, and might show one
             // of them as its proof.
             if self.has_invention {
-                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) | Op::Reroute(position, _) if self.anonymous.contains(position)));
+                draft.retain(|(_, op)| !matches!(op, Op::Deliver(position) | Op::Reroute(position, _) if self.unplaced.contains(position)));
             }
             // Queue the segment's broadcasts in the order of their lines.
             let mut pending = VecDeque::new();

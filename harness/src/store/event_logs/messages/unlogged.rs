@@ -1,24 +1,19 @@
-//! Explains deliveries whose broadcast is in no log, for the `Resolver`, which matches the nodes' log lines to
-//! messages.
+//! Explains deliveries whose broadcast is in no log, for the [`MessageResolver`].
 //!
-//! The line may have been lost at the end of a *segment* (what a node logged from one start to the next), or in a *gap*
-//! (lines missing in the middle of a log). If the message's number shows where, its broadcast is inferred there. If
-//! not, the message stays *anonymous*. If no missing lines can explain it, it is an *invention*, which violates "no
-//! creation".
-//!
-//! An *epoch* is a range of a sender's segments that share one series of numbers. A message's `Name` is its `origin`
-//! (sender and epoch) and its `key` (number or id). Its *position* is its index in the resolver's list of messages.
+//! The line may have been lost at the end of an incarnation's log, or in a gap in the middle of a log. If the message's
+//! number shows where, its broadcast is inferred there. If not, the message stays `unplaced`. If no missing lines can
+//! explain it, it was never sent, which violates `no-creation`.
 
-use super::{Name, Origin, Resolver};
+use super::{MessageName, MessageResolver, Origin};
 use crate::store::event_logs::Arrival;
 use crate::store::event_logs::senders::Sender;
 
-impl Resolver<'_> {
+impl MessageResolver<'_> {
     /// The position of a delivered message. If no log has its broadcast, this looks for missing lines that could.
     ///
     /// `at` is when the delivery was read. It matters if the sender flushes each line, because such a sender can only
     /// lose the lines of messages from just before its end.
-    pub(super) fn delivered(&mut self, name: Name, at: Arrival) -> u32 {
+    pub(super) fn delivered(&mut self, name: MessageName, at: Arrival) -> u32 {
         // All logged broadcasts have a position by now, so only a new message lacks one. If clients choose the ids
         // (`has_requests`), the broadcast of an id without a sender (`Any`) is in the history already, as a request.
         let (position, is_new) = self.position(name);
@@ -67,7 +62,7 @@ impl Resolver<'_> {
         if is_explained {
             // The summary tells the checker how many messages missing lines explain (`unlogged`), and how many of those
             // only a gap explains (`in_gaps`).
-            self.anonymous.insert(position);
+            self.unplaced.insert(position);
             self.logs.summary.anonymous = true;
             self.logs.summary.unlogged += 1;
         } else {
@@ -76,8 +71,8 @@ impl Resolver<'_> {
         position
     }
 
-    /// Infers the messages that all receivers have skipped, of each sender that logs no broadcasts. Its numbers count its
-    /// messages in equal steps. One message stands for each gap, since the numbers may be huge.
+    /// Infers the messages that all receivers have skipped, of each sender that logs no broadcasts. Its numbers count
+    /// its messages in equal steps. One message stands for each gap, since the numbers may be huge.
     pub(super) fn infer_skipped(&mut self) {
         let mut skipped = Vec::new();
         for (&(node, segment), numbers) in

@@ -1,4 +1,5 @@
-//! Lines that can't be taken as they stand: cut off, wrapped, repeated, or in the place of others.
+//! Handles log lines that can't be used as they are: those that are cut off, wrapped, repeated, or stand for omitted
+//! ones.
 
 use std::path::Path;
 
@@ -12,50 +13,60 @@ use crate::store::event_logs::texts::{Fact, Key};
 
 impl Reading<'_> {
     /// Handles a line whose end may be missing: `term 1` may be the beginning of `term 12`.
-    pub(super) fn drop_open_ends(&mut self, facts: &mut Vec<Fact>, end: LineEnd, node: Option<usize>, cursor: &Cursor) {
+    pub(super) fn drop_open_ends(
+        &mut self,
+        line_matches: &mut Vec<Fact>,
+        end: LineEnd,
+        node: Option<usize>,
+        cursor: &Cursor,
+    ) {
         if end == LineEnd::Shortened {
             self.notes.push(format!("the end of the very long line {}", cursor.place()));
-            for fact in facts.iter_mut().filter(|fact| fact.is_open_ended) {
-                fact.flaw = Some("it is too long".to_owned());
+            for matched in line_matches.iter_mut().filter(|matched| matched.is_open_ended) {
+                matched.flaw = Some("it is too long".to_owned());
             }
             return;
         }
         let has_crashed =
             |name: &String| node.is_none_or(|node| self.nodes[node].is_called(name, Path::new(&cursor.file)));
-        let is_whole = !facts.is_empty() && facts.iter().all(|fact| !fact.is_open_ended);
+        let is_whole = !line_matches.is_empty() && line_matches.iter().all(|matched| !matched.is_open_ended);
         let has_crashed = self.settings.crashed.iter().any(has_crashed);
         if is_whole || self.settings.is_settled && !has_crashed {
             return;
         }
         // The programs of courses are stopped in the middle of their output.
-        if let Some(fact) =
-            facts.iter().find(|fact| fact.is_open_ended && !has_crashed && !self.settings.texts.is_empty())
+        if let Some(matched) =
+            line_matches.iter().find(|matched| matched.is_open_ended && !has_crashed && !self.settings.texts.is_empty())
         {
             if self.trusts_last_lines {
                 return;
             }
             self.has_open_last_line = true;
-            self.leave_unused(fact.key, &cursor.place(), "it may be cut off; if it is whole, add a newline after it");
+            self.leave_unused(
+                matched.key,
+                &cursor.place(),
+                "it may be cut off; if it is whole, add a newline after it",
+            );
         }
-        facts.retain(|fact| !fact.is_open_ended);
+        line_matches.retain(|matched| !matched.is_open_ended);
         self.notes.push(format!("the unfinished last line of {}", cursor.file));
         for node in self.nodes.iter_mut().filter(|node| node.log == cursor.log) {
             node.is_unfinished = true;
         }
     }
 
-    /// Looks at a line without an event.
+    /// Checks whether a line without an event hides some: it marks omitted lines, is wrapped, or has Markdown in it.
     pub(super) fn look_for_lost_events(&mut self, line: &str, cursor: &mut Cursor) {
         if is_elision(line) {
-            cursor.paragraph.end();
+            cursor.wrapped_line.end();
             return self.skip_elision(cursor);
         }
         let joined =
-            cursor.paragraph.add(line).into_iter().map(|text| (text, "only with the lines before it; join them"));
+            cursor.wrapped_line.add(line).into_iter().map(|text| (text, "only with the lines before it; join them"));
         let plain = line.contains("**").then(|| (line.replace("**", ""), "only without its **; remove them"));
         for (text, why) in joined.chain(plain) {
-            for fact in self.shared_reader.facts_in(&text) {
-                self.leave_unused(fact.key, &cursor.place(), why);
+            for matched in self.shared_reader.matches_in(&text) {
+                self.leave_unused(matched.key, &cursor.place(), why);
             }
         }
     }
@@ -76,7 +87,7 @@ impl Reading<'_> {
     /// Refuses a file that has been read in the wrong order, if that matters.
     pub(super) fn check_order(&self, cursor: &Cursor) -> Result<()> {
         let is_ordered = |(key, _): &(Key, &str)| matches!(key, Key::Deliver | Key::Term | Key::Start | Key::Run);
-        if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.texts.iter().any(is_ordered)) {
+        if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.patterns.iter().any(is_ordered)) {
             return Err(usage(format!("{} has its newest lines first; reverse it, for example with tac", cursor.file)));
         }
         Ok(())
@@ -84,10 +95,10 @@ impl Reading<'_> {
 }
 
 /// Refuses an event whose last placeholder may have too little or too much.
-pub(super) fn check_end(fact: &mut Fact, cursor: &Cursor) {
-    if fact.is_open_ended && cursor.is_wrapped {
-        fact.flaw = Some("its number seems to go on in the next line; join them".to_owned());
-    } else if fact.is_open_ended && fact.entry.as_ref().is_some_and(|entry| entry.contains(" <--")) {
-        fact.flaw = Some("its entry seems to end with a remark after <--; remove that".to_owned());
+pub(super) fn check_end(matched: &mut Fact, cursor: &Cursor) {
+    if matched.is_open_ended && cursor.is_wrapped {
+        matched.flaw = Some("its number seems to go on in the next line; join them".to_owned());
+    } else if matched.is_open_ended && matched.entry.as_ref().is_some_and(|entry| entry.contains(" <--")) {
+        matched.flaw = Some("its entry seems to end with a remark after <--; remove that".to_owned());
     }
 }

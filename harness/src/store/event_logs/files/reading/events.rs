@@ -1,12 +1,9 @@
-//! Turns one log line into events, and gives each to its node and its *test run*. A log may hold several runs of the
-//! user's test, separated by lines that match the `run` pattern.
+//! Turns one log line into events, and gives each to its node and its [`TestRun`].
 //!
-//! A `Fact` is what one of the user's patterns has found in a line. A fact with a *flaw* can't be trusted. It is
-//! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated. A
-//! fact is *open-ended* if its last value reaches the end of the line, and so is wrong if the line was cut off.
+//! A [`Fact`] is what one of the user's patterns has matched in a line. One with a `flaw` can't be trusted. It is
+//! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated.
 //!
-//! `Reading` holds all that has been read, and `Cursor` is the place in the current log. Each log is one node with the
-//! same index, unless files are *shared* by several. `matches` counts the hits of each pattern by node, for the user.
+//! Each log is one node with the same index, unless several nodes share the files.
 
 use anyhow::{Context as _, Result};
 
@@ -21,40 +18,40 @@ impl Reading<'_> {
     /// Reads a line. Returns whether it matches the pattern of an event.
     pub(super) fn read_line(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<bool> {
         let node = self.read_prefix(text, end, cursor)?;
-        let mut facts = self.facts_in(text, node);
-        let has_event = !facts.is_empty();
+        let mut line_matches = self.matches_in(text, node);
+        let has_event = !line_matches.is_empty();
         if end != LineEnd::Complete {
-            self.drop_open_ends(&mut facts, end, node, cursor);
+            self.drop_open_ends(&mut line_matches, end, node, cursor);
         }
 
         let mut writer = node;
-        for (nth, mut fact) in facts.into_iter().enumerate() {
+        for (nth, mut matched) in line_matches.into_iter().enumerate() {
             // `owner` is the writer's name, from the pattern's placeholder `<self>`. If the writer is known already,
-            // `check_owner` gives the fact a flaw if that name has changed since the pattern's last match.
+            // `check_owner` gives the match a flaw if that name has changed since the pattern's last match.
             if let Some(node) = node {
-                self.nodes[node].check_owner(&mut fact);
-            } else if let Some(name) = &fact.owner {
+                self.nodes[node].check_owner(&mut matched);
+            } else if let Some(name) = &matched.owner {
                 writer = Some(self.node_named(name, cursor)?);
             }
             // Overlapping excerpts repeat lines, with the same timestamps.
             if nth == 0 && writer.is_some_and(|writer| self.is_copy(writer, text, cursor)) {
                 break;
             }
-            // A fact gets a flaw if its last value seems to continue on the next line. It also gets one if it takes its
-            // election term from an earlier line, and a line with a newer term may be missing.
-            damage::check_end(&mut fact, cursor);
+            // A match gets a flaw if its last value seems to continue on the next line. It also gets one if it takes
+            // its election term from an earlier line, and a line with a newer term may be missing.
+            damage::check_end(&mut matched, cursor);
             if let Some(writer) = writer {
-                self.check_earlier_term(&mut fact, writer, cursor);
+                self.check_earlier_term(&mut matched, writer, cursor);
             }
 
             // `usize::MAX` stands for an unknown writer.
-            self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
-            match (writer, &fact.flaw) {
-                (_, Some(flaw)) => self.leave_unused(fact.key, &cursor.place(), flaw),
+            self.matches.count(writer.unwrap_or(usize::MAX), matched.pattern);
+            match (writer, &matched.flaw) {
+                (_, Some(flaw)) => self.leave_unused(matched.key, &cursor.place(), flaw),
                 (None, None) => {
-                    self.leave_unused(fact.key, &cursor.place(), "the `node` pattern does not say whose line it is")
+                    self.leave_unused(matched.key, &cursor.place(), "the `node` pattern does not say whose line it is")
                 }
-                (Some(writer), None) => self.push(writer, fact, text, cursor)?,
+                (Some(writer), None) => self.push(writer, matched, text, cursor)?,
             }
         }
 
@@ -71,15 +68,15 @@ impl Reading<'_> {
     /// that.
     fn read_prefix(&mut self, text: &str, end: LineEnd, cursor: &mut Cursor) -> Result<Option<usize>> {
         let mut node = if self.has_shared_files { None } else { Some(cursor.log) };
-        for fact in self.prefix_reader.read(text) {
-            // The hits of these two patterns are all counted under node 0.
-            self.matches.count(0, fact.pattern);
-            match &fact.owner {
+        for matched in self.prefix_reader.read(text) {
+            // The matches of these two patterns are all counted under node 0.
+            self.matches.count(0, matched.pattern);
+            match &matched.owner {
                 // The name may be cut off: `n1` could be the beginning of `n12`.
-                Some(_) if end != LineEnd::Complete && fact.is_open_ended => {}
+                Some(_) if end != LineEnd::Complete && matched.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
                 // The `node` pattern has matched without a name.
-                None if fact.key == Key::Node => {}
+                None if matched.key == Key::Node => {}
                 // Only the `run` pattern is left.
                 None => self.begin_run(text, cursor),
             }
@@ -99,9 +96,9 @@ impl Reading<'_> {
         cursor.title = format!("{}: {}", cursor.place(), clipped(separator.trim(), 100));
     }
 
-    /// The facts in a line of this node, or of an unknown one. Without patterns (`texts`), lines have the format of
-    /// university courses: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
-    pub(super) fn facts_in(&mut self, text: &str, node: Option<usize>) -> Vec<Fact> {
+    /// The matches in a line of this node, or of an unknown one. Without patterns, lines have the format of university
+    /// courses: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
+    pub(super) fn matches_in(&mut self, text: &str, node: Option<usize>) -> Vec<Fact> {
         match node {
             _ if self.settings.texts.is_empty() => parse_course_line(text).into_iter().collect(),
             Some(node) => self.nodes[node].reader.read(text),
@@ -109,8 +106,8 @@ impl Reading<'_> {
         }
     }
 
-    /// Adds an event to the current test run, and keeps its line as a *quote* for reports.
-    fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
+    /// Adds an event to the current test run, and keeps its line for reports to quote.
+    fn push(&mut self, node: usize, matched: Fact, text: &str, cursor: &Cursor) -> Result<()> {
         // For a repetition that syslog has only reported, quote its `notice`, which is what the file has here.
         let quote = self
             .quotes
@@ -118,20 +115,20 @@ impl Reading<'_> {
             .context("failed to write a temporary file")?;
         // Link the quote to the line that gave its election term, and collect signs of how nodes are numbered and
         // grouped.
-        self.quotes.link_term(quote, node, &fact);
-        self.clues.add(node, &fact, text);
+        self.quotes.link_term(quote, node, &matched);
+        self.leader_hints.add(node, &matched, text);
         self.events += 1;
 
         let TestRun { events, active, .. } = self.current_run(cursor);
         let has_earlier_events = !active.insert(node);
         // A `start` line after other events is a restart, so the lines just before it may be lost.
-        if fact.key == Key::Start && has_earlier_events {
+        if matched.key == Key::Start && has_earlier_events {
             events.end(node, Arrival::default(), Ending::Killed);
             events.begin(node, Arrival::default());
         }
         // A node's log is a single stream, number 0. Its timestamps are not passed on, so the `Arrival` only carries
         // the quote.
-        events.push(node, 0, Arrival { quote, ..Arrival::default() }, fact);
+        events.push(node, 0, Arrival { quote, ..Arrival::default() }, matched);
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps track of the nodes in the user's log files, and of the names by which lines and flags refer to them.
 //!
 //! A node either has a log of its own, or is discovered in a shared one. There, a line's writer is named by the `node`
-//! pattern, or by `<self>` in the pattern of an event. A `Fact` is what one pattern has found in a line.
+//! pattern, or by `<self>` in the pattern of an event.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -50,7 +50,7 @@ impl Reading<'_> {
             None => {
                 let node = self.add_node(name, number_in(name), cursor.log);
                 // Lines may be known to be missing before this one, for all nodes or for those named by `--cut`. The
-                // new node may have written some, so it gets a *gap*, which tells the checker that.
+                // new node may have written some, so it gets a `gap` op, which tells the checker that.
                 let is_cut = |name: &String| self.nodes[node].is_called(name, Path::new(&cursor.file));
                 if cursor.has_common_gap || cursor.cut_names.iter().any(is_cut) {
                     self.current_run(cursor).events.add_gap(node);
@@ -62,7 +62,8 @@ impl Reading<'_> {
 
     /// Adds a node whose lines are in the log at position `log`, with the patterns that apply to it.
     pub(super) fn add_node(&mut self, name: &str, number: Option<u64>, log: usize) -> usize {
-        let reader = reader_for(self.texts, name, number).only_at(|at| self.settings.applies(name, self.texts[at]));
+        let reader =
+            reader_for(self.patterns, name, number).only_at(|at| self.settings.applies(name, self.patterns[at]));
         self.by_name.insert(name.to_owned(), self.nodes.len());
         self.nodes.push(LogNode {
             name: name.to_owned(),
@@ -77,14 +78,14 @@ impl Reading<'_> {
 }
 
 impl LogNode {
-    /// Marks a fact as unusable (a `flaw`) if its `<self>` (the `owner`) differs from that of this node's previous line
-    /// with the same pattern. The `node` pattern then covers several nodes.
-    pub(super) fn check_owner(&mut self, fact: &mut Fact) {
-        if let Some(name) = &fact.owner
-            && let Some(other) = self.own_names.insert(fact.pattern, name.clone())
+    /// Marks a match as unusable (a `flaw`) if its `<self>` (the `owner`) differs from that of this node's previous
+    /// line with the same pattern. The `node` pattern then covers several nodes.
+    pub(super) fn check_owner(&mut self, matched: &mut Fact) {
+        if let Some(name) = &matched.owner
+            && let Some(other) = self.own_names.insert(matched.pattern, name.clone())
             && other != *name
         {
-            fact.flaw = Some(format!(
+            matched.flaw = Some(format!(
                 "{} has lines of both {other} and {name}; remove either the `node` pattern or <self>",
                 self.name
             ));
@@ -107,9 +108,9 @@ impl LogNode {
 }
 
 /// The reader of a node's events, with `{name}` and `{number}` in the patterns filled in. `<*>` matches any text.
-pub(super) fn reader_for(texts: &[(Key, &str)], name: &str, number: Option<u64>) -> LineReader {
+pub(super) fn reader_for(patterns: &[(Key, &str)], name: &str, number: Option<u64>) -> LineReader {
     let number = number.map_or("<*>".to_owned(), |number| number.to_string());
-    LineReader::new(texts, |text| text.replace("{name}", name).replace("{number}", &number))
+    LineReader::new(patterns, |text| text.replace("{name}", name).replace("{number}", &number))
         // `ALL` has the keys of events, without `node` and `run`.
         .only(|key| Key::ALL.contains(&key))
 }

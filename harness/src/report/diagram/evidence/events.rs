@@ -1,4 +1,5 @@
-//! The named events near a witness, such as snapshots and compactions: of each node and name, the nearest one to each step.
+//! Collects the named log events near a witness, such as snapshots and compactions. For each node and name, it keeps
+//! the event nearest to each step.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +7,13 @@ use temblor_checkers::op::{Node, Op, Other};
 use temblor_checkers::steps::Actor;
 use temblor_checkers::verdict::Witness;
 
-use super::evidence::{OpMeaning, RelevantOp};
+use super::{OpMeaning, RelevantOp};
 use crate::host::text::{clipped, harmless};
 
 /// Events further from a step are left out, ns.
 const NEAR_NS: u64 = 3_000_000_000;
 /// The most events to keep.
-const KEPT: usize = 1_024;
+const EVENTS_MAX: usize = 1_024;
 /// The greatest width of a name, in columns.
 const NAME_MAX: usize = 32;
 
@@ -31,15 +32,15 @@ impl Events {
         Self { steps: steps.map(|step| step.time).collect(), nearest: BTreeMap::new() }
     }
 
-    /// Takes an op `event`.
-    pub(super) fn take(&mut self, op: &Op, node: Node, event: &Other) {
+    /// Records an `event` op, if it is the nearest to a step so far.
+    pub(super) fn record(&mut self, op: &Op, node: Node, event: &Other) {
         let step = self.steps.iter().copied().min_by_key(|step| step.abs_diff(op.time));
-        let step = step.filter(|step| step.abs_diff(op.time) <= NEAR_NS && self.nearest.len() < KEPT);
+        let step = step.filter(|step| step.abs_diff(op.time) <= NEAR_NS && self.nearest.len() < EVENTS_MAX);
         let Some((step, name)) = step.zip(event.value["name"].as_str()) else { return };
-        let known =
+        let nearest_so_far =
             self.nearest.entry((node.at(), clipped(&harmless(name), NAME_MAX), step)).or_insert((op.index, op.time));
-        if op.time.abs_diff(step) < known.1.abs_diff(step) {
-            *known = (op.index, op.time);
+        if op.time.abs_diff(step) < nearest_so_far.1.abs_diff(step) {
+            *nearest_so_far = (op.index, op.time);
         }
     }
 

@@ -1,16 +1,10 @@
-//! Chooses the faults that the diagram of a violation shows, and adds their *rows* (a beginning and an end) and *spans*
-//! (the rows during which a link fault lasts, or a node is paused or down).
+//! Chooses the faults that the diagram of a violation shows. Each gets a row for its beginning and one for its end, and
+//! a [`Span`] covers the rows during which a link fault lasts, or a node is paused or down.
 //!
-//! A long run has far too many faults to draw. One is shown if it is a *step* (part of the *witness*, the proof), if
-//! the diagnosis has *blamed* it, or if it recently affected a node with a *lane* in the drawing. A fault hits one
-//! `node`, one `process` on it, several `nodes`, or `links`. An *action* is an operator's command.
+//! A long run has far too many faults to draw. One is shown if it is a step of the witness, if the diagnosis blames it,
+//! or if it recently affected a node that has a lane.
 //!
-//! `Draft`, the diagram under construction, gets `add_faults`, then `merge_kills` once its rows (`entries`) are sorted,
-//! and `spans` last. `evidence` has the history's faults and its relevant ops (`seen`), which `at` indexes. `window()`
-//! gives the times of the first and last step, and `passages` are the drawn *frames* (network messages).
-//!
-//! A fault's `f` is its kind, `ended` is the history index and time of its end, and `struck` counts the frames it hit.
-//! It `degrades()` if it impairs the disk or clock of a running node; its own `evidence` then proves an effect.
+//! The parent module calls `add_faults`, then `merge_kills` once the rows are sorted, and `spans` last.
 
 use temblor_checkers::steps::Actor;
 
@@ -18,21 +12,21 @@ use std::collections::BTreeSet;
 
 use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
-use super::super::{Lasts, Mark, Row, Sort, Span, passage};
-use super::{Draft, Entry, Origin};
+use super::super::{Mark, MarkKind, Row, Span, SpanKind, drawn_frame};
+use super::{DiagramDraft, RowEntry, RowSource};
 use crate::host::sort::SortCold;
 use crate::host::text::listed;
 
 /// The drawing also shows a fault that ended at most this long before the first step, in ns: its effects may last.
 const RECENT_NS: u64 = 500_000_000;
 /// The shortest pause worth showing, in ns.
-const SHORT_NS: u64 = 10_000_000;
+const PAUSE_MIN_NS: u64 = 10_000_000;
 /// The most link faults to show if their effects are unknown.
-const GUESSED: usize = 2;
+const GUESSED_FAULTS_MAX: usize = 2;
 /// The most actions to show.
 const ACTIONS_MAX: usize = 3;
 
-impl Draft<'_> {
+impl DiagramDraft<'_> {
     /// Adds the rows of all faults that are worth showing.
     pub(super) fn add_faults(&mut self) {
         let relevant = self.relevant_faults();
@@ -64,7 +58,6 @@ impl Draft<'_> {
         }
 
         // An action on any node may change what all of them store, so those nearest to a step are shown.
-        // `sort_cold_by_key` is an ordinary stable sort.
         actions.sort_cold_by_key(|at| self.distance_ns(self.evidence.faults[*at].begin_ns()));
         relevant.extend(actions.into_iter().take(ACTIONS_MAX));
         relevant
@@ -77,7 +70,6 @@ impl Draft<'_> {
             return false;
         }
 
-        // `drawn_faults` lists the faults that already have a row.
         let shows_exit = fault.f == "kill" && self.drawn_faults().contains(&at);
         !shows_exit && !self.shows_kills_of(fault)
     }
@@ -92,9 +84,9 @@ impl Draft<'_> {
         if let Some(lane) = fault.node.and_then(|node| self.lane(node))
             && (label.is_some() || fault.is_action())
         {
-            row.marks.push(Mark { lane, sort: Sort::Other, label: label.unwrap_or_default() });
+            row.marks.push(Mark { lane, sort: MarkKind::Other, label: label.unwrap_or_default() });
         }
-        self.entries.push(Entry { origin: Origin::Begin(at), row });
+        self.entries.push(RowEntry { source: RowSource::Begin(at), row });
 
         // Only a lasting fault gets a row for its end. One that kills a node ends at that moment.
         let has_no_victim = fault.node.is_none() && fault.nodes.is_empty();
@@ -105,7 +97,7 @@ impl Draft<'_> {
             && time <= last_ns
         {
             let row = Row { time, note: end_note(fault), ..Row::default() };
-            self.entries.push(Entry { origin: Origin::End(at), row });
+            self.entries.push(RowEntry { source: RowSource::End(at), row });
         }
     }
 
@@ -131,7 +123,7 @@ impl Draft<'_> {
             return false;
         }
         if fault.node.is_some() {
-            return fault.ended.is_some_and(|(_, time)| time - fault.begin_ns() < SHORT_NS);
+            return fault.ended.is_some_and(|(_, time)| time - fault.begin_ns() < PAUSE_MIN_NS);
         }
         // Only link faults remain. A `story` is a witness that illustrates a clean run. Without messages, it shows
         // changes of the leader: keep the fault that probably caused each.
@@ -148,11 +140,11 @@ impl Draft<'_> {
         // The frames show no fault, or are unknown, so the latest faults before the last step are the best guess.
         let last_index = self.last_step();
         let later = self.evidence.faults[at + 1..].iter().filter(|later| later.begin_index() <= last_index);
-        later.filter(|later| later.node.is_none() && self.concerns(later)).count() >= GUESSED
+        later.filter(|later| later.node.is_none() && self.concerns(later)).count() >= GUESSED_FAULTS_MAX
     }
 
     fn hit_drawn_frame(&self, fault: &FaultSpan) -> bool {
-        self.passages.iter().any(|passage| passage.fault == Some(fault.id))
+        self.drawn_frames.iter().any(|frame| frame.fault == Some(fault.id))
     }
 
     /// The id of the fault that dropped or held the most messages, among those in force shortly before a time.
@@ -229,12 +221,13 @@ impl Draft<'_> {
     /// Merges the row of each kill into that of its node's exit, if that follows at once.
     pub(super) fn merge_kills(&mut self) {
         for at in (1..self.entries.len()).rev() {
-            let (Origin::Begin(fault), Origin::Op(op)) = (self.entries[at - 1].origin, self.entries[at].origin) else {
+            let (RowSource::Begin(fault), RowSource::Op(op)) = (self.entries[at - 1].source, self.entries[at].source)
+            else {
                 continue;
             };
             let fault = &self.evidence.faults[fault];
-            let seen = &self.evidence.seen[op];
-            if fault.f == "kill" && matches!(seen.what, OpMeaning::Exits(_)) && seen.node == fault.node {
+            let op = &self.evidence.seen[op];
+            if fault.f == "kill" && matches!(op.what, OpMeaning::Exits(_)) && op.node == fault.node {
                 let begin = self.entries.remove(at - 1).row;
                 let end = &mut self.entries[at - 1].row;
                 end.step = end.step.or(begin.step);
@@ -246,16 +239,16 @@ impl Draft<'_> {
     pub(super) fn spans(&self) -> Vec<Span> {
         let mut spans = Vec::new();
         for (row, entry) in self.entries.iter().enumerate() {
-            let Origin::Begin(at) = entry.origin else { continue };
+            let RowSource::Begin(at) = entry.source else { continue };
             let fault = &self.evidence.faults[at];
             let lasts = match fault.node.map(|node| self.lane(node)) {
-                Some(Some(lane)) if fault.pauses() => Lasts::Paused(lane),
+                Some(Some(lane)) if fault.pauses() => SpanKind::Paused(lane),
                 Some(_) => continue,
                 None if !fault.nodes.is_empty() => continue,
-                None => Lasts::Links,
+                None => SpanKind::Links,
             };
             // The span stays open if the fault's end has no row.
-            spans.push(Span { lasts, from: row, to: self.find(Origin::End(at)) });
+            spans.push(Span { lasts, from: row, to: self.find(RowSource::End(at)) });
         }
         for lane in 0..self.lanes.len() {
             spans.extend(self.down_spans(lane));
@@ -268,16 +261,16 @@ impl Draft<'_> {
     /// the node also restarted before that step.
     fn down_spans(&self, lane: usize) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
-        let own_ops = self.evidence.seen.iter().enumerate().filter(|(_, seen)| seen.node == Some(self.lanes[lane]));
-        for (at, seen) in own_ops {
-            let row = self.find(Origin::Op(at));
-            match seen.what {
-                OpMeaning::Exits(_) if row.is_some() || seen.time < self.window().0 => {
-                    spans.push(Span { lasts: Lasts::Down(lane), from: row.unwrap_or(0), to: None });
+        let own_ops = self.evidence.seen.iter().enumerate().filter(|(_, op)| op.node == Some(self.lanes[lane]));
+        for (at, op) in own_ops {
+            let row = self.find(RowSource::Op(at));
+            match op.what {
+                OpMeaning::Exits(_) if row.is_some() || op.time < self.window().0 => {
+                    spans.push(Span { lasts: SpanKind::Down(lane), from: row.unwrap_or(0), to: None });
                 }
                 OpMeaning::Starts(_) => match spans.last_mut().filter(|span| span.to.is_none()) {
                     Some(span) if row.is_some() => span.to = row,
-                    Some(_) if seen.time < self.window().0 => {
+                    Some(_) if op.time < self.window().0 => {
                         spans.pop();
                     }
                     _ => {}
@@ -299,7 +292,7 @@ fn end_note(fault: &FaultSpan) -> String {
     }
 
     let struck = if fault.struck > 0 {
-        format!(", it {} {}", fault.did(), passage::frames(fault.struck))
+        format!(", it {} {}", fault.did(), drawn_frame::frames(fault.struck))
     } else {
         String::new()
     };

@@ -1,4 +1,5 @@
-//! What the lines about leaders show beyond their patterns: that nodes have other numbers, or that there are several groups.
+//! Looks for signs in the lines about leaders that temblor's assumptions are wrong: nodes have other numbers than their
+//! names suggest, or there are several consensus groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,27 +9,29 @@ use crate::store::event_logs::texts::{Fact, Key};
 const GROUP_WORDS: [&str; 5] = ["group", "region", "shard", "partition", "tablet"];
 /// What may precede `id` in the name of a field with a node's own ID. Processes, threads and requests have IDs too.
 const ID_PREFIXES: [&str; 9] = ["", "my", "local", "node", "server", "member", "broker", "replica", "raft"];
-/// Bounds the time for a very long line.
-const NAMES_MAX: usize = 20;
+/// The most occurrences of `id` to examine, which bounds the time for a very long line.
+const ID_FIELDS_MAX: usize = 20;
 
+/// What the `leader` and `follows` lines so far contain besides their placeholders.
 #[derive(Default)]
-pub(super) struct Clues {
+pub(super) struct LeaderHints {
     /// By node: the first `id=N` of its lines, or `None` if that varies.
     ids: BTreeMap<usize, Option<u64>>,
     /// A word for a group in a `leader` line whose pattern has no `<group>`.
     pub group_word: Option<&'static str>,
 }
 
-impl Clues {
-    pub fn add(&mut self, node: usize, fact: &Fact, line: &str) {
-        if !matches!(fact.key, Key::Leader | Key::Follows) {
+impl LeaderHints {
+    /// Examines a matched line of a node, if it is about a leader.
+    pub fn add(&mut self, node: usize, matched: &Fact, line: &str) {
+        if !matches!(matched.key, Key::Leader | Key::Follows) {
             return;
         }
         let line = line.to_ascii_lowercase();
-        if fact.key == Key::Leader && fact.group.is_none() && self.group_word.is_none() {
+        if matched.key == Key::Leader && matched.group.is_none() && self.group_word.is_none() {
             self.group_word = GROUP_WORDS.into_iter().find(|word| line.contains(word));
         }
-        let is_of_leader = |id: &u64| fact.node.as_ref().is_some_and(|leader| *leader == id.to_string());
+        let is_of_leader = |id: &u64| matched.node.as_ref().is_some_and(|leader| *leader == id.to_string());
         if let Some(id) = first_id(&line).filter(|id| !is_of_leader(id)) {
             self.ids.entry(node).or_insert(Some(id)).take_if(|earlier| *earlier != id);
         }
@@ -52,7 +55,7 @@ fn first_id(line: &str) -> Option<u64> {
         let mut words = line[..*at].trim_end_matches(['_', '-', '.']).rsplit(|c: char| !c.is_ascii_alphabetic());
         words.next().is_some_and(|prefix| ID_PREFIXES.contains(&prefix))
     };
-    line.match_indices("id").map(|(at, _)| at).take(NAMES_MAX).filter(is_of_node).find_map(|at| {
+    line.match_indices("id").map(|(at, _)| at).take(ID_FIELDS_MAX).filter(is_of_node).find_map(|at| {
         let value = line[at + 2..].trim_start_matches('"').strip_prefix(['=', ':'])?.trim_start_matches([' ', '"']);
         value.split(|c: char| !c.is_ascii_alphanumeric()).next()?.parse().ok()
     })

@@ -1,8 +1,8 @@
 //! Describes what faults did to the disks and clocks of nodes, for the explanation of a violation: a sentence for each
 //! blamed fault, and a table of the files.
 //!
-//! The source is a fault's *evidence*: the JSON value of the op that completes it. For a disk fault, that has a list
-//! of `files`; see [`Loss`].
+//! The source is the JSON value of the op that completes a fault. For a disk fault, that has a list of `files`; see
+//! [`FileChange`].
 
 use std::collections::BTreeSet;
 
@@ -19,10 +19,10 @@ const CLAUSES_MAX: usize = 3;
 const FILES_MAX: usize = 8;
 /// The greatest width of a file's name in a sentence, in columns.
 const NAME_MAX: usize = 48;
-const POWER: &str = "The power failed";
+const POWER_FAILED: &str = "The power failed";
 
 /// What one file of a node has lost.
-struct Loss<'a> {
+struct FileChange<'a> {
     node: &'a str,
     /// The file's entry in the evidence:
     ///
@@ -38,8 +38,9 @@ struct Loss<'a> {
 pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
     let mut sentences: Vec<String> = Vec::new();
     for text in faults.iter().copied().filter_map(sentence) {
-        let is_again = sentences.iter().any(|earlier| earlier.starts_with(POWER)) && text.starts_with(POWER);
-        sentences.push(if is_again { format!("{POWER} again{}", &text[POWER.len()..]) } else { text });
+        let is_repeat =
+            sentences.iter().any(|earlier| earlier.starts_with(POWER_FAILED)) && text.starts_with(POWER_FAILED);
+        sentences.push(if is_repeat { format!("{POWER_FAILED} again{}", &text[POWER_FAILED.len()..]) } else { text });
     }
     sentences
 }
@@ -57,11 +58,16 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
     let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
 
     Some(match fault.f.as_str() {
-        "power-failure" | "lose-unsynced" => format!("{POWER}{}", unsynced(&files)),
-        "crash-at-io" => format!("{name} crashed {node} {}{}", moment(&value["at"]), unsynced(&files)),
+        "power-failure" | "lose-unsynced" => format!("{POWER_FAILED}{}", unsynced(&files)),
+        "crash-at-io" => format!("{name} crashed {node} {}{}", crash_point(&value["at"]), unsynced(&files)),
         "stall-at-io" => {
             let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
-            format!("{name} held {node} for {} {}{end}{}", time("stalled_us"), moment(&value["at"]), unsynced(&files))
+            format!(
+                "{name} held {node} for {} {}{end}{}",
+                time("stalled_us"),
+                crash_point(&value["at"]),
+                unsynced(&files)
+            )
         }
         "disk-full" => format!("{name} left no room for {}", hit_calls(value, "write", "writes")),
         "disk-slow" => format!("{name} added {} to {}", time("delay_us"), hit_calls(value, "call", "calls")),
@@ -75,10 +81,13 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
         }
         // All remaining faults with evidence are those of clocks.
         _ => {
-            let way = if value["offset_us"].as_i64().is_some_and(i64::is_negative) { "behind" } else { "ahead" };
+            let direction = if value["offset_us"].as_i64().is_some_and(i64::is_negative) { "behind" } else { "ahead" };
             let bound = if fault.f == "clock-jump" { "" } else { "up to " };
             let reads = counted(value["reads"].as_u64().unwrap_or(0), "time", "times");
-            format!("{name} put the clock of {node} {bound}{} {way}, and {node} read it {reads}", time("offset_us"))
+            format!(
+                "{name} put the clock of {node} {bound}{} {direction}, and {node} read it {reads}",
+                time("offset_us")
+            )
         }
     })
 }
@@ -86,7 +95,7 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
 /// The system calls that a fault hit, as in `3 writes of 1.wal on n1`. `one` and `many` are the words for them.
 fn hit_calls(evidence: &Value, one: &str, many: &str) -> String {
     let node = evidence["node"].as_str().unwrap_or_default();
-    let names: BTreeSet<String> = losses(evidence).iter().map(Loss::name).collect();
+    let names: BTreeSet<String> = losses(evidence).iter().map(FileChange::name).collect();
     let place =
         if names.len() > 2 { counted(names.len(), "file", "files") } else { Vec::from_iter(names).join(" and ") };
     format!("{} of {place} on {node}", counted(evidence["calls"].as_u64().unwrap_or(0), one, many))
@@ -96,7 +105,7 @@ fn hit_calls(evidence: &Value, one: &str, many: &str) -> String {
 pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     let mut rows = Vec::new();
     for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.evidence.as_ref()?))) {
-        let mut changed: Vec<Loss<'_>> =
+        let mut changed: Vec<FileChange<'_>> =
             losses(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
         changed.sort_cold_by_key(|loss| std::cmp::Reverse(loss.changed_bytes()));
         for loss in changed {
@@ -115,17 +124,17 @@ pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     (!rows.is_empty()).then(|| Table { title: format!("What the faults did to files{more}:"), head, rows })
 }
 
-fn losses(value: &Value) -> Vec<Loss<'_>> {
+fn losses(value: &Value) -> Vec<FileChange<'_>> {
     let files = value["files"].as_array().into_iter().flatten().filter(|file| file["file"].is_string());
     files
-        .map(|file| Loss { node: file["node"].as_str().or(value["node"].as_str()).unwrap_or_default(), file })
+        .map(|file| FileChange { node: file["node"].as_str().or(value["node"].as_str()).unwrap_or_default(), file })
         .collect()
 }
 
 /// The first listed loss of each node, as a further sentence. Nodes that lost the same kind of thing share a clause.
-fn unsynced(files: &[Loss<'_>]) -> String {
+fn unsynced(files: &[FileChange<'_>]) -> String {
     let mut seen = BTreeSet::new();
-    let mut groups: Vec<Vec<&Loss<'_>>> = Vec::new();
+    let mut groups: Vec<Vec<&FileChange<'_>>> = Vec::new();
     for loss in files {
         // A lost rename is listed under both names, of which the new one says more.
         let is_old_name =
@@ -149,7 +158,7 @@ fn unsynced(files: &[Loss<'_>]) -> String {
 }
 
 /// Losses of one kind in words: `n1 and n2 lost the last 10 to 40 bytes of 1.wal`.
-fn loss_clause(group: &[&Loss<'_>]) -> String {
+fn loss_clause(group: &[&FileChange<'_>]) -> String {
     let least = group.iter().map(|loss| loss.amount()).min().unwrap_or(0);
     let most = group.iter().map(|loss| loss.amount()).max().unwrap_or(0);
     let amount = if least == most { bytes(most) } else { format!("{} to {}", grouped(least), bytes(most)) };
@@ -162,7 +171,7 @@ fn loss_clause(group: &[&Loss<'_>]) -> String {
 }
 
 /// The system call at which a fault struck: `just before a sync of 1.wal`.
-fn moment(at: &Value) -> String {
+fn crash_point(at: &Value) -> String {
     let call = match at["call"].as_str().unwrap_or_default() {
         "write" => "a write to",
         "sync" => "a sync of",
@@ -179,7 +188,7 @@ fn moment(at: &Value) -> String {
     format!("just {when} {call} {file}{target}")
 }
 
-impl Loss<'_> {
+impl FileChange<'_> {
     fn path(&self) -> &str {
         self.file["file"].as_str().unwrap_or_default()
     }

@@ -1,12 +1,11 @@
-//! Handles *holes* in log files: lines that journald or syslog dropped, that an excerpt leaves out, or that the user
-//! declares missing with `--cut`. A *notice* is the line that such a collector writes in place of others.
+//! Handles lines that are missing from log files: journald or syslog dropped them, an excerpt leaves them out, or the
+//! user declares them missing with `--cut`. A collector writes a [`Notice`] in their place.
 //!
-//! A hole has two effects. Each affected node gets a *gap* event, so that the checker excuses what may have happened
-//! there. And the test run is marked as incomplete, so it can show violations but is never OK. Repeated lines that a
-//! collector has folded into one are restored instead.
+//! Missing lines have two effects. Each affected node gets a `gap` op, so that the checker excuses what may have
+//! happened there. And the test run is marked as incomplete, so it can show violations but is never OK. Repeated lines
+//! that a collector has folded into one are restored instead.
 //!
-//! For each line, the parent module calls `read_line_or_notice` and then `apply_declared_holes`. `Cursor` is the place
-//! in the current log, which may be *shared* by several nodes, and may hold several *test runs*.
+//! For each line, the parent module calls `read_line_or_notice` and then `apply_cuts_at_line`.
 
 use std::path::Path;
 
@@ -23,7 +22,7 @@ const COPIES_MAX: u64 = 2;
 
 /// Whose lines are missing.
 #[derive(Clone, Copy)]
-enum Owners<'a> {
+enum AffectedNodes<'a> {
     /// The lines of every node in the current log.
     All,
     /// The lines of the nodes that this notice names, or else of all.
@@ -65,7 +64,7 @@ impl Reading<'_> {
             // if the notice names one of the nodes.
             Some(Notice::Repeated { .. }) => {
                 if !self.has_shared_files || self.nodes.iter().any(|node| has_word(text, &node.name)) {
-                    self.note_hole(
+                    self.mark_incomplete(
                         format!("{} repeats a line of its host, but another comes between", cursor.place()),
                         cursor,
                     );
@@ -73,14 +72,14 @@ impl Reading<'_> {
             }
             // The collector dropped lines at this place, or at an unknown earlier one.
             Some(dropped @ (Notice::DroppedHere | Notice::DroppedEarlier)) => {
-                let nodes = self.add_gaps(Owners::NamedIn(text), cursor);
+                let nodes = self.add_gaps(AffectedNodes::NamedIn(text), cursor);
                 let run = self.current_run(cursor);
                 if dropped == Notice::DroppedEarlier {
                     // These nodes may lack lines anywhere.
                     run.sparse.extend(nodes);
                 }
                 let why = "says that lines were dropped; remove it if they are another program's";
-                self.note_hole(format!("{} {why}", cursor.place()), cursor);
+                self.mark_incomplete(format!("{} {why}", cursor.place()), cursor);
             }
         }
         Ok(true)
@@ -89,16 +88,16 @@ impl Reading<'_> {
     /// Handles a line such as `...`. That only marks the run as incomplete if deliveries are checked, because excerpts
     /// about elections usually leave out what doesn't matter.
     pub(super) fn skip_elision(&mut self, cursor: &mut Cursor) {
-        self.add_gaps(Owners::All, cursor);
+        self.add_gaps(AffectedNodes::All, cursor);
         if self.naming.has_deliveries {
             let why =
                 format!("{} stands for lines that were left out; remove it if they had no events", cursor.place());
-            self.note_hole(why, cursor);
+            self.mark_incomplete(why, cursor);
         }
     }
 
     /// Applies each `--cut` that names the current line.
-    pub(super) fn apply_declared_holes(&mut self, cursor: &mut Cursor) {
+    pub(super) fn apply_cuts_at_line(&mut self, cursor: &mut Cursor) {
         for (position, cut) in self.settings.cuts.iter().enumerate() {
             if cut.place != Place::After(cursor.line) {
                 continue;
@@ -106,11 +105,11 @@ impl Reading<'_> {
 
             // In a file that several nodes share, the named node may only appear later. It then gets its gap.
             cursor.cut_names.extend(cut.node().map(str::to_owned));
-            let nodes = self.add_gaps(cut.node().map_or(Owners::All, Owners::Called), cursor);
+            let nodes = self.add_gaps(cut.node().map_or(AffectedNodes::All, AffectedNodes::Called), cursor);
             if !nodes.is_empty() || self.has_shared_files {
                 self.applied_cuts.insert(position);
                 let why = format!("lines are missing after {} (--cut)", cursor.place());
-                // Unlike `note_hole`, this adds no note for the user, who declared the hole.
+                // Unlike `mark_incomplete`, this adds no note for the user, who declared them missing.
                 self.current_run(cursor).events.summary.hole.get_or_insert(why);
             }
         }
@@ -119,8 +118,8 @@ impl Reading<'_> {
     /// Applies a `--cut` between two files of the current log.
     pub(super) fn apply_cuts_between(&mut self, older: &Path, newer: &Path, cursor: &mut Cursor) {
         if self.settings.cuts.iter().any(|cut| cut.is_between(older, newer)) {
-            self.add_gaps(Owners::All, cursor);
-            self.note_hole(
+            self.add_gaps(AffectedNodes::All, cursor);
+            self.mark_incomplete(
                 format!("lines are missing between {} and {} (--cut)", older.display(), newer.display()),
                 cursor,
             );
@@ -129,11 +128,11 @@ impl Reading<'_> {
 
     /// Rejects an event that takes its election term from an earlier line, if its node may lack lines anywhere. A line
     /// with a newer term could be among them.
-    pub(super) fn check_earlier_term(&self, fact: &mut Fact, node: usize, cursor: &Cursor) {
+    pub(super) fn check_earlier_term(&self, matched: &mut Fact, node: usize, cursor: &Cursor) {
         let is_meant = |name: &str| self.nodes[node].is_called(name, Path::new(&cursor.file));
         let mut sparse = self.settings.cuts.iter().filter(|cut| cut.place == Place::Anywhere);
-        if fact.has_earlier_term && sparse.any(|cut| cut.node().is_none_or(is_meant)) {
-            fact.flaw = Some("its own `term` line may be missing (--cut)".to_owned());
+        if matched.has_earlier_term && sparse.any(|cut| cut.node().is_none_or(is_meant)) {
+            matched.flaw = Some("its own `term` line may be missing (--cut)".to_owned());
         }
     }
 
@@ -150,18 +149,18 @@ impl Reading<'_> {
     }
 
     /// Puts a gap into the logs of these nodes, and returns them.
-    fn add_gaps(&mut self, owners: Owners<'_>, cursor: &mut Cursor) -> Vec<usize> {
+    fn add_gaps(&mut self, affected: AffectedNodes<'_>, cursor: &mut Cursor) -> Vec<usize> {
         let mut nodes = Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].log == cursor.log));
-        let affects_all = match owners {
-            Owners::All => true,
-            Owners::NamedIn(notice) => {
+        let affects_all = match affected {
+            AffectedNodes::All => true,
+            AffectedNodes::NamedIn(notice) => {
                 let names_any = nodes.iter().any(|node| names_host(notice, &self.nodes[*node].name));
                 if names_any {
                     nodes.retain(|node| names_host(notice, &self.nodes[*node].name));
                 }
                 !names_any
             }
-            Owners::Called(name) => {
+            AffectedNodes::Called(name) => {
                 nodes.retain(|node| self.nodes[*node].is_called(name, Path::new(&cursor.file)));
                 false
             }
@@ -186,10 +185,10 @@ impl Reading<'_> {
         nodes
     }
 
-    /// Marks the current test run as incomplete. The user is told of the first hole only.
-    fn note_hole(&mut self, why: String, cursor: &Cursor) {
-        if !self.has_holes {
-            self.has_holes = true;
+    /// Marks the current test run as incomplete. Only the first reason is reported to the user.
+    fn mark_incomplete(&mut self, why: String, cursor: &Cursor) {
+        if !self.has_missing_lines {
+            self.has_missing_lines = true;
             self.notes.push(why.clone());
         }
         self.current_run(cursor).events.summary.hole.get_or_insert(why);

@@ -1,4 +1,4 @@
-//! Gives each row of the finished drawing its kind, from the op or the fault that it shows.
+//! Gives each row of the finished diagram its [`RowKind`], from the op or the fault that it shows.
 
 use temblor_checkers::steps::Actor;
 use temblor_workloads::faults::{self, FaultEntry};
@@ -6,14 +6,14 @@ use temblor_workloads::faults::{self, FaultEntry};
 use super::super::evidence::{OpMeaning, RelevantOp};
 use super::super::faults::FaultSpan;
 use super::super::row_kind::RowKind;
-use super::{Draft, Entry, Origin};
+use super::{DiagramDraft, RowEntry, RowSource};
 
-impl Draft<'_> {
+impl DiagramDraft<'_> {
     pub(super) fn row_kinds(&self) -> Vec<RowKind> {
-        let kind = |entry: &Entry| match entry.origin {
-            Origin::Op(at) => self.kind_of_op(&self.evidence.seen[at]),
-            Origin::Begin(at) => self.kind_of_fault(&self.evidence.faults[at]),
-            Origin::End(_) | Origin::Leaves(_) | Origin::Arrives(_) | Origin::Joined => RowKind::Other,
+        let kind = |entry: &RowEntry| match entry.source {
+            RowSource::Op(at) => self.kind_of_op(&self.evidence.seen[at]),
+            RowSource::Begin(at) => self.kind_of_fault(&self.evidence.faults[at]),
+            RowSource::End(_) | RowSource::Leaves(_) | RowSource::Arrives(_) | RowSource::Joined => RowKind::Other,
         };
         self.entries.iter().map(kind).collect()
     }
@@ -57,5 +57,5 @@ fn kind_of_exit(fault: &FaultSpan) -> RowKind {
         return RowKind::Other;
     }
     let is_of_disk = faults::find(&fault.f).is_some_and(FaultEntry::is_of_machines);
-    RowKind::Kill { is_told_elsewhere: is_of_disk && fault.damage.is_empty() }
+    RowKind::Kill { has_separate_sentence: is_of_disk && fault.damage.is_empty() }
 }

@@ -1,12 +1,10 @@
-//! Chooses the *frames* (network messages) that the diagram of a violation draws, and writes their notes. Each becomes
-//! a [`Passage`].
+//! Chooses the frames that the diagram of a violation draws, and writes their notes. Each becomes a [`DrawnFrame`].
 //!
 //! A broadcast message travels in many frames. The diagram needs the one that led to each delivery, the first that
-//! reached a node that never delivered it, and those that were lost. [`Frames`] has the candidates from the proxy's
-//! trace, and [`Evidence`] the relevant ops (`seen`) and faults from the history.
+//! reached a node that never delivered it, and those that were lost. [`Frames`] has the candidates from the trace, and
+//! [`Evidence`] the relevant ops and faults from the history.
 //!
 //! A frame's `key` is its sender's name for it: `relay/17` carries message 17, and `ack/relay/17` acknowledges that.
-//! Its `arrived` is a time, or `None` if it was lost, and its `fate` is a word such as `passed`, `held` or `dropped`.
 
 use super::evidence::{Evidence, OpMeaning};
 use super::frames::{Frames, Lost, TracedFrame};
@@ -16,7 +14,7 @@ use crate::host::text::{counted, time_ms};
 /// read a node's line; the trace has the time at which a frame passed.
 pub const LAG_NS: u64 = 5_000_000;
 
-/// A frame in the drawing.
+/// A frame's way from its sender to its receiver, which the diagram draws as an arrow.
 #[derive(Clone, Debug)]
 pub struct Passage {
     /// The broadcast message in the frame, if known.
@@ -31,7 +29,7 @@ pub struct Passage {
     pub ended: u64,
     /// Whether the frame arrived.
     pub arrived: bool,
-    /// The delivery that the frame caused, as a position in [`Evidence::seen`].
+    /// The delivery that the frame caused, as a position in [`Evidence::op`].
     pub delivery: Option<usize>,
     /// The number of the responsible fault in the history.
     pub fault: Option<u64>,
@@ -43,13 +41,16 @@ pub struct Passage {
     pub why: String,
 }
 
+/// The plain name of [`Passage`].
+pub(crate) type DrawnFrame = Passage;
+
 /// All frames that matter to the `concerned` nodes, which the violation is about. Their senders may not be drawn.
-pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Passage> {
-    let mut passages = Vec::new();
+pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<DrawnFrame> {
+    let mut drawn = Vec::new();
     for ((message, to), arrived) in &frames.arrived {
         let carrying = carrying(evidence, *message, *to, arrived);
         // How other nodes got it only matters if they forwarded it; then the drawing has their delivery.
-        passages.extend(carrying.into_iter().filter(|passage| passage.delivery.is_some() || concerned.contains(to)));
+        drawn.extend(carrying.into_iter().filter(|frame| frame.delivery.is_some() || concerned.contains(to)));
     }
     for ((message, to), lost) in &frames.lost {
         let delivered_ns = deliveries(evidence, *message, *to).next().map_or(u64::MAX, |(_, time)| time);
@@ -62,38 +63,38 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Pas
                 concerned.contains(to) && lost.first.sent <= delivered_ns
             };
             if matters {
-                passages.push(lost_passage(evidence, lost, *message));
+                drawn.push(lost_frame(evidence, lost, *message));
             }
         }
     }
 
     // Add the last frame before each unexplained event, such as a crash. Flows of raw packets are left out: they
     // arrive all the time, so the last one says nothing.
-    for frame in frames.last_before.iter().flatten().filter(|frame| !super::traffic::is_flow(frame)) {
+    for frame in frames.last_before.iter().flatten().filter(|frame| !frame.is_flow()) {
         let name = if frame.body.is_empty() { frame.key.clone() } else { super::body::summary(&frame.body) };
         let note = format!("{name} arrives");
-        passages.push(passage(evidence, frame, Annotation { message: None, delivery: None, note }));
+        drawn.push(annotated(evidence, frame, Annotation { message: None, delivery: None, note }));
     }
-    passages
+    drawn
 }
 
-/// One passage for all copies of a message that were lost in the same way.
-fn lost_passage(evidence: &Evidence, lost: &Lost, message: u64) -> Passage {
+/// One arrow for all copies of a message that were lost in the same way.
+fn lost_frame(evidence: &Evidence, lost: &Lost, message: u64) -> DrawnFrame {
     let mut note = loss_note(evidence, &lost.first, message);
     if lost.count != 1 {
         note += &format!(", {} times until {} ms", lost.count, time_ms(lost.last).trim_end_matches(" ms"));
     }
-    passage(evidence, &lost.first, Annotation { message: Some(message), delivery: None, note })
+    annotated(evidence, &lost.first, Annotation { message: Some(message), delivery: None, note })
 }
 
 /// The frame that caused each delivery of a message at a node; if there is none, the first frame that arrived.
-fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<Passage> {
-    let mut passages = Vec::new();
+fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<DrawnFrame> {
+    let mut drawn = Vec::new();
     let mut earlier = None;
     for (delivery, time) in deliveries(evidence, message, to) {
         if let Some(frame) = carrier(arrived, earlier, time) {
             let note = arrival_note(evidence, frame, message);
-            passages.push(passage(
+            drawn.push(annotated(
                 evidence,
                 frame,
                 Annotation { message: Some(message), delivery: Some(delivery), note },
@@ -103,46 +104,51 @@ fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame
     }
     // The node that broadcast the message needs no frame to have it.
     let is_origin = broadcast(evidence, message).is_some_and(|(node, _)| node == to);
-    if passages.is_empty()
+    if drawn.is_empty()
         && !is_origin
         && let Some(frame) = arrived.first()
     {
         let note = arrival_note(evidence, frame, message);
-        passages.push(passage(evidence, frame, Annotation { message: Some(message), delivery: None, note }));
+        drawn.push(annotated(evidence, frame, Annotation { message: Some(message), delivery: None, note }));
     }
-    passages
+    drawn
 }
 
 /// The frame that caused a delivery at the time `by`. `earlier` is when the cause of the previous delivery arrived.
 fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&TracedFrame> {
-    let mut new = arrived.iter().enumerate().filter(|(_, frame)| frame.arrived > earlier && frame.arrived <= Some(by));
+    let mut candidates =
+        arrived.iter().enumerate().filter(|(_, frame)| frame.arrived > earlier && frame.arrived <= Some(by));
     if earlier.is_none() {
-        return new.next().map(|(_, frame)| frame);
+        return candidates.next().map(|(_, frame)| frame);
     }
 
     // A node may ignore many copies before one makes it deliver again. Prefer one that arrived at that very time, then
     // a sender's repetition that arrived just before, then the latest.
-    let likeliest = new.max_by_key(|(at, frame)| {
+    let likeliest = candidates.max_by_key(|(at, frame)| {
         let is_repeated = arrived[..*at].iter().any(|first| first.from == frame.from);
         (frame.arrived == Some(by), is_repeated && frame.arrived >= Some(by.saturating_sub(LAG_NS)), frame.arrived)
     });
     likeliest.map(|(_, frame)| frame)
 }
 
-/// The fields of a [`Passage`] that its frame doesn't determine.
+/// The fields of a [`DrawnFrame`] that its frame doesn't determine.
 struct Annotation {
     message: Option<u64>,
     delivery: Option<usize>,
     note: String,
 }
 
-fn passage(evidence: &Evidence, frame: &TracedFrame, Annotation { message, delivery, note }: Annotation) -> Passage {
+fn annotated(
+    evidence: &Evidence,
+    frame: &TracedFrame,
+    Annotation { message, delivery, note }: Annotation,
+) -> DrawnFrame {
     // The history may record a broadcast after its frame passed, but an arrow must not begin before it.
     let begun = message.and_then(|message| broadcast(evidence, message)).filter(|(node, _)| *node == frame.from);
     let sent = frame.sent.max(begun.map_or(0, |(_, time)| time));
     let ended = frame.arrived.unwrap_or(sent).max(sent);
     let ack = if frame.key.starts_with("ack/") { "ack of " } else { "" };
-    Passage {
+    DrawnFrame {
         message,
         from: frame.from,
         to: frame.to,
@@ -169,10 +175,10 @@ pub fn why(evidence: &Evidence, frame: &TracedFrame) -> String {
 /// What happened to a frame that arrived, if anything did.
 fn arrival_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     let by = by_fault(evidence, frame.fault);
-    let kept = frame.arrived.unwrap_or(frame.sent).saturating_sub(frame.sent);
+    let delay_ns = frame.arrived.unwrap_or(frame.sent).saturating_sub(frame.sent);
     match frame.fate.as_str() {
-        "held" => format!("held {} ms{by}", kept / 1_000_000),
-        "delayed" => format!("{} ms late{by}", kept / 1_000_000),
+        "held" => format!("held {} ms{by}", delay_ns / 1_000_000),
+        "delayed" => format!("{} ms late{by}", delay_ns / 1_000_000),
         "doubled" => format!("a second copy{by}"),
         // In an `order` frame, the leader gives the message its sequence number.
         _ if frame.key.split('/').any(|step| step == "order") => format!("ordered by {}", evidence.nodes[frame.from]),
@@ -199,24 +205,24 @@ fn loss_note(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
 /// The suffix ` by partition #3`; empty without a fault.
 fn by_fault(evidence: &Evidence, id: Option<u64>) -> String {
     let Some(id) = id else { return String::new() };
-    let known = evidence.faults.iter().find(|fault| fault.id == id);
-    format!(" by {}", known.map_or_else(|| format!("fault {id}"), super::faults::FaultSpan::name))
+    let fault = evidence.faults.iter().find(|fault| fault.id == id);
+    format!(" by {}", fault.map_or_else(|| format!("fault {id}"), super::faults::FaultSpan::name))
 }
 
 /// The broadcast of a message: the node and the time, in ns.
 pub fn broadcast(evidence: &Evidence, message: u64) -> Option<(usize, u64)> {
-    let found = evidence.seen.iter().find(|seen| seen.what == OpMeaning::Broadcast(message))?;
-    Some((found.node?, found.time))
+    let op = evidence.seen.iter().find(|op| op.what == OpMeaning::Broadcast(message))?;
+    Some((op.node?, op.time))
 }
 
-/// The deliveries of a message at a node: their positions in [`Evidence::seen`], and their times, in ns.
+/// The deliveries of a message at a node: their positions in [`Evidence::op`], and their times, in ns.
 pub fn deliveries(evidence: &Evidence, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
-    let seen = evidence.seen.iter().enumerate();
-    let here = seen.filter(move |(_, seen)| seen.what == OpMeaning::Deliver(message) && seen.node == Some(node));
-    here.map(|(at, seen)| (at, seen.time))
+    let ops = evidence.seen.iter().enumerate();
+    let at_node = ops.filter(move |(_, op)| op.what == OpMeaning::Deliver(message) && op.node == Some(node));
+    at_node.map(|(at, op)| (at, op.time))
 }
 
-/// `4 messages`, for notes.
+/// A number of frames for a note: `4 messages`.
 pub fn frames(count: u64) -> String {
     counted(count, "message", "messages")
 }

@@ -1,4 +1,5 @@
-//! Where a test's `results.edn` has another verdict than temblor, the test has probably made other assumptions. This tries the usual ones.
+//! Compares temblor's verdict with the one in a Jepsen test's `results.edn`. If they differ, the test has probably made
+//! other assumptions, so this tries the usual flags to find those that give its verdict.
 
 use std::fs::File;
 
@@ -34,21 +35,21 @@ fn alternatives(model: &str) -> &'static [Flags] {
 }
 
 /// The test's own verdict and the flags that give it, in words; `None` if it has none, or the same.
-pub fn of(original: &File, converted: &Converted, options: &Options, verdict: &Verdict) -> Option<String> {
+pub fn if_different(original: &File, converted: &Converted, options: &Options, verdict: &Verdict) -> Option<String> {
     let reading = converted.imported.reading.as_ref()?;
     let (wanted, word) = if reading.was_valid? { (Outcome::Clean, "valid") } else { (Outcome::Violation, "invalid") };
     let is_decided = matches!(verdict.outcome, Outcome::Clean | Outcome::Violation);
     if verdict.outcome == wanted {
         return None;
     }
-    let gives = |(model, initial): &&Flags| {
+    let gives_wanted_outcome = |(model, initial): &&Flags| {
         let mut settings: Settings = converted.settings.clone();
         settings.model = model.map(str::to_owned).or(settings.model);
         settings.initial = initial.and_then(|initial| value(initial).ok()).or(settings.initial);
         let Ok(Some(other)) = convert(original, &settings) else { return false };
         check(|| unpacked(&other.file), options).is_ok_and(|verdict| verdict.outcome == wanted)
     };
-    let flags = alternatives(&reading.model).iter().find(gives).map(|(model, initial)| {
+    let flags = alternatives(&reading.model).iter().find(gives_wanted_outcome).map(|(model, initial)| {
         let flags = [model.map(|model| format!("--model {model}")), initial.map(|value| format!("--initial {value}"))];
         Vec::from_iter(flags.into_iter().flatten()).join(" ")
     });

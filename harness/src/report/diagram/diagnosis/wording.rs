@@ -1,10 +1,10 @@
-//! A diagnosis in sentences. They have no full stops, and a guess is worded as a guess.
+//! Puts a diagnosis into sentences. They have no full stops, and a guess is worded as a guess.
 
 use temblor_checkers::steps::Actor;
 
-use super::super::Material;
+use super::super::DiagramInputs;
 use super::super::evidence::Evidence;
-use super::window::Sighting;
+use super::observation::Observation;
 use super::{Basis, Control, Diagnosis, Suspect, node_name};
 use crate::host::text::{and_listed, clipped, counted, harmless};
 use crate::report::roster::moment;
@@ -12,13 +12,13 @@ use crate::store::replays::Count;
 use crate::store::shrunk::Shrunk;
 
 /// The most suspects to name.
-const NAMED: usize = 3;
+const SUSPECTS_MAX: usize = 3;
 /// The greatest width of a step in a sentence, in columns.
 const STEP_MAX: usize = 140;
 
-/// The sentences with which an explanation opens.
+/// A diagnosis in sentences, with which the explanation of a violation opens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Opening {
+pub(crate) struct DiagnosisText {
     /// What was last seen right, and what was first seen wrong.
     pub window: Vec<String>,
     /// The likeliest cause; `None` if it is the only fault, and the sentences about the trace name it.
@@ -31,14 +31,14 @@ pub(crate) struct Opening {
     pub has_cleared_faults: bool,
     /// When the likeliest cause began and ended, in ns.
     pub fault_ns: Option<(u64, u64)>,
-    /// Its name, such as `partition #1`.
+    /// The name of the likeliest cause, such as `partition #1`.
     pub fault_name: Option<String>,
 }
 
 impl Diagnosis {
-    /// `None` for a run without faults, which has nothing to diagnose.
-    pub fn opening(&self, material: Material<'_>) -> Option<Opening> {
-        let evidence = material.evidence;
+    /// The diagnosis in sentences; `None` for a run without faults, which has nothing to diagnose.
+    pub fn diagnosis_text(&self, inputs: DiagramInputs<'_>) -> Option<DiagnosisText> {
+        let evidence = inputs.evidence;
         if evidence.faults.is_empty() && self.shrunk.is_none() {
             return None;
         }
@@ -46,11 +46,13 @@ impl Diagnosis {
         let good = self.window.last_good.iter().map(|good| {
             // A step of the witness need not be the last thing that was right.
             let words = if good.fact.is_some() { "Last seen right" } else { "Still right" };
-            format!("{words} {}", seen(good, material))
+            format!("{words} {}", describe_observation(good, inputs))
         });
-        let window = good.chain([format!("First seen wrong {}", seen(&self.window.first_bad, material))]).collect();
+        let window = good
+            .chain([format!("First seen wrong {}", describe_observation(&self.window.first_bad, inputs))])
+            .collect();
         let (cause, others) = match &self.shrunk {
-            _ if self.needs_no_fault() => (self.about_control(), None),
+            _ if self.needs_no_fault() => (self.control_sentence(), None),
             Some(shrunk) if self.is_shrunk_to_later => {
                 (self.likeliest_cause(evidence), Some(self.later_faults(shrunk, evidence)))
             }
@@ -66,11 +68,11 @@ impl Diagnosis {
         let has_cleared_faults =
             self.needs_no_fault() || self.left_by_shrinking().is_some_and(|left| left.len() < evidence.faults.len());
         let fault_name = self.followed().first().map(|first| evidence.faults[first.position].name());
-        let control = if self.needs_no_fault() { None } else { self.about_control() };
-        Some(Opening { window, cause, others, control, has_cleared_faults, fault_ns, fault_name })
+        let control = if self.needs_no_fault() { None } else { self.control_sentence() };
+        Some(DiagnosisText { window, cause, others, control, has_cleared_faults, fault_ns, fault_name })
     }
 
-    fn about_control(&self) -> Option<String> {
+    fn control_sentence(&self) -> Option<String> {
         let is_guess = self.suspects.first().is_some_and(|first| first.basis == Basis::Guess);
         match self.control {
             Control::Measured(Count { runs, returned: 0 }) => {
@@ -87,7 +89,7 @@ impl Diagnosis {
         }
     }
 
-    /// The smallest plan has faults that came too late for this violation.
+    /// The sentence for a smallest plan whose faults came too late for this violation.
     fn later_faults(&self, shrunk: &Shrunk, evidence: &Evidence) -> String {
         let late = evidence
             .faults
@@ -158,13 +160,13 @@ impl Diagnosis {
     }
 
     fn other_suspects(&self, evidence: &Evidence) -> Option<String> {
-        let mut names = Vec::from_iter(self.suspects.iter().map(|suspect| suspect.name(evidence)).take(NAMED));
+        let mut names = Vec::from_iter(self.suspects.iter().map(|suspect| suspect.name(evidence)).take(SUSPECTS_MAX));
         let is_guess = self.suspects.first()?.basis == Basis::Guess;
         if is_guess && (1..names.len()).contains(&self.no_fault_rank) {
             names.insert(self.no_fault_rank, "no fault at all".to_owned());
         }
 
-        match (&names[1..], self.suspects.len().saturating_sub(NAMED)) {
+        match (&names[1..], self.suspects.len().saturating_sub(SUSPECTS_MAX)) {
             ([], _) => None,
             ([name], _) => Some(format!("The other suspect is {name}")),
             (names, 0) => Some(format!("Other suspects: {}", names.join("; "))),
@@ -173,18 +175,21 @@ impl Diagnosis {
     }
 }
 
-/// `at 2.7 s: n2 had 1`
-fn seen(sighting: &Sighting, Material { witness, evidence, .. }: Material<'_>) -> String {
-    let step = witness.steps.iter().find(|step| step.index == sighting.index);
-    let what = match (&sighting.fact, step) {
-        (Some(fact), _) => format!("{} {fact}", sighting.node.map_or("a node", |node| node_name(evidence, node))),
+/// An observation in words: `at 2.7 s: n2 had 1`.
+fn describe_observation(
+    observation: &Observation,
+    DiagramInputs { witness, evidence, .. }: DiagramInputs<'_>,
+) -> String {
+    let step = witness.steps.iter().find(|step| step.index == observation.index);
+    let what = match (&observation.fact, step) {
+        (Some(fact), _) => format!("{} {fact}", observation.node.map_or("a node", |node| node_name(evidence, node))),
         (None, Some(step)) if step.actor() == Actor::Nemesis => "the final check".to_owned(),
         // The headline has said it all.
-        (None, Some(step)) if witness.sentence.contains(&step.what) => return format!("at {}", time(sighting.time)),
+        (None, Some(step)) if witness.sentence.contains(&step.what) => return format!("at {}", time(observation.time)),
         (None, Some(step)) => clipped(&harmless(&format!("{} {}", step.process, step.what)), STEP_MAX),
-        (None, None) => return format!("at {}", time(sighting.time)),
+        (None, None) => return format!("at {}", time(observation.time)),
     };
-    format!("at {}: {what}", time(sighting.time))
+    format!("at {}: {what}", time(observation.time))
 }
 
 fn time(ns: u64) -> String {
@@ -192,7 +197,7 @@ fn time(ns: u64) -> String {
 }
 
 impl Suspect {
-    /// `kill #3 at n2`, `partition #1 (n1 | n2, n3)`
+    /// The fault with its place: `kill #3 at n2`, `partition #1 (n1 | n2, n3)`.
     fn name(&self, evidence: &Evidence) -> String {
         let fault = &evidence.faults[self.position];
         if !self.nodes.is_empty() {
