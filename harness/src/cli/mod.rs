@@ -1,7 +1,7 @@
-//! Defines and parses temblor's command line, and hands it to the subcommand (*verb*) that it names.
+//! Defines and parses temblor's command line, and hands it to the subcommand that it names.
 //!
-//! [`Cli`] is a public type, so new fields or variants would break its users. Newer verbs and flags are therefore added
-//! to the clap command at run time, and parsed separately. Tests check each `--help` against what the verb does.
+//! [`Cli`] is a public type that can't get new fields or variants. Newer subcommands and flags are therefore added to
+//! the clap command at run time, and parsed separately. Tests check each `--help` against what the subcommand does.
 
 mod args;
 pub mod commands;
@@ -23,7 +23,7 @@ use self::args::examples::{
 };
 use self::args::new::is_set;
 use self::args::search::SearchArgs;
-use self::args::up::ClusterVerb;
+use self::args::up::AddedVerb;
 use crate::systems::System;
 use commands::schema::Output;
 
@@ -128,9 +128,9 @@ pub enum Verb {
     Machine(MachineArgs),
 }
 
-/// The flags that [`Cli`] lacks.
+/// The flags that were added after [`Cli`] was released, and so are not in it.
 #[derive(Debug, Default)]
-struct Flags {
+struct AddedFlags {
     /// The flags for many runs and for searches, such as `run --for`.
     search: SearchArgs,
     /// The further flags of `new system`.
@@ -153,8 +153,8 @@ struct Flags {
     schema: Option<&'static Output>,
 }
 
-impl Flags {
-    /// The added flags of a verb without the search flags (`--for` and the like).
+impl AddedFlags {
+    /// The added flags of a subcommand without the search flags (`--for` and the like).
     fn parse(matches: &clap::ArgMatches) -> Self {
         let Some((verb, given)) = matches.subcommand() else { return Self::default() };
         let mut flags = Self { is_verbose: is_set(given, "verbose"), ..Self::default() };
@@ -185,26 +185,27 @@ impl Flags {
 /// A parsed command line.
 #[expect(clippy::large_enum_variant, reason = "a process has only one")]
 enum Parsed {
-    Verb(Box<Cli>, Flags),
-    /// A verb that [`Cli`] lacks, such as `up` or `ctl`.
-    OnCluster(Box<ClusterVerb>),
+    Verb(Box<Cli>, AddedFlags),
+    /// A subcommand that [`Cli`] lacks, such as `up` or `ctl`.
+    Added(Box<AddedVerb>),
 }
 
-/// The verbs that people need, in the order in which they need them.
-const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrink", "new", "campaign", "up", "ctl"];
+/// The main subcommands, in the order in which people need them.
+const MAIN_SUBCOMMANDS: &[&str] =
+    &["run", "explore", "explain", "report", "replay", "shrink", "new", "campaign", "up", "ctl"];
 
-/// The command line, whose help begins with the verbs that people need.
+/// The clap command. Its help begins with the main subcommands.
 pub fn command() -> clap::Command {
-    // The verbs with many flags list them under headings.
+    // The subcommands with many flags list them under headings.
     ordered(extended().mut_subcommands(|verb| match verb.get_name() {
         "run" | "test" | "plan" => args::headings::grouped(verb),
         _ => verb,
     }))
 }
 
-/// The command line with the verbs and flags that [`Cli`] lacks.
+/// The command line with the subcommands and flags that [`Cli`] lacks.
 fn extended() -> clap::Command {
-    let command = augmented(Cli::command(), ClusterVerb::augment_subcommands);
+    let command = augmented(Cli::command(), AddedVerb::augment_subcommands);
     command.mut_subcommands(|verb| match verb.get_name() {
         name if args::search::VERBS.contains(&name) => augmented(verb, SearchArgs::augment_args),
         "explain" | "report" => args::log_files::with_more_paths(verb),
@@ -212,7 +213,7 @@ fn extended() -> clap::Command {
         "export" => args::report::with_markdown(verb),
         "schema" => {
             let names = args::added_values::released::<SchemaWhat>().chain(Output::names());
-            // Names that `SchemaWhat` lacks are parsed as `History`, and `Flags::schema` gets the real choice.
+            // Names that `SchemaWhat` lacks are parsed as `History`, and `AddedFlags::schema` gets the real choice.
             args::added_values::accept(verb, "what", names, SchemaWhat::History)
         }
         "regressions" => verb.mut_subcommand("verify", args::campaign::with_force),
@@ -223,16 +224,18 @@ fn extended() -> clap::Command {
     })
 }
 
-/// Adds derived arguments or verbs to a command. The command keeps its description, which clap would replace.
+/// Adds derived arguments or subcommands to a command. The command keeps its description, which clap would replace.
 fn augmented(command: clap::Command, augment: fn(clap::Command) -> clap::Command) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     augment(command).about(about)
 }
 
-/// Splits the verbs in the help into the [`FIRST`] ones and the rest.
+/// Splits the subcommands in the help into the [`MAIN_SUBCOMMANDS`] ones and the rest.
 fn ordered(command: clap::Command) -> clap::Command {
-    let first: String = FIRST.iter().filter_map(|name| command.find_subcommand(name)).map(help_line).collect();
-    let others = command.get_subcommands().filter(|verb| !verb.is_hide_set() && !FIRST.contains(&verb.get_name()));
+    let first: String =
+        MAIN_SUBCOMMANDS.iter().filter_map(|name| command.find_subcommand(name)).map(help_line).collect();
+    let others =
+        command.get_subcommands().filter(|verb| !verb.is_hide_set() && !MAIN_SUBCOMMANDS.contains(&verb.get_name()));
     let others: String = others.map(help_line).collect();
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:\n{first}\nMore commands:\n{others}\n\
@@ -245,9 +248,9 @@ fn help_line(verb: &clap::Command) -> String {
     format!("  {:<12} {}\n", verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default())
 }
 
-/// Does what this process's command line asks for. To be called before there is any other thread.
+/// Runs this process's command line. It must be called before there is any other thread.
 pub fn main() -> ExitCode {
-    match read_by(command) {
+    match parse_with(command) {
         Ok(Parsed::Verb(cli, flags)) => match *cli {
             Cli { verb: Verb::Node(node) } => temblor_node::main(&node),
             cli => ExitCode::from(commands::begin_with(cli, &flags)),
@@ -257,50 +260,50 @@ pub fn main() -> ExitCode {
 }
 
 /// Like [`main`], for a test binary that acts as temblor before its own `main`. Returns the exit code.
-pub(crate) fn play() -> u8 {
-    begin(read_by(command))
+pub(crate) fn main_in_test_binary() -> u8 {
+    begin(parse_with(command))
 }
 
 /// Runs a parsed command, or prints clap's help or error. Returns the exit code.
 fn begin(parsed: Result<Parsed, clap::Error>) -> u8 {
     match parsed {
         Ok(Parsed::Verb(cli, flags)) => commands::begin_with(*cli, &flags),
-        Ok(Parsed::OnCluster(verb)) => commands::begin_on_cluster(&verb),
-        Err(answer) => commands::print_notice(&answer),
+        Ok(Parsed::Added(verb)) => commands::begin_added_verb(&verb),
+        Err(notice) => commands::print_notice(&notice),
     }
 }
 
-/// Reads this process's command line, without the verbs and flags that [`Cli`] lacks.
+/// Reads this process's command line, without the subcommands and flags that [`Cli`] lacks.
 ///
 /// # Errors
 /// The command line is invalid, or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
-    match read_by(|| ordered(Cli::command()))? {
+    match parse_with(|| ordered(Cli::command()))? {
         Parsed::Verb(cli, _) => Ok(*cli),
-        Parsed::OnCluster(_) => unreachable!("this command line has no such verb"),
+        Parsed::Added(_) => unreachable!("this command line has no such verb"),
     }
 }
 
 /// Parses this process's command line. `command` builds the full parser, if that is needed.
-fn read_by(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
+fn parse_with(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
     // Declare that this binary understands temblor's command lines, so that runs can start it again for their helpers.
     crate::host::info::play_temblor();
-    // The hidden verbs for container images are carried out here, and end the process.
+    // The hidden subcommands for container images are carried out here, and end the process.
     crate::testbed::images::run_if_asked();
 
     let words: Vec<OsString> = std::env::args_os().collect();
     if let Some(verb) = parse_frequent_verb(&words) {
-        return Ok(Parsed::Verb(Box::new(Cli { verb }), Flags::default()));
+        return Ok(Parsed::Verb(Box::new(Cli { verb }), AddedFlags::default()));
     }
 
-    let words = ["--bin", "--upgrade-to"].into_iter().fold(words, joined);
+    let words = ["--bin", "--upgrade-to"].into_iter().fold(words, join_values);
     let mut command = command();
     let matches = command.try_get_matches_from_mut(&words).map_err(|error| match negative_value_error(&words) {
         Some(text) if error.kind() == ErrorKind::UnknownArgument => clap::Error::raw(ErrorKind::InvalidValue, text),
         _ => error,
     })?;
-    if matches.subcommand_name().is_some_and(ClusterVerb::has_subcommand) {
-        return Ok(Parsed::OnCluster(Box::new(ClusterVerb::from_arg_matches(&matches)?)));
+    if matches.subcommand_name().is_some_and(AddedVerb::has_subcommand) {
+        return Ok(Parsed::Added(Box::new(AddedVerb::from_arg_matches(&matches)?)));
     }
 
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
@@ -308,13 +311,13 @@ fn read_by(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
         complete_verb(&mut cli.verb, given);
     }
     let flags = match search_args(&command, &matches)? {
-        Some(search) => Flags { search, ..Flags::default() },
-        None => Flags::parse(&matches),
+        Some(search) => AddedFlags { search, ..AddedFlags::default() },
+        None => AddedFlags::parse(&matches),
     };
     Ok(Parsed::Verb(Box::new(cli), flags))
 }
 
-/// Fills in what the derived parser can't: a system's own default rate, and further paths of log files.
+/// Fills in what the derived parser can't: a system's default rate, and further paths of log files.
 fn complete_verb(verb: &mut Verb, given: &clap::ArgMatches) {
     match verb {
         Verb::Run(RunArgs { system, wishes: options, .. }) | Verb::Plan(PlanArgs { system, wishes: options, .. })
@@ -329,11 +332,11 @@ fn complete_verb(verb: &mut Verb, given: &clap::ArgMatches) {
     }
 }
 
-/// The search flags, with the names of all flags that the user typed; `None` if the verb can't search.
+/// The search flags, with the names of all flags that the user typed; `None` if the subcommand can't search.
 fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Option<SearchArgs>, clap::Error> {
     let Some((name, given)) = matches.subcommand() else { return Ok(None) };
     let Some(verb) = command.find_subcommand(name) else { return Ok(None) };
-    // A verb has either all search flags or none, so one stands for the rest.
+    // A subcommand has either all search flags or none, so one stands for the rest.
     if !verb.get_arguments().any(|flag| flag.get_id() == "no_feedback") {
         return Ok(None);
     }
@@ -345,14 +348,14 @@ fn search_args(command: &clap::Command, matches: &clap::ArgMatches) -> Result<Op
     Ok(Some(SearchArgs { typed, ..SearchArgs::from_arg_matches(given)? }))
 }
 
-/// The request rate in the TOML file that describes a system such as etcd, if any. Errors are ignored here, because the
-/// verb reports them later.
+/// The request rate in a system's description, if any. Errors are ignored here, because the subcommand reports them
+/// later.
 fn described_rate(system: &SystemArgs, workload: Option<&str>) -> Option<u32> {
     System::find(system, None).ok()?.serving(workload.unwrap_or_default()).ok()?.rate()
 }
 
 /// Joins the values of an option: `--bin A=X --bin B=Y` becomes `--bin A=X,B=Y`, as runs and campaigns record it.
-fn joined(words: Vec<OsString>, option: &str) -> Vec<OsString> {
+fn join_values(words: Vec<OsString>, option: &str) -> Vec<OsString> {
     let mut joined: Vec<OsString> = Vec::new();
     let mut first_value_at: Option<usize> = None;
     for word in words {

@@ -1,4 +1,5 @@
-//! What a user says about a search: the tables `[search]` and `explore` of a campaign, and the failures that are expected.
+//! What a user says about a search: the tables `[search]` and `explore` of a campaign, and the failures that are
+//! expected.
 
 use serde::Deserialize;
 use temblor_checkers::options::FifoGaps;

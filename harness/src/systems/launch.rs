@@ -5,23 +5,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::host::text::{quoted, quoted_path};
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
+use crate::systems::daemons::test_commands::Script;
 
 /// How to start a node: a command line, or the description of its machine.
 #[derive(Clone, Debug, Default)]
 pub struct Launch {
     /// The program.
     pub program: PathBuf,
-    /// Its arguments.
+    /// The program's arguments.
     pub arguments: Vec<String>,
-    /// Environment variables beside those that it gets anyway.
+    /// Environment variables, in addition to those that every node gets.
     pub environment: BTreeMap<String, String>,
-    /// Whether to show its stderr during the run.
+    /// Whether to show the node's stderr during the run.
     pub log_stderr: bool,
     /// Whether each node has its own machine.
     pub in_machines: bool,
-    /// The description of these machines, if they are more than a single node.
-    pub real: Option<Arc<Real>>,
+    /// The real system that the machines run, if it is one.
+    pub real: Option<Arc<RealSystem>>,
     /// How to start a node that has been upgraded.
     pub upgrade: Option<Box<Launch>>,
 }
@@ -40,9 +41,17 @@ impl Launch {
         self.upgrade.as_deref().filter(|_| is_new).unwrap_or(self)
     }
 
-    /// Whether somebody's own description of a system says what to start.
+    /// Whether the commands come from a description that the user wrote.
     pub fn is_described(&self) -> bool {
-        self.real.as_ref().is_some_and(|real| real.is_own())
+        self.real.as_ref().is_some_and(|real| !real.is_bundled())
+    }
+}
+
+impl Script {
+    /// The script's command, in the form in which temblor remembers trusted commands; `None` for a shell.
+    pub(crate) fn launch(&self) -> Option<Launch> {
+        let (program, arguments) = self.command.split_first()?;
+        Some(Launch { program: program.into(), arguments: arguments.to_vec(), ..Launch::default() })
     }
 }
 

@@ -1,11 +1,10 @@
-//! Systems under test whose nodes are *stacks* of protocol layers, such as FIFO over reliable broadcast.
+//! Systems under test whose nodes are stacks of protocol layers, such as FIFO over reliable broadcast.
 //!
-//! Each is based on an entry in temblor's table of algorithms, which gives its fault model and its *promises* (the
-//! properties to check). The nodes run the bundled code, perhaps with a deliberately *planted* bug, or the user's own
-//! layers or program. The other kind of system is a *real* one, made of third-party servers.
+//! Each is based on an entry in temblor's table of algorithms, which gives its fault model and its promises. The table
+//! has an entry for each pair of an algorithm and the layer below it. The nodes run the bundled code, perhaps with a
+//! planted bug, or the user's own layers or program.
 //!
-//! `System::find` calls `from_algorithm`. A stack then runs either as processes (`Stack::launch`), or within this
-//! process (`System::layers`). The table has an entry for each pair of an algorithm and the layer below it, its `over`.
+//! The nodes run either as processes ([`Stack::launch`]), or within this process ([`System::layers`]).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -30,7 +29,7 @@ pub(super) struct Stack {
     http: bool,
     bug: Option<String>,
     /// The user's layers that replace the bundled ones.
-    own: Option<Layers>,
+    user_layers: Option<Layers>,
     /// Whether the user's program replaces the bundled nodes.
     pub foreign: bool,
 }
@@ -38,12 +37,12 @@ pub(super) struct Stack {
 impl Stack {
     /// Whether the nodes are temblor's own.
     pub(super) fn is_bundled(&self) -> bool {
-        self.own.is_none() && !self.foreign
+        self.user_layers.is_none() && !self.foreign
     }
 
     /// The command that starts a node: this program, as `temblor node`.
     pub(super) fn launch(&self) -> Result<Launch> {
-        let program = own_executable().context("failed to locate the temblor executable")?;
+        let program = current_executable().context("failed to locate the temblor executable")?;
 
         let mut arguments = vec!["node".to_owned(), self.algorithm.name.to_owned()];
         let fanout = self.fanout.map(|fanout| fanout.to_string());
@@ -87,7 +86,7 @@ impl System {
         }
 
         let bug = bug.map(str::to_owned);
-        let nodes = Nodes::Stack(Stack { algorithm, fanout, http: args.http, bug, own: None, foreign: false });
+        let nodes = Nodes::Stack(Stack { algorithm, fanout, http: args.http, bug, user_layers: None, foreign: false });
         Ok(Self {
             name: algorithm.name,
             over,
@@ -119,15 +118,15 @@ impl System {
 
     /// Replaces the bundled layers with custom ones, and keeps the promises and the model.
     #[must_use]
-    pub fn of_layers(self, own: Layers) -> Self {
-        self.with_stack(|stack| stack.own = Some(own))
+    pub fn of_layers(self, layers: Layers) -> Self {
+        self.with_stack(|stack| stack.user_layers = Some(layers))
     }
 
     /// A function that builds the layers of one node; `None` for a real system.
     pub(crate) fn layers(&self) -> Option<impl Fn() -> Vec<Box<dyn Layer>> + use<>> {
-        let Stack { algorithm, own, .. } = self.stack()?.clone();
+        let Stack { algorithm, user_layers, .. } = self.stack()?.clone();
         let settings = self.settings();
-        Some(move || own.map_or_else(|| (algorithm.build)(settings), |own| own()))
+        Some(move || user_layers.map_or_else(|| (algorithm.build)(settings), |build| build()))
     }
 
     /// The settings of the algorithm.
@@ -153,7 +152,7 @@ impl System {
 }
 
 /// The path of the running program.
-fn own_executable() -> Option<PathBuf> {
+fn current_executable() -> Option<PathBuf> {
     if let Ok(file) = std::env::current_exe()
         && file.exists()
     {
@@ -193,6 +192,6 @@ fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
 
 /// The bugs that can be planted in an algorithm, as a list for a message.
 fn bug_names(algorithm: &Algorithm) -> String {
-    let own = bugs::BUGS.iter().filter(|entry| entry.algorithm == algorithm.name);
-    Vec::from_iter(own.map(|entry| entry.name)).join(", ")
+    let algorithm_bugs = bugs::BUGS.iter().filter(|entry| entry.algorithm == algorithm.name);
+    Vec::from_iter(algorithm_bugs.map(|entry| entry.name)).join(", ")
 }

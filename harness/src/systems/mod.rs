@@ -1,28 +1,24 @@
-//! The system under test: what the planner may do to it (`Setting`), how its history is checked (`Header`), and how its
-//! nodes start (`Launch`).
+//! The system under test: what the planner may do to it ([`Setting`]), how its history is checked ([`Header`]), and how
+//! its nodes start ([`Launch`]).
 //!
-//! A system has a fault *model*, and *promises*: the properties to check. It is one of two kinds:
+//! A system is either an algorithm from temblor's table (`layers.rs`), which the user's program may implement
+//! (`program.rs`), or a real system (`real.rs`). This file has what they share.
 //!
-//! - A *stack*: an algorithm from temblor's table, run by bundled code, or by the user's layers or *foreign* program.
-//! - A *real* system: third-party servers, defined by a *description* file. Its nodes come in groups called *roles*.
-//!
-//! Each kind has its own file; this one has what they share.
-//!
-//! A command begins with `System::find`. Plans are drawn from its `setting`, and each run uses its `launch` and
-//! `header_on`. The *heal* is the moment when a run's faults end. `Executor::Processes` runs in real time, and the
-//! other executors in virtual time.
+//! A command begins with [`System::find`]. Plans are drawn from [`System::setting`], and each run uses
+//! [`System::launch`] and [`System::header`].
 
 pub(crate) mod compose;
 pub mod daemons;
 pub mod launch;
 mod layers;
+mod mentions;
 pub(crate) mod needs;
 pub(crate) mod program;
 mod real;
+mod search_workloads;
 pub(crate) mod selection;
 pub(crate) mod sources;
 pub mod trust;
-mod turns;
 pub(crate) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +45,7 @@ use crate::config::search::{ExpectedFailure, ExploreTable, Search};
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::store::history::needs_virtual_time;
-use crate::systems::daemons::{Real, bundled};
+use crate::systems::daemons::{RealSystem, bundled};
 use crate::systems::launch::{Launch, Probes};
 use layers::Stack;
 
@@ -64,7 +60,7 @@ pub struct System {
     nodes: Nodes,
     /// The transactions that the user wants the system to get.
     transactions: Transactions,
-    /// The settings with which a campaign (a batch of many runs) searches the system for failing plans.
+    /// The settings with which a campaign searches the system for failing plans.
     pub(crate) search: Option<Search>,
     /// The settings with which a campaign explores the states that a crash can leave on disk.
     pub(crate) explore: Option<ExploreTable>,
@@ -74,16 +70,16 @@ pub struct System {
     pub(crate) fails_unexercised: bool,
 }
 
-/// What the nodes of a system are.
+/// The code that a system's nodes run.
 #[derive(Clone, Debug)]
 enum Nodes {
     /// An algorithm from temblor's table, in bundled layers or in the user's code.
     Stack(Stack),
-    /// A real system's servers, and the workload that its adapter (its client, as in Jepsen) runs.
-    Daemons(Arc<Real>, &'static Workload),
+    /// A real system's servers, and the workload that its adapter runs.
+    Daemons(Arc<RealSystem>, &'static Workload),
 }
 
-/// What runs: a system, and how one of its nodes is started.
+/// A system, together with the command that starts one of its nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     /// The system, with its bug, if one is planted.
@@ -96,18 +92,18 @@ pub struct Subject<'a> {
 pub type Layers = fn() -> Vec<Box<dyn Layer>>;
 
 impl System {
-    /// Finds a system; an unknown one is a mistake in the command line.
+    /// Finds a system by its name or path. An unknown name is a usage error.
     pub fn find(args: &SystemArgs, bug: Option<&str>) -> Result<Self> {
         match algorithms::system(&args.algorithm, args.over.as_deref()) {
             Ok(algorithm) => Self::from_algorithm(args, algorithm, bug),
-            Err(unknown) => match Real::find(&args.algorithm, args.over.as_deref())? {
+            Err(unknown) => match RealSystem::find(&args.algorithm, args.over.as_deref())? {
                 Some(real) => Self::from_real(args, real, bug),
                 None => Err(usage(unknown_system_message(&args.algorithm, &unknown.to_string()))),
             },
         }
     }
 
-    /// The algorithm, or the path of a description: what `run` is called with.
+    /// The name that `temblor run` takes: an algorithm, a bundled system, or the path of a description.
     pub fn algorithm(&self) -> &'static str {
         self.name
     }
@@ -125,7 +121,7 @@ impl System {
         self.real().map_or(5, |real| real.description.roles[0].nodes.unwrap_or(self.nearest_size(3)))
     }
 
-    /// The names of the system's nodes, if there are so many. With roles, that is the size of the main one.
+    /// The node names of a cluster with `count` nodes. With roles, `count` is the size of the main role.
     pub fn node_names(&self, count: u16) -> Vec<String> {
         match self.real() {
             Some(real) => real.description.node_names(count),
@@ -139,8 +135,8 @@ impl System {
         u16::try_from(size).unwrap_or(u16::MAX)
     }
 
-    /// The default length of a run, in us. For a real system it grows with `patience`, the time after which a silent
-    /// node is taken for dead, because some of its faults must end within the run.
+    /// The default length of a run, in us. For a real system it grows with the patience, because some faults must end
+    /// within the run.
     pub fn length_us(&self) -> u64 {
         self.real().map_or(5_000_000, |real| (30 * real.description.model.patience).clamp(10_000_000, 60_000_000))
     }
@@ -210,7 +206,7 @@ impl System {
         self.promises.iter().filter(|(_, condition)| **condition == Condition::Always).map(|(name, _)| name.as_str())
     }
 
-    /// The information that the planner needs.
+    /// The system's setting, for a cluster with these nodes.
     pub fn setting(&self, nodes: Vec<String>) -> Setting {
         let model = &self.model;
         let mut features = self.real().map(|real| real.description.features()).unwrap_or_default();
@@ -218,8 +214,7 @@ impl System {
         if self.asks() == Ask::Broadcast {
             features.large_values = self.real().is_some_and(|real| real.description.has_large_payloads());
         }
-        // A description that defines its own workload has templates for the requests.
-        features.requests = self.own_requests();
+        features.requests = self.request_templates();
         features.roles = self.real().map(|real| real.description.role_settings(&nodes)).unwrap_or_default();
 
         let faulty_max = match self.real() {
@@ -328,14 +323,15 @@ impl System {
     fn faults_beyond_model(&self, plan: &Plan, setting: &Setting) -> Vec<String> {
         let mut classes = Vec::new();
         // Each role has a `Setting` of its own. A system without roles counts as one role.
-        for (at, role) in setting.by_role().iter().enumerate() {
+        for (position, role) in setting.by_role().iter().enumerate() {
             // No fault hits a role that only sends background requests.
-            if self.real().is_some_and(|real| real.description.roles[at].is_spared) {
+            if self.real().is_some_and(|real| real.description.roles[position].is_spared) {
                 continue;
             }
 
-            let faults =
-                Vec::from_iter(plan.faults.iter().filter(|fault| role.is_hit_by(fault, at)).map(|fault| &fault.fault));
+            let faults = Vec::from_iter(
+                plan.faults.iter().filter(|fault| role.is_hit_by(fault, position)).map(|fault| &fault.fault),
+            );
             classes.extend(faults.iter().filter(|kind| !is_within(kind, role)).map(|kind| class_of(kind).to_owned()));
             if self.loses_too_many_nodes(plan, &faults, role) {
                 classes.push("kill".to_owned());
@@ -374,13 +370,13 @@ impl System {
         if is_required && executor == Executor::Processes { Err(needs_virtual_time()) } else { Ok(()) }
     }
 
-    /// Whether these faults of a plan crash too many nodes of a role, which lose their state.
+    /// Whether these faults crash more nodes of a role than its model allows, and those nodes may lose their state.
     fn loses_too_many_nodes(&self, plan: &Plan, faults: &[&Kind], role: &Setting) -> bool {
         let victims: BTreeSet<&str> = faults.iter().flat_map(|kind| kind.victims()).collect();
 
         // A crash that names no victim counts for all nodes.
-        let has_all = faults.iter().any(|kind| kind.ends_lives() && kind.victims().is_empty());
-        let crashed = if has_all { role.nodes.len() } else { victims.len() };
+        let crashes_all = faults.iter().any(|kind| kind.ends_lives() && kind.victims().is_empty());
+        let crashed = if crashes_all { role.nodes.len() } else { victims.len() };
         // With `RecoverAfresh`, a node restarts without its state. `beyond_model` allows faults outside the model.
         let may_forget =
             self.model.crashes == model::Crashes::RecoverAfresh || self.real().is_some() && plan.beyond_model;
@@ -395,9 +391,8 @@ impl System {
     /// The launch command, for asking the user whether to trust it. Building it runs no program that a file or
     /// `foreign` has named, not even to probe for a version.
     pub(crate) fn untrusted_launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
-        // `is_ours` means bundled with temblor, whereas `is_own` means that the description is the user's file.
-        let is_ours = foreign.is_none() && !self.real().is_some_and(Real::is_own);
-        self.launch_with(foreign, if is_ours { Probes::Run } else { Probes::Skip })
+        let is_bundled = foreign.is_none() && self.real().is_none_or(RealSystem::is_bundled);
+        self.launch_with(foreign, if is_bundled { Probes::Run } else { Probes::Skip })
     }
 
     fn launch_with(&self, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
@@ -436,9 +431,9 @@ fn unknown_system_message(name: &str, unknown: &str) -> String {
     if lectures::find(name).is_some() {
         return format!("{name} is a lecture scene; run `temblor lectures {name}`");
     }
-    let own = format!("{name}-test/{name}.toml");
-    if Path::new(&own).exists() {
-        return format!("{name} is not an algorithm; did you mean {own}?");
+    let generated_path = format!("{name}-test/{name}.toml");
+    if Path::new(&generated_path).exists() {
+        return format!("{name} is not an algorithm; did you mean {generated_path}?");
     }
 
     // If the algorithm exists, the table's own error says what else is wrong.
@@ -453,12 +448,12 @@ fn unknown_system_message(name: &str, unknown: &str) -> String {
     }
     format!(
         "unknown system {name}; the real ones are {}. For the others, see `temblor list algorithms`",
-        names_of_real()
+        bundled_system_names()
     )
 }
 
 /// The names of the bundled real systems, in words.
-fn names_of_real() -> String {
+fn bundled_system_names() -> String {
     let names: Vec<&str> = bundled().map(|(name, _)| name).collect();
     format!("{}, or the path of your own system's .toml file", names.join(", "))
 }

@@ -1,4 +1,5 @@
-//! What a plan needs of its machines beyond processes and packets: disks that temblor serves, and clocks of their own.
+//! Decides what a plan needs besides processes: machines, served disks and separate clocks. Also checks that the
+//! executor and the host can provide those.
 
 use std::sync::Once;
 
@@ -14,12 +15,12 @@ use crate::host::exit::usage;
 use crate::host::info::is_temblor;
 use crate::host::terminal::note;
 use crate::host::text::{and_listed, wrap};
-use crate::systems::daemons::test_commands::{Test, When};
+use crate::systems::daemons::test_commands::When;
 use crate::testbed::clock;
 use crate::testbed::disk::served;
 
 impl System {
-    /// The disks on which its nodes run a plan, if temblor has to serve them.
+    /// The settings of the nodes' served disks, if the plan needs any.
     pub(crate) fn disk(&self, plan: &Plan, executor: Executor) -> Option<Disk> {
         let is_needed = |kind: &Kind| match self.real() {
             Some(_) => kind.is_of_disk(),
@@ -27,12 +28,18 @@ impl System {
             None if matches!(kind, Kind::PowerFailure { .. }) => self.is_foreign() && executor == Executor::Processes,
             None => kind.needs_disk(),
         };
-        let usual = || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.unnamed_disk(plan));
-        // The kills of a suite are in no plan. `temblor up` decides by itself whether it has disks.
+        let has_disk_faults = || plan.faults.iter().any(|fault| is_needed(&fault.fault));
+        // A suite's kills become power failures, but they are in no plan. `temblor up` decides by itself whether it has
+        // disks.
         let converts_kills =
             self.real().is_some_and(|real| real.description.converts_kills() && real.description.script.is_none());
-        let usual = || usual().or_else(|| converts_kills.then(|| self.described_disk(Disk::default())));
-        let mut disk = plan.surroundings.disk.or_else(usual)?;
+
+        let mut disk = match plan.surroundings.disk {
+            Some(disk) => disk,
+            None if has_disk_faults() => self.default_disk(plan),
+            None if converts_kills => self.described_disk(Disk::default()),
+            None => return None,
+        };
         disk.limit_bytes = disk.limit_bytes.or(self.real().and_then(|real| real.description.disk.limit));
         Some(disk)
     }
@@ -44,8 +51,9 @@ impl System {
             || plan.faults.iter().any(|fault| fault.fault.needs_packets())
     }
 
-    /// The disk of a plan that names none. Saved plans keep their meaning, so there ext4 has the rule of the first releases.
-    fn unnamed_disk(&self, plan: &Plan) -> Disk {
+    /// The disk for a plan that specifies none. Saved plans must keep their meaning, so ext4 gets the rules of the
+    /// first releases here.
+    fn default_disk(&self, plan: &Plan) -> Disk {
         let mut disk = self.described_disk(Disk::default());
         if disk.profile.is_ext4() {
             disk.profile = Profile::Ext4;
@@ -54,7 +62,7 @@ impl System {
         disk
     }
 
-    /// A disk with the profile of its description, or else the usual one.
+    /// Gives a disk the profile in the system's description, or else the default profile.
     pub(crate) fn described_disk(&self, mut disk: Disk) -> Disk {
         disk.profile = self.real().map_or(Profile::USUAL, |real| real.description.disk.profile);
         disk
@@ -62,45 +70,58 @@ impl System {
 
     /// Checks that this executor, on this host, can give a plan what it needs.
     pub(crate) fn check_needs(&self, plan: &Plan, executor: Executor) -> Result<()> {
-        let has_tests_before = |tests: Vec<Test>| tests.iter().any(|test| test.when == When::Before);
-        let tests = || self.real().and_then(|real| real.tests(plan.seed).ok());
-        if plan.surroundings.from_first_start && tests().is_some_and(has_tests_before) {
+        if plan.surroundings.from_first_start
+            && let Some(real) = self.real()
+            && let Ok(tests) = real.tests(plan.seed)
+            && tests.iter().any(|test| test.when == When::Before)
+        {
             return Err(usage(
                 "the plan injects faults during the first start, so no test can run before the faults".to_owned(),
             ));
         }
-        let named = |is_meant: fn(&Kind) -> bool| {
-            plan.faults.iter().find(|fault| is_meant(&fault.fault)).map(|fault| name_of(&fault.fault))
+
+        let first_fault = |matches: fn(&Kind) -> bool| {
+            plan.faults.iter().find(|fault| matches(&fault.fault)).map(|fault| name_of(&fault.fault))
         };
-        let of_disk =
-            self.disk(plan, executor).map(|_| named(Kind::needs_disk).or(named(Kind::is_of_disk)).unwrap_or("--disk"));
-        let of_clock = named(Kind::is_of_clock);
-        if executor != Executor::Processes {
-            let refusal = |name| usage(format!("{name} only works in real time, so it requires --executor processes"));
-            return of_disk.or(of_clock).or(named(Kind::needs_packets)).map_or(Ok(()), |name| Err(refusal(name)));
+        let disk_fault = self
+            .disk(plan, executor)
+            .map(|_| first_fault(Kind::needs_disk).or(first_fault(Kind::is_of_disk)).unwrap_or("--disk"));
+        let clock_fault = first_fault(Kind::is_of_clock);
+
+        if executor != Executor::Processes
+            && let Some(name) = disk_fault.or(clock_fault).or(first_fault(Kind::needs_packets))
+        {
+            return Err(usage(format!("{name} only works in real time, so it requires --executor processes")));
         }
-        let obstacle = of_disk.and_then(|name| Some((name, obstacle("disk")?)));
-        match obstacle.or_else(|| Some((of_clock?, self::obstacle("clock")?))) {
-            Some((name, why)) => Err(usage(format!("{name} is not available here: {why}"))),
-            None => Ok(()),
+
+        for (fault, class) in [(disk_fault, "disk"), (clock_fault, "clock")] {
+            if let Some(name) = fault
+                && let Some(why) = obstacle(class)
+            {
+                return Err(usage(format!("{name} is not available here: {why}")));
+            }
         }
+        Ok(())
     }
 }
 
-/// Takes the faults out of `all` that this host can't inject, and says so once.
+/// Removes the faults that this host can't inject from `all`, and reports that once.
 pub(crate) fn leave_out_impossible(setting: &mut Setting) {
-    static SAID: Once = Once::new();
+    static REPORTED: Once = Once::new();
     let mut notes = Vec::new();
     for classes in [&["disk", "io"][..], &["clock"]] {
         let claimed = FAULTS.iter().filter(|fault| classes.contains(&fault.class) && setting.claims(fault.name));
         let claimed: Vec<&str> = claimed.map(|fault| fault.name).collect();
-        if let Some(why) = (!claimed.is_empty()).then(|| obstacle(classes[0])).flatten() {
+        if !claimed.is_empty()
+            && let Some(why) = obstacle(classes[0])
+        {
             setting.features.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
             notes.push(format!("`all` skips {}: {why}", and_listed(claimed.into_iter())));
         }
     }
+
     if !notes.is_empty() {
-        SAID.call_once(|| notes.iter().for_each(|text| note(&wrap(text, 2))));
+        REPORTED.call_once(|| notes.iter().for_each(|text| note(&wrap(text, 2))));
     }
 }
 
@@ -109,12 +130,12 @@ pub(crate) fn can_serve_disks() -> bool {
     obstacle("disk").is_none()
 }
 
-/// Whether it can give machines clocks of their own.
+/// Whether this host can give machines clocks of their own.
 pub(crate) fn can_give_clocks() -> bool {
     obstacle("clock").is_none()
 }
 
-/// Why this host can't inject the faults of a class, with the remedy. Only temblor itself can try that.
+/// Why this host can't inject the faults of a class, with the remedy. Only the temblor binary can test that.
 fn obstacle(class: &str) -> Option<String> {
     match class {
         _ if !is_temblor() => None,

@@ -1,4 +1,5 @@
-//! Systems whose nodes are the user's own program, which speaks Maelstrom's protocol. An algorithm lends its model and promises.
+//! Systems whose nodes are the user's own program, which speaks Maelstrom's protocol. The fault model and the promises
+//! are those of a bundled algorithm.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -12,11 +13,11 @@ use crate::host::programs;
 use crate::host::text::quoted_path;
 use crate::systems::launch::Launch;
 
-/// How long the user's own nodes have to agree, in us; Maelstrom gives them as long.
+/// How long the user's nodes have to agree, in us. Maelstrom gives them the same time.
 const SETTLE_US: u64 = 10_000_000;
 
 impl System {
-    /// The same with the user's own nodes, if there are any; their messages to each other are unknown.
+    /// Returns the system with the user's program as its nodes, if there is one. That program's messages are unknown.
     #[must_use]
     pub fn played_by(self, node: Option<&NodeCommand>) -> Self {
         self.with_stack(|stack| stack.foreign = node.is_some()).upgradable(node)
@@ -26,7 +27,7 @@ impl System {
         self.stack().is_some_and(|stack| stack.foreign)
     }
 
-    /// How long the nodes have to agree after the heal, in us, if they are the user's own: nobody knows how often those gossip.
+    /// How long the user's nodes have to agree after the heal, in us. It is not known how often they gossip.
     pub fn settle_us(&self) -> Option<u64> {
         self.is_foreign().then_some(SETTLE_US)
     }
@@ -44,14 +45,14 @@ pub fn searched(program: &Path) -> PathBuf {
     is_name.then(|| programs::file_in(program, &folders)).flatten().unwrap_or_else(|| program.to_owned())
 }
 
-/// The same for a program that has to start.
+/// Finds a program like [`searched`], and checks that it is an executable file.
 pub fn located(program: &Path) -> Result<PathBuf> {
     let absent = |error| usage(format!("the program {} does not exist: {error}", program.display()));
-    let found = searched(program).canonicalize().map_err(absent)?;
-    let runs = |facts: &std::fs::Metadata| facts.is_file() && facts.permissions().mode() & 0o111 != 0;
-    match found.metadata() {
-        Ok(facts) if runs(&facts) => Ok(found),
-        Ok(facts) if facts.is_file() => {
+    let path = searched(program).canonicalize().map_err(absent)?;
+    let is_executable = |metadata: &std::fs::Metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0;
+    match path.metadata() {
+        Ok(metadata) if is_executable(&metadata) => Ok(path),
+        Ok(metadata) if metadata.is_file() => {
             let shown = quoted_path(program);
             Err(usage(format!("{shown} is not executable; try chmod +x {shown}")))
         }

@@ -1,12 +1,8 @@
-//! Builds and validates *real* systems: unmodified third-party servers (*daemons*).
+//! Builds a [`System`] from the description of a real system, and checks that it can run on this host.
 //!
-//! A *description* file ([`crate::systems::daemons`]) gives their commands, their fault model, their *roles* (groups of
-//! like nodes, the main one first), and their *promises*: the properties to check under each workload. An *adapter*
-//! translates temblor's requests for the servers. `--bin` can replace the description's programs or container images.
-//!
-//! `System::find` calls `from_real`, `serving` switches to another workload, and `launch` checks the host before a run.
-//! `Real` is the loaded description, and `adapter.asks` lists the workloads that it supports. A workload is *own* if
-//! the description defines it. In the workload *of tests*, no adapter gets requests, and only tests or logs are judged.
+//! The workload decides which promises are checked, so [`System::serving`] builds the system again for another one.
+//! `--bin` can replace the description's programs or container images. [`crate::systems::daemons`] reads the
+//! description itself.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -35,12 +31,12 @@ use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
 use crate::store::event_logs::texts::Key;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
-use crate::systems::daemons::{ASSERTIONS_HOLD, Model, Real};
+use crate::systems::daemons::{ASSERTIONS_HOLD, Model, RealSystem};
 use crate::systems::launch::{Launch, Probes};
 
 impl System {
     /// A real system, with the first workload of its adapter.
-    pub(super) fn from_real(args: &SystemArgs, real: Real, bug: Option<&str>) -> Result<Self> {
+    pub(super) fn from_real(args: &SystemArgs, real: RealSystem, bug: Option<&str>) -> Result<Self> {
         if bug.is_some() || args.fanout.is_some() || args.http {
             return Err(usage(format!(
                 "{} is a real system, and does not support --bug, --fanout or --http",
@@ -59,12 +55,12 @@ impl System {
     fn from_description(
         name: &'static str,
         variant: Option<String>,
-        mut real: Arc<Real>,
+        mut real: Arc<RealSystem>,
         workload: &str,
     ) -> Result<Self> {
         // If the description defines workloads of its own, the adapter has to be told which requests only read.
         if !real.description.workload.is_empty() {
-            Arc::make_mut(&mut real).description.tell_reads(workload);
+            Arc::make_mut(&mut real).description.declare_reads(workload);
         }
         let served = supported_workload(name, &real, workload)?;
         let promises = promises_under(&real, workload);
@@ -122,7 +118,7 @@ impl System {
     }
 
     /// The real system, if it is one.
-    pub fn real(&self) -> Option<&Real> {
+    pub fn real(&self) -> Option<&RealSystem> {
         match &self.nodes {
             Nodes::Daemons(real, _) => Some(real),
             Nodes::Stack(_) => None,
@@ -142,12 +138,15 @@ impl System {
     }
 
     /// The templates of the requests, if the description defines the workload.
-    pub(super) fn own_requests(&self) -> Vec<RequestTemplate> {
+    pub(super) fn request_templates(&self) -> Vec<RequestTemplate> {
         let Nodes::Daemons(real, workload) = &self.nodes else { return Vec::new() };
-        if real.description.is_of_tests(workload.name) {
+        if real.description.is_test_workload(workload.name) {
             return Vec::new();
         }
-        real.description.own_workload(workload.name).map(|own| own.templates()).unwrap_or_default()
+        real.description
+            .own_workload(workload.name)
+            .map(|workload_table| workload_table.templates())
+            .unwrap_or_default()
     }
 
     /// The program that judges these requests, if the description defines the workload.
@@ -158,13 +157,12 @@ impl System {
 
     /// The number of nodes that the system can have and that is nearest to this one.
     pub(crate) fn nearest_size(&self, nodes: u16) -> u16 {
-        let Some(Real { description, .. }) = self.real() else { return nodes };
+        let Some(RealSystem { description, .. }) = self.real() else { return nodes };
         let main = &description.roles[0];
         nodes.max(main.min_nodes.unwrap_or(1)).min(main.max_nodes.unwrap_or(u16::MAX))
     }
 
-    /// The roles for a history's first line, in the order of their nodes; none if the description has none. `setting`
-    /// is the planner's view of the cluster, with the nodes of each role.
+    /// The roles for a history's header, in the order of their nodes; none if the description has none.
     pub(crate) fn roles(&self, setting: &Setting) -> Vec<NodeRole> {
         let Some(real) = self.real().filter(|real| real.description.has_roles()) else { return Vec::new() };
 
@@ -176,7 +174,7 @@ impl System {
                 || role
                     .nodes
                     .iter()
-                    .any(|node| real.has_text_on(node, Key::Broadcast) || real.has_text_on(node, Key::Deliver));
+                    .any(|node| real.has_pattern_on(node, Key::Broadcast) || real.has_pattern_on(node, Key::Deliver));
             roles.push(NodeRole::new(&role.name, role.nodes.clone(), is_replica, role.faulty_max));
         }
         roles.sort_cold_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
@@ -185,18 +183,19 @@ impl System {
 
     /// Checks that the system can have these nodes.
     pub(crate) fn check_nodes(&self, names: &[String]) -> Result<()> {
-        // A chosen variant (a named configuration in the description) may fix the number of nodes.
+        // A selected variant may fix the number of nodes.
         self.check_pinned_size(names)?;
-        let Some(Real { description, .. }) = self.real().filter(|real| real.description.has_roles()) else {
+        let Some(RealSystem { description, .. }) = self.real().filter(|real| real.description.has_roles()) else {
             return self.check_size(names.len());
         };
 
         for (role, setting) in description.roles.iter().zip(description.role_settings(names)) {
             let nodes = setting.nodes.len();
-            let least = role.min_nodes.unwrap_or(1);
-            let most = role.max_nodes.unwrap_or(u16::MAX);
-            if !(least.into()..=most.into()).contains(&nodes) {
-                let (bound, size) = if nodes < least.into() { ("at least", least) } else { ("at most", most) };
+            let min_nodes = role.min_nodes.unwrap_or(1);
+            let max_nodes = role.max_nodes.unwrap_or(u16::MAX);
+            if !(min_nodes.into()..=max_nodes.into()).contains(&nodes) {
+                let (bound, size) =
+                    if nodes < min_nodes.into() { ("at least", min_nodes) } else { ("at most", max_nodes) };
                 let size = counted(size, "node", "nodes");
                 return Err(usage(format!(
                     "{} needs {bound} {size} with the role {}, not {nodes}",
@@ -234,23 +233,23 @@ impl System {
         match (self.real(), executor) {
             (None, _) | (_, Executor::Processes) => Ok(()),
             (Some(_), _) => {
-                let what = format!("{} is a real system, which needs real time", self.name());
-                Err(usage(format!("{what}: use --executor processes")))
+                let problem = format!("{} is a real system, which needs real time", self.name());
+                Err(usage(format!("{problem}: use --executor processes")))
             }
         }
     }
 }
 
 /// Looks up a workload, which may be the description's own, and checks that the adapter supports it.
-fn supported_workload(name: &str, real: &Real, workload: &str) -> Result<&'static Workload> {
+fn supported_workload(name: &str, real: &RealSystem, workload: &str) -> Result<&'static Workload> {
     let description = &real.description;
     let known: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
-    let is_own = description.own_workload(workload).is_some() || description.is_of_tests(workload);
-    let found = if is_own { Some(workloads::own(workload)) } else { workloads::find(workload) };
-    if let Some(found) = found
+    let is_described = description.own_workload(workload).is_some() || description.is_test_workload(workload);
+    let entry = if is_described { Some(workloads::own(workload)) } else { workloads::find(workload) };
+    if let Some(entry) = entry
         && known.contains(&workload)
     {
-        return Ok(found);
+        return Ok(entry);
     }
 
     let meant = suggested(workload, known.iter().copied());
@@ -260,7 +259,7 @@ fn supported_workload(name: &str, real: &Real, workload: &str) -> Result<&'stati
 }
 
 /// The properties to check under a workload: those that the description states, and those that it implies.
-fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
+fn promises_under(real: &RealSystem, workload: &str) -> BTreeMap<String, Condition> {
     let description = &real.description;
     // No node may crash by itself, and the system must serve again after the faults.
     let mut implied = vec!["survives", "recovers"];
@@ -280,15 +279,13 @@ fn promises_under(real: &Real, workload: &str) -> BTreeMap<String, Condition> {
         implied.push(copies::PROPERTY);
     }
 
-    // `owed` has the promises for this workload and for the logs. In the workload of tests, `recordable` adds those of
-    // other workloads, whose events a script or an adapter may record.
-    let stated = description.owed(workload).chain(description.recordable(workload));
+    let stated = description.stated_promises(workload).chain(description.recordable_promises(workload));
     stated.chain(implied).map(|name| (name.to_owned(), Condition::Always)).collect()
 }
 
 /// Checks that a real system can run here, and returns how to start its nodes, each in a sandbox of its own. `foreign`
 /// is the user's `--bin`, and `probes` says whether programs may be run to inspect them.
-pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
+pub fn launch(name: &str, real: &Arc<RealSystem>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
     if real.description.has_suite() && !real.description.has_tests() {
         let why = "`started-as` needs a `launcher` or a [[test]] that starts the process, or a script of `temblor up`";
         return Err(usage(format!("{name}: {why}")));
@@ -301,7 +298,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
         Some(command) => {
             // Each value of `--bin` is an image or a program file. Apply the images first, then the files.
             let real = with_images("--bin", real, &command.files())?;
-            &Arc::new(with_files(name, &real, &chosen_files("--bin", &real, command.files())?)?)
+            &Arc::new(with_files(name, &real, &replacement_files("--bin", &real, command.files())?)?)
         }
         None => real,
     };
@@ -322,7 +319,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
 }
 
 /// Checks that the images and programs of a system are present and usable.
-fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
+fn check_installed(name: &str, real: &RealSystem, probes: Probes) -> Result<()> {
     real.check_images()?;
 
     // `missing` also starts Python to look for modules, while `missing_files` runs nothing.
@@ -340,7 +337,6 @@ fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
         return Err(usage(format!("{name} needs {}, which {why}", missing.join(", "))));
     }
 
-    // An obstacle is a message that says why one of the system's commands can't start.
     let mut obstacle = real.obstacle();
     if obstacle.is_none() && probes == Probes::Run {
         obstacle = real.wrong_version();
@@ -353,15 +349,15 @@ fn check_installed(name: &str, real: &Real, probes: Probes) -> Result<()> {
 
 /// Applies the values of `option` that are container images. `named` has all its values, each with the name of what it
 /// replaces, if the user gave one.
-pub(super) fn with_images(option: &str, real: &Real, named: &[(Option<String>, PathBuf)]) -> Result<Real> {
+pub(super) fn with_images(option: &str, real: &RealSystem, named: &[(Option<String>, PathBuf)]) -> Result<RealSystem> {
     let mut images = named.iter().filter(|(_, value)| real.takes_as_image(value));
     images.try_fold(real.clone(), |real, (name, value)| real.with_image(option, name.as_deref(), value))
 }
 
 /// The files that an option names, each with the name of the program that it replaces.
-pub(super) fn chosen_files(
+pub(super) fn replacement_files(
     option: &str,
-    real: &Real,
+    real: &RealSystem,
     named: Vec<(Option<String>, PathBuf)>,
 ) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
@@ -398,12 +394,12 @@ fn is_library(name: &str, file: &Path) -> bool {
 }
 
 /// Replaces programs of a real system with these files. Fails if no command would run one of them.
-pub(super) fn with_files(system: &str, real: &Real, files: &[(String, PathBuf)]) -> Result<Real> {
-    let chosen = real.with_programs(files)?;
+pub(super) fn with_files(system: &str, real: &RealSystem, files: &[(String, PathBuf)]) -> Result<RealSystem> {
+    let replaced = real.with_programs(files)?;
     match files.iter().find(|(name, _)| !real.uses(name)) {
         Some((name, file)) => {
             Err(usage(format!("no command or script of {system} starts {name}, so {} would not run", file.display())))
         }
-        None => Ok(chosen),
+        None => Ok(replaced),
     }
 }

@@ -1,13 +1,11 @@
-//! Configures a real system (third-party servers, defined by a *description* file) for the run of one plan.
+//! Configures a real system for the run of one plan.
 //!
-//! A *selection* is a named *variant* of the description (its `base`), plus *choices*: `name=value` pairs for settings,
-//! the cluster's size or background requests. Plans and systems store it as text in their field `over`. The user may
-//! *pin* choices, and a search draws the others for each run. So a plan may select more than the system that the
-//! command was started with, and each run reads the description again.
+//! A [`Selection`] names a variant of the description, plus `name=value` choices for drawn variants, the cluster's size
+//! or background requests. For example, `serializable+batch-limit=1` has a variant and one choice. Plans and systems
+//! store it as text in their field `over`.
 //!
-//! For example, `serializable+batch-limit=1` has a base and one choice. *Background requests* are load whose replies
-//! are not checked. The runner calls `selected_by` at the start of each run. `Real` is the loaded description, which
-//! `Real::selecting` parses again under another selection.
+//! The user may pin choices, and a search draws the others for each run. So a plan may select more than the command
+//! line did, and the runner calls [`System::selected_by`] to read the description again for each run.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -15,16 +13,16 @@ use std::sync::Arc;
 use anyhow::Result;
 use temblor_workloads::plan::{Plan, Selection};
 
-use super::daemons::{Choices, Real};
+use super::daemons::{Choices, RealSystem};
 use super::launch::Launch;
 use super::{Nodes, System};
 use crate::host::exit::usage;
 
-/// What a run of one plan starts.
+/// The system and the launch command, as one plan's selection configures them.
 pub(crate) struct Selected<'a> {
     pub system: Cow<'a, System>,
     pub launch: Launch,
-    /// The machines that only send background requests. They are not in the plan.
+    /// The nodes that only send background requests. They are not in the plan.
     pub added_nodes: Vec<String>,
 }
 
@@ -50,7 +48,7 @@ impl System {
         })
     }
 
-    /// Checks that the main group of servers among these nodes has the pinned size, if there is one.
+    /// Checks that the main role among these nodes has the pinned size, if there is one.
     pub(super) fn check_pinned_size(&self, nodes: &[String]) -> Result<()> {
         let choices = self.selection().choices;
         let size = self.main_size(nodes);
@@ -107,11 +105,11 @@ impl System {
     /// stores their names in `added_nodes`.
     fn configure_for_run(
         &self,
-        real: &Real,
+        real: &RealSystem,
         selection: Option<&str>,
         plan: &Plan,
         added_nodes: &mut Vec<String>,
-    ) -> Result<Arc<Real>> {
+    ) -> Result<Arc<RealSystem>> {
         let mut real = real.selecting(self.name, selection, &plan.workload)?;
         // The seed draws the kinds of background requests. A closed-loop run, whose operations follow each other
         // instead of a schedule, gets no background nodes.
@@ -177,7 +175,7 @@ pub(crate) fn selection_of(plan: &Plan) -> Selection {
     // A text that looks like choices may be the name of a variant.
     if !selection.choices.is_empty()
         && let Some(over) = &plan.over
-        && let Ok(Some(real)) = Real::find(&plan.algorithm, None)
+        && let Ok(Some(real)) = RealSystem::find(&plan.algorithm, None)
         && real.description.variant.contains_key(over)
     {
         selection.base.clone_from(&plan.over);

@@ -1,11 +1,11 @@
 //! Trust: decides whether temblor may start a command from a file.
 //!
-//! A run folder, an archive, a campaign's folder and a regression name the nodes' program, and all of them may come from
-//! strangers. temblor starts such a command only if this user has started it here before, with the same arguments, environment
-//! and working directory, or with `--trust`.
+//! A run folder, an archive, a campaign's folder and a regression name the nodes' program, and all of them may come
+//! from strangers. temblor starts such a command only if this user has started it here before, with the same arguments,
+//! environment and working directory, or with `--trust`.
 //!
-//! A history may name a checker program. The same rule holds for it, and its files must be unchanged. But a history can be judged
-//! without it, so an untrusted checker is no error: its property is unknown (`store/checker.rs`).
+//! A history may name a checker program. The same rule holds for it, and its files must be unchanged. But a history can
+//! be judged without it, so an untrusted checker is no error: its property is unknown (`store/checker.rs`).
 //!
 //! temblor's own nodes need no trust, because their command never comes from a file.
 
@@ -30,9 +30,9 @@ use crate::systems::launch::Launch;
 /// The user's decision about a command from a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
-    /// Nothing.
+    /// The user did not pass `--trust`.
     Missing,
-    /// `--trust`
+    /// The user passed `--trust`.
     Given,
 }
 
@@ -46,20 +46,28 @@ impl Consent {
 /// Allows the commands from `file`, or returns an error that lists them and explains `--trust`.
 ///
 /// # Errors
-/// One of them was never started here, and nobody has said that it may be.
+/// One of the commands was never started in this folder, and there is no `--trust`.
 pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, consent: Consent) -> Result<()> {
-    let is_new = |launch: &&Launch| !hashes(launch).any(|hash| trusted::contains(&hash));
-    let mut new: BTreeMap<String, &Launch> = BTreeMap::new();
-    new.extend(launches.into_iter().flat_map(Launch::versions).filter(is_new).map(|launch| (shown(launch), launch)));
+    let is_untrusted = |launch: &&Launch| !hashes(launch).any(|hash| trusted::contains(&hash));
+    let mut untrusted: BTreeMap<String, &Launch> = BTreeMap::new();
+    untrusted.extend(
+        launches
+            .into_iter()
+            .flat_map(Launch::versions)
+            .filter(is_untrusted)
+            .map(|launch| (command_text(launch), launch)),
+    );
+
     if consent == Consent::Given {
-        new.keys().for_each(|command| note(&format!("trusted: {command}")));
-        new.values().for_each(|launch| remember(launch));
+        untrusted.keys().for_each(|command| note(&format!("trusted: {command}")));
+        untrusted.values().for_each(|launch| remember(launch));
         return Ok(());
     }
-    if new.is_empty() {
+    if untrusted.is_empty() {
         return Ok(());
     }
-    let commands: String = new.keys().map(|command| format!("   | {command}\n")).collect();
+
+    let commands: String = untrusted.keys().map(|command| format!("   | {command}\n")).collect();
     Err(usage(format!(
         "{} wants to start programs that you have never started in this directory:\n{commands}They will run with \
          your permissions. If you trust the author of this file, add --trust.",
@@ -74,7 +82,7 @@ pub fn remember(launch: &Launch) {
 
 /// With `--trust`, allows the checker program of a history, if it has one.
 pub(crate) fn admit_checker(history: &History, consent: Consent) {
-    // Whoever judges the history reports what is wrong with it.
+    // An invalid history is ignored here, because the judge reports it.
     let checker = (consent == Consent::Given).then(|| history.own_checker().ok()).flatten().flatten();
     if let Some(program) = checker.as_ref().map(Program::of).filter(|program| !program.is_trusted()) {
         note(&format!("trusted: {program}"));
@@ -82,15 +90,17 @@ pub(crate) fn admit_checker(history: &History, consent: Consent) {
     }
 }
 
-/// Allows temblor to write to a folder that `file` names, if it is below the current one or the user has named it before.
+/// Allows temblor to write to a folder that `file` names, if it is below the current one or the user has named it
+/// before.
 ///
 /// # Errors
-/// Neither is true, and there is no `--trust`.
+/// The folder is elsewhere and unknown, and there is no `--trust`.
 pub fn admit_folder(named: &Path, file: &Path, consent: Consent) -> Result<()> {
-    if consent == Consent::Given || is_below_here(named) || trusted::contains(&hash_of_folder(named)) {
+    if consent == Consent::Given || is_below_current_folder(named) || trusted::contains(&hash_of_folder(named)) {
         return Ok(());
     }
-    let (file, named) = (file.display(), named.display());
+    let file = file.display();
+    let named = named.display();
     Err(usage(format!("{file} wants to write to {named}. If you trust the author of this file, add --trust.")))
 }
 
@@ -100,7 +110,7 @@ pub fn remember_folder(named: &Path) {
 }
 
 /// Whether an absolute path, which need not exist yet, leads to a place below the current folder.
-fn is_below_here(path: &Path) -> bool {
+fn is_below_current_folder(path: &Path) -> bool {
     let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
     let is_below = existing.zip(std::env::current_dir().ok()).is_some_and(|(path, here)| path.starts_with(here));
     is_below && path.iter().all(|part| part != "..")
@@ -111,25 +121,27 @@ fn hash_of_folder(path: &Path) -> String {
 }
 
 /// A command as in a shell, in one line.
-fn shown(launch: &Launch) -> String {
+fn command_text(launch: &Launch) -> String {
     if let Some(real) = launch.real.as_ref().filter(|_| launch.is_described()) {
         let command = |words: &[String]| words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
         let version = Some(&real.description.version[..]).filter(|version| !version.is_empty());
         let commands = real.commands().chain(version).map(command).collect::<Vec<_>>().join("; ");
-        return in_one_line(&(commands + &with_files(real.chosen_files()) + &in_images(launch)));
+        return in_one_line(&(commands + &files_suffix(real.replacement_files()) + &images_suffix(launch)));
     }
-    let set = launch.environment.iter().map(|(name, value)| format!("{name}={}", quoted(value)));
+
+    let variables = launch.environment.iter().map(|(name, value)| format!("{name}={}", quoted(value)));
     let program = quoted(&launch.program.display().to_string());
-    let words: Vec<String> = set.chain([program]).chain(launch.arguments.iter().map(|word| quoted(word))).collect();
-    in_one_line(&(words.join(" ") + &with_files(other_files(launch)) + &in_images(launch)))
+    let words: Vec<String> =
+        variables.chain([program]).chain(launch.arguments.iter().map(|word| quoted(word))).collect();
+    in_one_line(&(words.join(" ") + &files_suffix(other_files(launch)) + &images_suffix(launch)))
 }
 
-fn in_images(launch: &Launch) -> String {
+fn images_suffix(launch: &Launch) -> String {
     let images = Vec::from_iter(launch.images().iter().map(|(name, digest)| format!("{} {digest:.19}", quoted(name))));
     if images.is_empty() { String::new() } else { format!(" (images: {})", images.join(", ")) }
 }
 
-fn with_files<'a>(files: impl Iterator<Item = &'a PathBuf>) -> String {
+fn files_suffix<'a>(files: impl Iterator<Item = &'a PathBuf>) -> String {
     let files: Vec<String> = files.map(|file| quoted_path(file)).collect();
     if files.is_empty() { String::new() } else { format!(" (with {})", files.join(", ")) }
 }
@@ -140,7 +152,7 @@ fn in_one_line(text: &str) -> String {
 
 /// The files that were chosen for a real system, beside its first program.
 fn other_files(launch: &Launch) -> impl Iterator<Item = &PathBuf> {
-    launch.real.iter().flat_map(|real| real.chosen_files()).filter(|file| **file != launch.program)
+    launch.real.iter().flat_map(|real| real.replacement_files()).filter(|file| **file != launch.program)
 }
 
 /// The hashes of a command, any of which is enough to trust it.
@@ -148,28 +160,30 @@ fn hashes(launch: &Launch) -> impl Iterator<Item = String> {
     [hash(launch)].into_iter().chain(hash_across_renames(launch))
 }
 
-/// Identifies a command. The same command in another folder is different, because its relative paths lead to other files.
+/// Identifies a command. The same command in another folder is different, because its relative paths lead to other
+/// files.
 fn hash(launch: &Launch) -> String {
     let folder = std::env::current_dir().unwrap_or_default();
-    digest([folder.into_os_string()].into_iter().chain(parts(launch)))
+    digest([folder.into_os_string()].into_iter().chain(hashed_parts(launch)))
 }
 
-/// Like [`hash`], but it stays the same if the current folder is renamed. No copy or archive can have that folder's identity.
+/// Like [`hash`], but it stays the same if the current folder is renamed. No copy or archive can have that folder's
+/// identity.
 fn hash_across_renames(launch: &Launch) -> Option<String> {
     let folder = std::env::current_dir().ok()?;
-    let facts = folder.metadata().ok()?;
-    // Inode numbers are used again, so the time of creation counts too.
-    let identity = format!("{} {} {:?}", facts.dev(), facts.ino(), facts.created().ok()?);
+    let metadata = folder.metadata().ok()?;
+    // Inode numbers are reused, so the time of creation counts too.
+    let identity = format!("{} {} {:?}", metadata.dev(), metadata.ino(), metadata.created().ok()?);
 
     // No word of a command can have a zero byte.
     let prefix = format!("{}/", folder.to_str()?);
-    let relative = parts(launch).into_iter().map(|part| Some(part.to_str()?.replace(&prefix, "\0").into()));
+    let relative = hashed_parts(launch).into_iter().map(|part| Some(part.to_str()?.replace(&prefix, "\0").into()));
     let relative: Vec<OsString> = relative.collect::<Option<_>>()?;
     Some(digest([identity.into()].into_iter().chain(relative)))
 }
 
 /// Everything that makes up a command.
-fn parts(launch: &Launch) -> Vec<OsString> {
+fn hashed_parts(launch: &Launch) -> Vec<OsString> {
     let mut parts = vec![launch.program.clone().into_os_string(), launch.arguments.len().to_string().into()];
     parts.extend(launch.arguments.iter().map(OsString::from));
     parts.extend(launch.environment.iter().flat_map(|(name, value)| [name, value]).map(OsString::from));
@@ -213,6 +227,9 @@ mod tests {
         hashes.sort();
         hashes.dedup();
         assert_eq!(hashes.len(), commands.len());
-        assert_eq!(shown(&command(&[("A", "x y")], &["-c", "a\n\u{1b}b"])), "A='x y' /bin/node -c 'a\\n\\u{1b}b'");
+        assert_eq!(
+            command_text(&command(&[("A", "x y")], &["-c", "a\n\u{1b}b"])),
+            "A='x y' /bin/node -c 'a\\n\\u{1b}b'"
+        );
     }
 }

@@ -1,14 +1,10 @@
 //! Prepares runs that upgrade nodes from an old version (`--bin`) to a new one (`--upgrade-to`).
 //!
-//! An upgrade is a fault that restarts a node with the new version. This file builds the `Launch` (how to start a node)
-//! for both versions, adds the faults to those that plans are drawn from, and labels the versions for the history.
+//! An upgrade is a fault that restarts a node with the new version. This file builds the [`Launch`] for both versions,
+//! adds the faults to those that plans are drawn from, and labels the versions for the history.
 //!
-//! For a *real* system (third-party servers, defined by a *description* file), each option replaces programs or
-//! container images of the description. Only the *roles* (groups of like nodes) that use them are upgraded.
-//!
-//! `NodeCommand` holds both options. Its `files()` are the values of `--bin`, each with the name of the program that it
-//! replaces, if the user gave one. `old_version()` and `new_version()` each return a command for that version alone.
-//! `Probes` says whether programs may be run to inspect them.
+//! For a real system, each option replaces programs or container images of the description. Only the roles that use
+//! those are upgraded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -25,7 +21,7 @@ use crate::config::options::Executor;
 use crate::host::exit::usage;
 use crate::host::info;
 use crate::host::text::{abridged, and_listed};
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 use crate::systems::launch::{Launch, Probes};
 
 /// The fault that starts the new version, the one that goes back, and their class.
@@ -59,12 +55,13 @@ impl System {
         }
     }
 
-    /// A real system with the new files. What they leave alone stays as in the old version.
-    fn upgraded(&self, described: &Real, command: &NodeCommand) -> Result<Real> {
+    /// Returns a real system with the new version's files. Programs that they don't replace stay as in the old version.
+    fn upgraded(&self, described: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
         let described = &with_new_images(described, command)?;
-        // `chosen_files` skips images, and pairs each file with the program that it replaces. The option is for errors.
-        let old = real::chosen_files("--bin", described, command.files())?;
-        let new = real::chosen_files("--upgrade-to", described, new_files(described, command))?;
+        // `replacement_files` skips images, and pairs each file with the program that it replaces. The option is for
+        // errors.
+        let old = real::replacement_files("--bin", described, command.files())?;
+        let new = real::replacement_files("--upgrade-to", described, new_files(described, command))?;
         // This only checks that the system would run each new file.
         real::with_files(self.name, described, &new)?;
 
@@ -77,11 +74,12 @@ impl System {
     ///
     /// # Errors
     /// The system's nodes never restart, or the chosen faults upgrade a role that has no new program.
-    pub(crate) fn with_upgrade(&self, chosen: &[String], command: Option<&NodeCommand>) -> Result<Vec<String>> {
-        let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else { return Ok(chosen.to_vec()) };
+    pub(crate) fn with_upgrade(&self, requested: &[String], command: Option<&NodeCommand>) -> Result<Vec<String>> {
+        let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else {
+            return Ok(requested.to_vec());
+        };
         self.check_restarts()?;
-        // Actions are the description's operator commands, and are named like faults. `setting` lists them even for an
-        // empty list of nodes.
+        // Actions are named like faults. `setting` lists them even for an empty list of nodes.
         if let Some(action) =
             self.setting(Vec::new()).features.actions.iter().find(|action| names_upgrade(&action.name))
         {
@@ -90,7 +88,7 @@ impl System {
 
         // Take the version faults out of the user's choice, or else out of the system's defaults (`nemesis`). They are
         // added back below, once for each role.
-        let mut faults = if chosen.is_empty() { self.nemesis() } else { chosen.to_vec() };
+        let mut faults = if requested.is_empty() { self.nemesis() } else { requested.to_vec() };
         let named: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
         faults.retain(|name| name.trim() != "none");
 
@@ -147,8 +145,8 @@ impl System {
         if restarts(self.model.crashes) {
             return None;
         }
-        let mut same = ALGORITHMS.iter().filter(|algorithm| algorithm.name == self.name);
-        same.find(|algorithm| restarts(algorithm.model.crashes))?.over
+        let mut entries = ALGORITHMS.iter().filter(|algorithm| algorithm.name == self.name);
+        entries.find(|algorithm| restarts(algorithm.model.crashes))?.over
     }
 
     /// If `command` upgrades nodes that only echo requests, lets all of them crash and restart without their data. They
@@ -217,8 +215,8 @@ impl Launch {
 
     /// The digest of each container image, by the name that the description or the user gave it.
     pub(crate) fn images(&self) -> BTreeMap<String, String> {
-        let all = self.real.iter().flat_map(|real| real.image_identities());
-        all.filter_map(|(name, image)| Some((name, image["content"].as_str()?.to_owned()))).collect()
+        let identities = self.real.iter().flat_map(|real| real.image_identities());
+        identities.filter_map(|(name, image)| Some((name, image["content"].as_str()?.to_owned()))).collect()
     }
 
     /// The files of the programs that a node runs.
@@ -275,7 +273,7 @@ fn restarts(crashes: Crashes) -> bool {
 }
 
 /// The files and images of the new version, each with the name of the program that it replaces.
-fn new_files(described: &Real, command: &NodeCommand) -> Vec<(Option<String>, PathBuf)> {
+fn new_files(described: &RealSystem, command: &NodeCommand) -> Vec<(Option<String>, PathBuf)> {
     let mut files = command.new_version().map(|new| new.files()).unwrap_or_default();
     for (name, file) in &mut files {
         if name.is_none() {
@@ -286,7 +284,7 @@ fn new_files(described: &Real, command: &NodeCommand) -> Vec<(Option<String>, Pa
 }
 
 /// Infers which program a new file or image replaces, if the user has not named one.
-fn replaced_program(described: &Real, command: &NodeCommand, new: &Path) -> Option<String> {
+fn replaced_program(described: &RealSystem, command: &NodeCommand, new: &Path) -> Option<String> {
     let is_image = described.takes_as_image(new);
     let is_listed =
         described.description.programs.iter().any(|program| new.file_name() == Path::new(program).file_name());
@@ -305,7 +303,7 @@ fn file_name(file: &Path) -> Option<String> {
 }
 
 /// A real system with the images of the new version, and with those of the old one that these leave alone.
-fn with_new_images(described: &Real, command: &NodeCommand) -> Result<Real> {
+fn with_new_images(described: &RealSystem, command: &NodeCommand) -> Result<RealSystem> {
     // If the description names no images, an image from `--bin` is not carried over: the new version's programs come
     // from its own image, or from the host.
     let old = if described.description.has_images() { command.files() } else { Vec::new() };
@@ -318,18 +316,18 @@ fn first_difference(old: &str, new: &str) -> Option<[String; 2]> {
     old.split("; ").map(short).zip(new.split("; ").map(short)).find(|(old, new)| old != new).map(Into::into)
 }
 
-/// Labels an image that `ours` has and `other` lacks, by its name and the beginning of its digest.
-fn image_only_in(ours: &Real, other: &Real) -> Option<String> {
+/// Labels an image that `version` has and `other` lacks, by its name and the beginning of its digest.
+fn image_only_in(version: &RealSystem, other: &RealSystem) -> Option<String> {
     let others = other.image_identities();
-    let (name, image) = ours.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
+    let (name, image) = version.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
     let digest = image["content"].as_str()?.trim_start_matches("sha256:");
     Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, TEXT_MAX)))
 }
 
 /// Labels a file by its path and the beginning of its hash: `v2/store (5f3a90c1)`.
 fn with_hash(file: PathBuf) -> Result<String> {
-    let facts = info::program(&file)?;
-    let here = std::env::current_dir().unwrap_or_default();
-    let path = file.strip_prefix(here).unwrap_or(&file).display().to_string();
-    Ok(format!("{} ({:.8})", abridged(&path, TEXT_MAX), facts["hash"].as_str().unwrap_or_default()))
+    let metadata = info::program(&file)?;
+    let current_folder = std::env::current_dir().unwrap_or_default();
+    let path = file.strip_prefix(current_folder).unwrap_or(&file).display().to_string();
+    Ok(format!("{} ({:.8})", abridged(&path, TEXT_MAX), metadata["hash"].as_str().unwrap_or_default()))
 }

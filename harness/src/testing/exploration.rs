@@ -1,4 +1,4 @@
-//! The crash states of a store, explored in a `#[test]`.
+//! Explores the crash states of a store from a `#[test]`.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -17,13 +17,13 @@ use crate::store::folder::create_group;
 /// The longest exploration, unless the test says otherwise.
 const TIME: Duration = Duration::from_secs(600);
 
-/// What an exploration without a failure has tried.
+/// The counts of an exploration that found no failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explored {
     /// The distinct states that were reopened.
     pub states: u64,
-    /// Those of them that lacked unsynced data.
+    /// The reopened states that lacked unsynced data.
     pub with_lost_data: u64,
 }
 
@@ -35,11 +35,12 @@ impl Check {
     /// Check::by("tests/my-store.toml").explore(500);
     /// ```
     ///
-    /// The variant, the faults, the workload, the program and the first seed count. [`Check::time_limit`] bounds the whole exploration.
+    /// The variant, the faults, the workload, the program and the first seed count. [`Check::time_limit`] bounds the
+    /// whole exploration.
     ///
     /// # Panics
-    /// A state broke a promise: the message has the last calls, what each file kept, and the path of its data directory. Or nothing was
-    /// proved.
+    /// A state broke a promise: the message has the last calls, what each file kept, and the path of its data
+    /// directory. Or nothing was proved.
     pub fn explore(&self, states: u32) -> Explored {
         self.try_explore(states).unwrap_or_else(|error| panic!("{error:#}"))
     }
@@ -50,7 +51,7 @@ impl Check {
     /// A state violated a promise, or the exploration tested too little for a verdict.
     pub fn try_explore(&self, states: u32) -> Result<Explored> {
         let group = create_group(&self.folder(), &self.system.algorithm, *self.seeds.start())?;
-        let summary = self.answer_of(self.words_of_exploration(states), &group);
+        let summary = self.run_temblor(self.exploration_arguments(states), &group);
         let summary: Summary = summary.inspect_err(|_| drop(std::fs::remove_dir(&group)))?;
         if summary.exit != 0 {
             return Err(failure(
@@ -64,7 +65,7 @@ impl Check {
         Ok(Explored { states: explored.states, with_lost_data: explored.with_loss })
     }
 
-    fn words_of_exploration(&self, states: u32) -> Vec<OsString> {
+    fn exploration_arguments(&self, states: u32) -> Vec<OsString> {
         let time_us = self.length_us.map_or(TIME.as_micros(), u128::from);
         let flags = [
             ("--variant", self.system.over.clone()),
@@ -83,14 +84,15 @@ impl Check {
     }
 }
 
-/// What a test says of an exploration in this folder that was not clean.
+/// The test's error for an exploration in this folder that did not pass.
 fn failure(summary: &Summary, folder: &Path) -> anyhow::Error {
     let Some(failure) = summary.failures.first() else {
         return anyhow!("{}\nfiles: {}", closing(summary), folder.display());
     };
     let account = failure.folder.as_ref().and_then(|run| read_within(&folder.join(run), ACCOUNT).ok());
-    let (account, data) = (account.unwrap_or_else(|| failure.sentence.clone()), data_directory(failure, folder));
-    let (commands, data) = (commands_in(summary, failure, folder).join("\n"), data.unwrap_or_default());
+    let account = account.unwrap_or_else(|| failure.sentence.clone());
+    let data = data_directory(failure, folder).unwrap_or_default();
+    let commands = commands_in(summary, failure, folder).join("\n");
     anyhow!(
         "VIOLATION of {}, which {} promises\n\n{account}\n{commands}\ndata directory: {data}",
         failure.property,

@@ -1,4 +1,5 @@
-//! Runs in which each node is a machine of its own. `temblor` makes them, in a process beside the test ([`super::role`]).
+//! Runs a [`Check`] whose nodes are machines. The runs are made by a separate process that acts as `temblor`
+//! ([`super::as_temblor`]).
 
 use std::env;
 use std::ffi::OsString;
@@ -10,14 +11,14 @@ use serde::de::DeserializeOwned;
 use temblor_checkers::verdict::{Outcome, Verdict};
 
 use super::seeds::Attempt;
-use super::{Check, Passed, role, violation};
+use super::{Check, Passed, as_temblor, violation};
 use crate::host::containment::end_with_parent;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::runner::engine::scheduler::Policy;
 use crate::store::folder::create_group;
 use crate::store::record::facts::RunFile;
 use crate::systems::System;
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 
 impl Check {
     /// Makes the runs, one after the other.
@@ -27,9 +28,9 @@ impl Check {
 
     /// Runs the plan of a seed once. A violation is an error.
     fn attempt_on_machines(&self, seed: u64) -> Result<Attempt> {
-        // Each has a folder of its own, where other tests have their runs too.
+        // Each attempt gets its own folder, because other tests write to the same results folder.
         let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
-        let verdict: Verdict = self.answer_of(self.command_line(seed), &group)?;
+        let verdict: Verdict = self.run_temblor(self.command_line(seed), &group)?;
         let run = group.join("latest").canonicalize().context("the run left no results directory")?;
         if verdict.outcome == Outcome::Violation {
             return Err(violation(&verdict, &run, "")?);
@@ -44,9 +45,9 @@ impl Check {
     }
 
     /// Runs `temblor` with these words and the programs of this check, and returns the JSON that it prints.
-    pub(super) fn answer_of<T: DeserializeOwned>(&self, words: Vec<OsString>, results: &Path) -> Result<T> {
-        let mut command = role::temblor().context("failed to find the test executable")?;
-        command.args(words).arg("--out").arg(results);
+    pub(super) fn run_temblor<T: DeserializeOwned>(&self, arguments: Vec<OsString>, results: &Path) -> Result<T> {
+        let mut command = as_temblor::temblor().context("failed to find the test executable")?;
+        command.args(arguments).arg("--out").arg(results);
         if let Some(node) = &self.node {
             for (option, program) in [("--bin", node.named_bin()), ("--upgrade-to", node.upgrade_to.clone())] {
                 command.args(program.into_iter().flat_map(|program| [option.into(), program]));
@@ -56,21 +57,21 @@ impl Check {
             }
             command.arg("--").args(&node.args);
         } else if let Some(program) =
-            built().and_then(|built| newer(System::find(&self.system, None).ok()?.real()?, &built))
+            built().and_then(|built| newer_program(System::find(&self.system, None).ok()?.real()?, &built))
         {
             command.arg("--bin").arg(program);
         }
         with_built_programs(&mut command);
         end_with_parent(&mut command);
         let output = command.output().context("failed to start temblor from the test")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        // The test harness prints lines of its own before and after it.
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        // The test harness prints lines of its own before and after the JSON.
         let before = output.stdout.split_inclusive(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"{"));
         let json = &output.stdout[before.map(<[u8]>::len).sum()..];
         let answer = serde_json::Deserializer::from_slice(json).into_iter().next();
         answer
-            .ok_or_else(|| anyhow!("{}", said.trim().trim_start_matches("error: ")))?
-            .with_context(|| format!("temblor gave no verdict; output:\n{said}"))
+            .ok_or_else(|| anyhow!("{}", stderr.trim().trim_start_matches("error: ")))?
+            .with_context(|| format!("temblor gave no verdict; output:\n{stderr}"))
     }
 
     fn command_line(&self, seed: u64) -> Vec<OsString> {
@@ -102,15 +103,18 @@ fn built() -> Option<PathBuf> {
     Some(of_cargo.or(test.parent())?.parent()?.to_owned())
 }
 
-/// A program of a service in this folder that is newer than the one that the description names: that one may be stale.
-fn newer(service: &Real, folder: &Path) -> Option<PathBuf> {
-    let built = |path: &Path| path.metadata().and_then(|facts| facts.modified()).ok();
-    let names = service.description.programs.iter();
-    let mut own = names.filter_map(|name| Some((folder.join(Path::new(name).file_name()?), service.located(name))));
-    own.find(|(own, named)| built(own) > named.as_deref().and_then(built)).map(|(own, _)| own)
+/// A program of the system in this folder, if it is newer than the one that the description names, which may be stale.
+fn newer_program(system: &RealSystem, folder: &Path) -> Option<PathBuf> {
+    let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
+    let names = system.description.programs.iter();
+    let mut candidates =
+        names.filter_map(|name| Some((folder.join(Path::new(name).file_name()?), system.located(name))));
+    candidates
+        .find(|(candidate, named)| modified(candidate) > named.as_deref().and_then(modified))
+        .map(|(candidate, _)| candidate)
 }
 
-/// Has a command find these programs by their names.
+/// Puts the package's programs first in a command's `PATH`.
 fn with_built_programs(command: &mut Command) {
     let Some(built) = built() else { return };
     let others = env::var_os("PATH").unwrap_or_default();
@@ -124,8 +128,8 @@ mod tests {
     use std::fs::{self, File};
     use std::time::{Duration, SystemTime};
 
-    use super::newer;
-    use crate::systems::daemons::Real;
+    use super::newer_program;
+    use crate::systems::daemons::RealSystem;
 
     #[test]
     fn the_program_that_was_built_last_is_tested() {
@@ -134,8 +138,8 @@ mod tests {
         let toy = "format = 1\nabout = 'a toy'\nprograms = ['{here}/release/toy']\npromises = { lin-kv = ['linearizable'] }\n\
                    adapter = { command = ['a'], asks = ['lin-kv'] }\n";
         fs::write(folder.path().join("toy.toml"), toy).unwrap();
-        let real = || Real::find(folder.path().join("toy.toml").to_str().unwrap(), None).unwrap().unwrap();
-        assert_eq!(newer(&real(), &debug), None);
+        let real = || RealSystem::find(folder.path().join("toy.toml").to_str().unwrap(), None).unwrap().unwrap();
+        assert_eq!(newer_program(&real(), &debug), None);
         for path in [&debug, &release] {
             fs::create_dir(path).unwrap();
             File::create(path.join("toy")).unwrap();
@@ -143,7 +147,7 @@ mod tests {
         for (age, tested) in [(9, Some(debug.join("toy"))), (0, None)] {
             let then = SystemTime::now() + Duration::from_secs(5) - Duration::from_secs(age);
             File::options().write(true).open(release.join("toy")).unwrap().set_modified(then).unwrap();
-            assert_eq!(newer(&real(), &debug), tested);
+            assert_eq!(newer_program(&real(), &debug), tested);
         }
         // Then it takes the place of the other.
         let chosen = real().of_version(&debug.join("toy")).unwrap();

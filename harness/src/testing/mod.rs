@@ -15,11 +15,13 @@
 //! Check::by("tests/my-store.toml").nemesis("partition,kill").seeds(1..=5).run();
 //! ```
 //!
-//! [`Check::explore`] reopens a store of one node in the states that crashes can leave (`harness/docs/crash-states.md`).
+//! [`Check::explore`] reopens a store of one node in the states that crashes can leave
+//! (`harness/docs/crash-states.md`).
 //!
 //! A type that implements [`Layer`] needs no program: with [`Check::layers`] it runs in virtual time, in this process,
 //! thousands of times faster. If nothing happened in a run, the test panics too, because such a run was inconclusive.
 
+mod as_temblor;
 mod exploration;
 #[cfg(test)]
 mod flaws;
@@ -28,7 +30,6 @@ mod machines;
 mod mutations;
 #[cfg(test)]
 mod reasons;
-mod role;
 mod seeds;
 
 use std::ops::RangeInclusive;
@@ -70,13 +71,13 @@ use crate::systems::{Layers, System, upgrade};
 
 pub use exploration::Explored;
 
-/// The checks of all test threads share it, so that a run which they have left short of memory is repeated alone. The test
+/// The pool that all test threads share, so that a run which they have left short of memory is repeated alone. The test
 /// runner decides how many run at once.
 static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::of_width(usize::MAX, Executor::Sim));
 
 /// The most smaller plans to try in virtual time, where this is cheap.
 const TRIES: u64 = 2_000;
-/// The main phase where nobody says how long it is, us.
+/// The default length of the main phase, in us.
 const LENGTH_US: u64 = 1_000_000;
 
 /// A test of a system under faults. Start with [`Check::by`], set the options that you need, and call [`Check::run`].
@@ -110,8 +111,8 @@ pub struct Passed {
 }
 
 impl Check {
-    /// Creates a check of a system's promises. Pass the path of a description, the name of a bundled system (`temblor list`), or the
-    /// name of an algorithm (`temblor list algorithms`).
+    /// Creates a check of a system's promises. Pass the path of a description, the name of a bundled system
+    /// (`temblor list`), or the name of an algorithm (`temblor list algorithms`).
     pub fn by(algorithm: &str) -> Self {
         let system = SystemArgs { algorithm: algorithm.to_owned(), over: None, fanout: None, http: false };
         let wishes = Wishes { length_us: LENGTH_US, ..Wishes::default() };
@@ -145,22 +146,24 @@ impl Check {
         self.over(name)
     }
 
-    /// Gives each node a machine of its own, with a network, processes and files; nodes of a real system always have one.
+    /// Gives each node a machine of its own, with a network, processes and files; nodes of a real system always have
+    /// one.
     #[must_use]
     pub fn on_machines(mut self) -> Self {
         self.machines = true;
         self
     }
 
-    /// Runs this program as each node. Without it the nodes are temblor's own, and [`Executor::Sim`] is the only choice.
+    /// Runs this program as each node. Without it the nodes are temblor's own, and [`Executor::Sim`] is the only
+    /// choice.
     #[must_use]
     pub fn node(mut self, program: impl Into<PathBuf>) -> Self {
         self.node.get_or_insert_default().bin = program.into();
         self
     }
 
-    /// Upgrades the nodes to this program in each run, one after the other. The old version is that of [`Check::node`]; for a real
-    /// system, it may be the installed one.
+    /// Upgrades the nodes to this program in each run, one after the other. The old version is that of [`Check::node`];
+    /// for a real system, it may be the installed one.
     #[must_use]
     pub fn upgrade_to(mut self, program: impl Into<PathBuf>) -> Self {
         self.node.get_or_insert_default().upgrade_to = Some(program.into());
@@ -203,7 +206,8 @@ impl Check {
         self
     }
 
-    /// Selects the faults: a comma-separated list from `temblor list faults`, or `none`. The default is `all` that the system's model allows.
+    /// Selects the faults: a comma-separated list from `temblor list faults`, or `none`. The default is `all` that the
+    /// system's model allows.
     #[must_use]
     pub fn nemesis(mut self, list: &str) -> Self {
         self.wishes.nemesis = list.split(',').map(|name| name.trim().to_owned()).collect();
@@ -217,18 +221,21 @@ impl Check {
         self
     }
 
-    /// Sets how long each run sends requests and injects faults. The default is one second, or longer for a real system.
+    /// Sets how long each run sends requests and injects faults. The default is one second, or longer for a real
+    /// system.
     #[must_use]
     pub fn time_limit(mut self, length: Duration) -> Self {
         let length_us = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
-        (self.length_us, self.wishes.length_us) = (Some(length_us), length_us);
+        self.length_us = Some(length_us);
+        self.wishes.length_us = length_us;
         self
     }
 
     /// Requests per second, over all nodes; 50 by default.
     #[must_use]
     pub fn rate(mut self, rate: u32) -> Self {
-        (self.rate, self.wishes.rate) = (Some(rate), rate);
+        self.rate = Some(rate);
+        self.wishes.rate = rate;
         self
     }
 
@@ -256,8 +263,8 @@ impl Check {
     /// Makes one run for each seed, and checks its history.
     ///
     /// # Panics
-    /// A promise was broken: the message is the witness, as `temblor explain` shows it. Or something could not be run, or nothing
-    /// was proved by any run.
+    /// A promise was broken: the message is the witness, as `temblor explain` shows it. Or something could not be run,
+    /// or nothing was proved by any run.
     pub fn run(&self) -> Passed {
         match self.try_run() {
             Ok(passed) => passed,
@@ -320,9 +327,9 @@ impl Check {
     fn drawn(&self, system: &System, seed: u64) -> Result<Plan> {
         if let Some(path) = &self.plan {
             let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
-            let place = |error: temblor_workloads::text::PlanError| anyhow!("{}, {error}", path.display());
-            let mut plan = Plan::parse(&text).map_err(place)?;
-            plan.validate(&text, &system.setting(plan.nodes.clone())).map_err(place)?;
+            let locate = |error: temblor_workloads::text::PlanError| anyhow!("{}, {error}", path.display());
+            let mut plan = Plan::parse(&text).map_err(locate)?;
+            plan.validate(&text, &system.setting(plan.nodes.clone())).map_err(locate)?;
             upgrade::require_upgrade(&mut plan, path, self.node.as_ref())?;
             return Ok(plan);
         }
@@ -335,11 +342,11 @@ impl Check {
 
     fn execute(&self, runner: &Runner, plan: &Plan) -> Result<ExecutedRun> {
         let run = |_: &Interrupts| runner.run(plan, &self.folder(), &Interrupts::none());
-        POOL.run_here(|place| place.run_with(Request::new(Policy::ONCE), run)).execution
+        POOL.run_here(|slot| slot.run_with(Request::new(Policy::ONCE), run)).execution
     }
 
-    /// The explanation of a failed run: the witness of the smallest plan if virtual time makes it cheap to find, otherwise its
-    /// own.
+    /// The explanation of a failed run: the witness of the smallest plan if virtual time makes it cheap to find,
+    /// otherwise its own.
     fn violated(&self, runner: &Runner, plan: &Plan, run: &RunRecord) -> Result<anyhow::Error> {
         let smaller = match self.executor {
             Executor::Processes => None,
@@ -376,14 +383,14 @@ impl Check {
     }
 }
 
-/// What a test says of a run that violated something: why, and where to read on.
+/// The test's error for a run with a violation: the explanation, and where to find more.
 fn violation(verdict: &Verdict, run: &Path, shrunk: &str) -> Result<anyhow::Error> {
     let broken = first_failure(verdict).map(|failure| failure.property).unwrap_or_default();
     let headline = format!("VIOLATION of {broken}, which {} promises", verdict.system);
     let style = Style { charset: Charset::Unicode, colours: Colours::Without };
     let why = violations::first(run, style)?.unwrap_or_default();
-    let again = format!("details: temblor explain {}", quoted_path(run));
-    Ok(anyhow!("{headline}\n\n{why}\n{shrunk}\n{again}\nplan:    {}", run.join("plan.json").display()))
+    let details = format!("details: temblor explain {}", quoted_path(run));
+    Ok(anyhow!("{headline}\n\n{why}\n{shrunk}\n{details}\nplan:    {}", run.join("plan.json").display()))
 }
 
 /// The size of the plan in this folder, in words.

@@ -1,4 +1,5 @@
-//! Sends a judged run with each reason through the accounting of all five commands, once as it is and once with noise for its sentences.
+//! Sends a judged run with each reason through the accounting of all five commands, once as it is and once with noise
+//! for its sentences.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -60,6 +61,7 @@ fn add_noise(example: &mut Example, salt: usize) {
             texts.extend(witness.steps.iter_mut().flat_map(|step| [&mut step.what, &mut step.fact]));
         }
     }
+
     for (at, text) in texts.into_iter().enumerate() {
         *text = format!("{} {}", "q".repeat(salt + 1), "z".repeat(at + 1));
     }
@@ -81,6 +83,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
     let definition =
         Definition::new("test", &text, Path::new(".")).unwrap_or_else(|mistake| panic!("{}", mistake.message));
     let cell = &definition.cells[0];
+
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("runs.jsonl");
     let (mut journal, _) = Journal::open(&path).unwrap();
@@ -90,6 +93,7 @@ fn summary(runs: &[&Example], is_search: bool) -> Summary {
         line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
         journal.append(&Line::Run(Box::new(line))).unwrap();
     }
+
     let entries = journal::read_entries(&path).unwrap();
     Summary::of_entries(&Outline::of(&definition), 1, &entries, &[Shard::default()])
 }
@@ -123,9 +127,10 @@ fn table(has_noise: bool) -> String {
         if has_noise {
             add_noise(&mut run, at);
         }
-        let one = [vec![&clean; 10], vec![&run]].concat();
-        let all = vec![&run; 11];
-        let both = |result: &dyn Fn(&[&Example]) -> String| format!("{}/{}", result(&one), result(&all));
+        let one_among_clean = [vec![&clean; 10], vec![&run]].concat();
+        let only_such = vec![&run; 11];
+        let both =
+            |result: &dyn Fn(&[&Example]) -> String| format!("{}/{}", result(&one_among_clean), result(&only_such));
         let _ = writeln!(
             table,
             "{kind:20} {:4} {:8} {:6} {:11} {}",

@@ -23,7 +23,8 @@ pub(super) struct Attempt {
 }
 
 impl Check {
-    /// Calls `attempt` for each seed until its run proves something. Only the last run of a seed that proves nothing keeps its files.
+    /// Calls `attempt` for each seed until its run proves something. Only the last run of a seed that proves nothing
+    /// keeps its files.
     pub(super) fn run_seeds(&self, policy: Policy, attempt: &dyn Fn(u64) -> Result<Attempt>) -> Result<Passed> {
         let mut runs = Runs::new();
         for seed in self.seeds.clone() {
@@ -56,21 +57,21 @@ struct Runs {
     tally: Tally,
     passed: Passed,
     /// The seed and the reason of each run without a verdict, and of each that tested too little.
-    undecided: Vec<String>,
+    without_verdict: Vec<String>,
     untested: Vec<String>,
 }
 
 impl Runs {
     fn new() -> Self {
         let tally = Tally::new(Tolerance::CHECK);
-        Self { tally, passed: Passed::default(), undecided: Vec::new(), untested: Vec::new() }
+        Self { tally, passed: Passed::default(), without_verdict: Vec::new(), untested: Vec::new() }
     }
 
     fn add(&mut self, seed: u64, outcome: &RunOutcome, verdict: &Verdict) {
         self.tally.add(outcome);
         let why = format!("seed {seed}: {}", reason(verdict));
         match outcome {
-            RunOutcome::Undecided(_) => self.undecided.push(why),
+            RunOutcome::Undecided(_) => self.without_verdict.push(why),
             RunOutcome::Untested { .. } => self.untested.push(why),
             RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => {
                 self.passed.runs += 1;
@@ -80,7 +81,7 @@ impl Runs {
         }
     }
 
-    /// The sum, if no run was undecided and one has proved something.
+    /// The totals, if every run had a verdict and at least one proved something.
     fn finish(self, folder: &Path) -> Result<Passed> {
         if self.tally.exit() == Exit::Clean {
             if let Some(first) = self.untested.first() {
@@ -90,7 +91,7 @@ impl Runs {
             }
             return Ok(self.passed);
         }
-        let reasons = if self.undecided.is_empty() { self.untested } else { self.undecided };
+        let reasons = if self.without_verdict.is_empty() { self.untested } else { self.without_verdict };
         let first = reasons.first().context("the range of seeds is empty, so nothing was tested")?;
         let count = counted(reasons.len(), "run was inconclusive", "runs were inconclusive");
         Err(anyhow!("{count}; {first}\nfiles: {}", folder.display()))

@@ -1,4 +1,4 @@
-//! Further values for arguments whose released enums can't gain a variant.
+//! Adds values to arguments whose types are public enums that can't get new variants.
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgMatches, Command, ValueEnum};
@@ -8,16 +8,16 @@ pub(in crate::cli) fn released<T: ValueEnum + 'static>() -> impl Iterator<Item =
     T::value_variants().iter().filter_map(ValueEnum::to_possible_value)
 }
 
-/// Lets an argument take these values. Those that its enum lacks are parsed as `stand_in`.
+/// Lets an argument take these values. Those that its enum lacks are parsed as `substitute`.
 pub(in crate::cli) fn accept<T: ValueEnum + Send + Sync + 'static>(
-    verb: Command,
+    command: Command,
     id: &str,
     values: impl Iterator<Item = PossibleValue>,
-    stand_in: T,
+    substitute: T,
 ) -> Command {
     let parser = PossibleValuesParser::new(values)
-        .map(move |name| T::from_str(&name, false).unwrap_or_else(|_| stand_in.clone()));
-    verb.mut_args(|arg| if arg.get_id() == id { arg.value_parser(parser.clone()) } else { arg })
+        .map(move |name| T::from_str(&name, false).unwrap_or_else(|_| substitute.clone()));
+    command.mut_args(|arg| if arg.get_id() == id { arg.value_parser(parser.clone()) } else { arg })
 }
 
 /// The value of an argument as it was typed.

@@ -11,7 +11,7 @@ use crate::host::exit::usage;
 use crate::store::event_logs::files::{Cut, Settings, are_of_course};
 use crate::store::event_logs::texts::Key;
 use crate::store::history::History;
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 
 /// The id of the further paths of `explain` and `report`, whose released arguments have room for only one.
 const MORE: &str = "more_logs";
@@ -162,7 +162,7 @@ impl LogArgs {
             ..Settings::default()
         };
         if let Some(name) = &self.texts_from {
-            let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
+            let real = RealSystem::find(name, None)?.filter(|real| !real.description.texts().is_empty());
             let description = real
                 .ok_or_else(|| usage(format!("{name} is not a description that defines log patterns")))?
                 .description;

@@ -1,5 +1,5 @@
-//! The run that an argument names. `results/latest` is a link, and the next run moves it; a command that reads a run several times,
-//! or makes new ones, has to keep to the one that was named.
+//! Resolves the argument that names a run. `results/latest` is a link that the next run moves, so a command that reads
+//! a run several times, or makes new runs, has to follow it only once.
 
 use std::ffi::OsString;
 use std::path::{Component, Path, PathBuf};

@@ -11,7 +11,7 @@ use crate::cli::{Concurrency, Executor, RunArgs};
 /// Maelstrom's interval between faults, and its quiet time before the final reads, in us.
 const WAIT_US: u64 = 10_000_000;
 /// Options of Maelstrom and Jepsen that mean nothing here: name, whether it has a value, and why.
-const IDLE: &[(&str, bool, &str)] = &[
+const IGNORED: &[(&str, bool, &str)] = &[
     ("log-net-send", false, LOGGED),
     ("log-net-recv", false, LOGGED),
     ("logging-json", false, "--json prints the verdict as JSON"),
@@ -104,7 +104,7 @@ pub(crate) struct Rest {
 
 /// The options that `temblor run` lacks.
 #[derive(Args)]
-struct Further {
+struct MaelstromArgs {
     /// Number of nodes, named n0, n1, ... [default: 5; mostly 3 with --for]
     #[arg(long, value_name = "N", conflicts_with = "plan", value_parser = clap::value_parser!(u16).range(1..=128))]
     node_count: Option<u16>,
@@ -136,10 +136,12 @@ pub enum Distribution {
 
 impl Args for TestArgs {
     fn augment_args(command: Command) -> Command {
-        let idle = IDLE.iter().map(|(name, has_value, _)| {
+        let ignored = IGNORED.iter().map(|(name, has_value, _)| {
             Arg::new(*name).long(*name).hide(true).action(if *has_value { ArgAction::Set } else { ArgAction::SetTrue })
         });
-        Further::augment_args(RunArgs::augment_args(command).mut_args(adapted)).args(idle).args_override_self(true)
+        MaelstromArgs::augment_args(RunArgs::augment_args(command).mut_args(adapted))
+            .args(ignored)
+            .args_override_self(true)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -149,20 +151,24 @@ impl Args for TestArgs {
 
 impl FromArgMatches for TestArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let (mut run, further) = (RunArgs::from_arg_matches(matches)?, Further::from_arg_matches(matches)?);
-        let idle = IDLE.iter().filter(|(name, ..)| !typed(matches, name).is_empty());
-        let notes = idle.map(|(name, _, why)| format!("--{name} has no effect: {why}")).collect();
+        let mut run = RunArgs::from_arg_matches(matches)?;
+        let maelstrom = MaelstromArgs::from_arg_matches(matches)?;
+        let ignored = IGNORED.iter().filter(|(name, ..)| !typed(matches, name).is_empty());
+        let notes = ignored.map(|(name, _, why)| format!("--{name} has no effect: {why}")).collect();
+
         let (algorithm, words) = words(matches)?;
         let has_bare_word = algorithm.is_empty() && words.len() == 1;
         let (count, names) = nodes(matches);
-        (run.system.algorithm, run.wishes.nodes) = (algorithm, further.node_count.or(count));
+        run.system.algorithm = algorithm;
+        run.wishes.nodes = maelstrom.node_count.or(count);
+
         let wishes = &run.wishes;
         Ok(Self {
             workload: wishes.workload.clone().unwrap_or_else(|| "lin-kv".to_owned()),
             bin: run.bin.clone().unwrap_or_default(),
             bin_args: [words, run.bin_args.clone()].concat(),
             node_count: wishes.nodes.unwrap_or(5),
-            nodes: [names, further.node].concat(),
+            nodes: [names, maelstrom.node].concat(),
             time_limit: wishes.time_limit.expect("it has a default"),
             rate: typed(matches, "rate").pop().and_then(|rate| rate.parse().ok()).unwrap_or(wishes.rate.into()),
             concurrency: wishes.concurrency.expect("it has a default"),
@@ -170,8 +176,8 @@ impl FromArgMatches for TestArgs {
             nemesis_interval: wishes.nemesis_interval.unwrap_or(WAIT_US),
             topology: wishes.topology,
             latency: wishes.latency,
-            latency_dist: further.latency_dist,
-            availability: further.availability,
+            latency_dist: maelstrom.latency_dist,
+            availability: maelstrom.availability,
             settle: wishes.settle.unwrap_or(WAIT_US),
             init_timeout: run.init_timeout,
             log_stderr: run.log_stderr,
@@ -185,7 +191,7 @@ impl FromArgMatches for TestArgs {
             key_count: wishes.transactions.key_count.map(u64::from),
             max_writes_per_key: wishes.transactions.max_writes_per_key.map(u64::from),
             max_txn_length: wishes.transactions.max_txn_length.map(u64::from),
-            rest: Box::new(Rest { run, nodes_file: further.nodes_file, has_bare_word, notes }),
+            rest: Box::new(Rest { run, nodes_file: maelstrom.nodes_file, has_bare_word, notes }),
         })
     }
 
@@ -241,7 +247,8 @@ fn typed(matches: &ArgMatches, id: &str) -> Vec<String> {
 
 /// The words that are no options: the algorithm, which precedes `--bin`, and the program's arguments.
 fn words(matches: &ArgMatches) -> Result<(String, Vec<String>), clap::Error> {
-    let (mut words, bin) = (typed(matches, "algorithm"), matches.index_of("bin"));
+    let mut words = typed(matches, "algorithm");
+    let bin = matches.index_of("bin");
     if let (None, Some(word)) = (bin, words.get(1)) {
         let text = format!("unexpected argument '{word}'; only a --bin program takes arguments");
         return Err(clap::Error::raw(clap::error::ErrorKind::UnknownArgument, text));

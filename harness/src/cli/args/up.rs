@@ -10,7 +10,7 @@ use crate::config::durations::parse_some_us;
 
 #[derive(Debug, Subcommand)]
 #[command(about = None, long_about = None)]
-pub(crate) enum ClusterVerb {
+pub(crate) enum AddedVerb {
     /// Start a cluster and open a shell or run a command against it
     #[command(after_help = UP_EXAMPLES)]
     Up(UpArgs),

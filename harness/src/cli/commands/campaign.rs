@@ -1,11 +1,8 @@
-//! `temblor campaign`: starts or resumes a campaign (many runs from one file), and publishes its result.
+//! `temblor campaign`: starts or resumes a campaign, and publishes its result.
 //!
-//! The *definition* is the checked campaign file, with a *cell* for each combination of system and faults. The
-//! *invocation* records the command line for `--resume`. A *shard* is one machine's share of the runs, and
-//! *regressions* are saved failures. A resumed folder may be a stranger's, so its programs need the user's consent.
-//!
-//! `begun` or `resumed` prepares a campaign, and `conduct` runs it. Two special kinds are a *search*, which learns from
-//! its runs, and an *exploration*, which tests a store's crash states. A cell's `launch` is the command for its nodes.
+//! [`prepare_new`] or [`prepare_resumed`] reads the campaign's [`Definition`], and [`run_campaign`] runs it. Searches
+//! and explorations are campaigns too. A resumed folder may come from a stranger, so its programs need the user's
+//! consent.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -38,8 +35,8 @@ use crate::store::folder::point_latest;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_folder};
 
-/// A campaign file, or a preset.
-pub struct Written {
+/// The text of a campaign file or of a preset, before it is parsed.
+pub struct CampaignSource {
     /// The campaign's name, unless the text sets one.
     pub name: String,
     /// The TOML source.
@@ -49,18 +46,18 @@ pub struct Written {
 }
 
 /// A campaign that is ready to be run.
-pub struct Prepared {
+pub struct PreparedCampaign {
     /// The folder for the campaign's files.
     pub folder: CampaignFolder,
     definition: Definition,
     invocation: Invocation,
 }
 
-impl Prepared {
+impl PreparedCampaign {
     /// Keeps a new campaign's failures in its own folder, so that it neither runs nor changes the user's regressions.
     pub(crate) fn with_own_regressions(self) -> Result<Self> {
-        let own = self.folder.below("regressions");
-        self.with_regressions(&own)
+        let folder = self.folder.below("regressions");
+        self.with_regressions(&folder)
     }
 
     /// Keeps the failures in the folder that all searches and explorations of the system share.
@@ -98,18 +95,18 @@ impl Detail {
 /// Begins or continues a campaign.
 pub fn campaign(args: &CampaignArgs, detail: Detail) -> Result<Exit> {
     let prepared = match &args.resume {
-        Some(path) => resumed(path, args)?,
-        None => begun(args, read_file_or_preset(args.file.as_deref().unwrap_or_default())?)?,
+        Some(path) => prepare_resumed(path, args)?,
+        None => prepare_new(args, read_file_or_preset(args.file.as_deref().unwrap_or_default())?)?,
     };
-    conduct(&prepared, args, detail)
+    run_campaign(&prepared, args, detail)
 }
 
 /// Makes all runs that are left, and prints the result.
 ///
 /// # Errors
 /// The journal can't be read.
-pub fn conduct(
-    Prepared { folder, definition, invocation }: &Prepared,
+pub fn run_campaign(
+    PreparedCampaign { folder, definition, invocation }: &PreparedCampaign,
     args: &CampaignArgs,
     detail: Detail,
 ) -> Result<Exit> {
@@ -117,8 +114,8 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    // `entries` is the journal, with the results of all finished runs. `run_error` is what ended them early. The
-    // closure is called before the first run, once this process has locked the journal.
+    // `run_error` is what ended the runs early. The closure is called before the first run, once this process has
+    // locked the journal.
     let (entries, run_error) = session::run(&context, || {
         announce(&context);
         mark_as_running(&context, args);
@@ -165,7 +162,10 @@ fn mark_as_running(CampaignContext { definition, folder, .. }: &CampaignContext<
 ///
 /// # Errors
 /// The file has a mistake, or its folder can't be made.
-pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Result<Prepared> {
+pub fn prepare_new(
+    args: &CampaignArgs,
+    CampaignSource { name, text, base }: CampaignSource,
+) -> Result<PreparedCampaign> {
     let defined = Definition::new(&name, &text, &base);
     let file = args.file.as_ref().unwrap_or(&name);
     let mut definition = defined.map_err(|mistake| usage(mistake.show(file, &text)))?;
@@ -208,7 +208,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
     // The user has chosen these programs and this folder, so resuming will need no further consent.
     user_programs(&definition).for_each(remember);
     remember_folder(&definition.regressions);
-    Ok(Prepared { folder, definition, invocation })
+    Ok(PreparedCampaign { folder, definition, invocation })
 }
 
 /// Lets the command line override the settings of the campaign file.
@@ -219,7 +219,6 @@ fn apply_overrides(args: &CampaignArgs, definition: &mut Definition) -> Result<(
         (None, None) => {}
     }
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
-    // The canary is a self-test: the campaign must first find a planted bug.
     definition.canary &= !args.no_canary;
     // `keep` selects the runs whose folders are kept.
     definition.keep = args.keep.unwrap_or(definition.keep);
@@ -230,7 +229,7 @@ fn apply_overrides(args: &CampaignArgs, definition: &mut Definition) -> Result<(
 }
 
 /// Prepares to resume the campaign in this folder.
-fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
+fn prepare_resumed(path: &Path, args: &CampaignArgs) -> Result<PreparedCampaign> {
     let (folder, text, invocation) = CampaignFolder::open(path)?;
     // If the project has moved, its paths are updated.
     let (text, invocation) = relocated(&folder, &text, &invocation).unwrap_or((text, invocation));
@@ -251,22 +250,21 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
             invocation.temblor
         ));
     }
-    Ok(Prepared { folder, definition, invocation })
+    Ok(PreparedCampaign { folder, definition, invocation })
 }
 
-/// The commands that come from the user: their own node programs (`foreign`), and those in their TOML files that
-/// describe how to run a system.
+/// The launch commands that come from the user: their node programs, and the commands in their descriptions.
 fn user_programs(definition: &Definition) -> impl Iterator<Item = &Launch> {
     definition.cells.iter().filter(|cell| cell.foreign.is_some() || cell.launch.is_described()).map(|cell| &cell.launch)
 }
 
 /// The campaign file with this name or, if there is none, the preset.
-fn read_file_or_preset(file: &str) -> Result<Written> {
+fn read_file_or_preset(file: &str) -> Result<CampaignSource> {
     let path = Path::new(file);
     if !path.exists()
         && let Some(preset) = presets::find(file)
     {
-        return Ok(Written {
+        return Ok(CampaignSource {
             name: preset.name.to_owned(),
             text: preset.text.to_owned(),
             base: absolute(Path::new("."))?,
@@ -279,7 +277,7 @@ fn read_file_or_preset(file: &str) -> Result<Written> {
     })?;
     let name = path.file_stem().map_or_else(|| "campaign".to_owned(), |name| name.to_string_lossy().into_owned());
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    Ok(Written { name, text, base: absolute(folder)? })
+    Ok(CampaignSource { name, text, base: absolute(folder)? })
 }
 
 pub fn absolute(path: &Path) -> Result<PathBuf> {
@@ -309,16 +307,17 @@ fn overlooks_local_regressions(context: &CampaignContext<'_>) -> bool {
     let definition = context.definition;
     let local = Path::new("regressions");
     let uses_local = local.canonicalize().ok() == definition.regressions.canonicalize().ok();
-    let has_own = absolute(context.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
+    let uses_campaign_folder =
+        absolute(context.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
     let shares_with_searches = remembered::is_used(context);
-    if uses_local || has_own || shares_with_searches {
+    if uses_local || uses_campaign_folder || shares_with_searches {
         return false;
     }
 
-    let Ok(all) = regressions::load(local) else { return false };
+    let Ok(saved_failures) = regressions::load(local) else { return false };
     let local = absolute(local).unwrap_or_default();
     // A failure belongs to a cell with the same system and program. `base` is the folder for its relative paths.
-    all.iter().any(|saved| definition.cells.iter().any(|cell| saved.is_of(cell, &saved.base(&local))))
+    saved_failures.iter().any(|saved| definition.cells.iter().any(|cell| saved.is_of(cell, &saved.base(&local))))
 }
 
 /// Writes a campaign's reports, prints its result, and passes that to CI. Tries all three, and returns the first error.
@@ -336,7 +335,6 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: D
     ];
     let written = files.iter().try_for_each(|(name, text)| folder.write(name, text));
 
-    // `answer` prints to stdout, and `note` to stderr.
     let brief = if detail == Detail::Brief { brief::text(summary, folder.path()) } else { None };
     let printed = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
     let reported = report_to_ci(summary, folder, &text, &failures);

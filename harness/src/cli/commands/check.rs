@@ -4,8 +4,8 @@ use anyhow::Result;
 use temblor_checkers::table::COMMIT_ON_QUORUM;
 
 use super::{answer, answer_json, complain};
+use crate::cli::AddedFlags;
 use crate::cli::CheckArgs;
-use crate::cli::Flags;
 use crate::host::exit::{Exit, UsageError};
 use crate::report::roster;
 use crate::report::unexercised::Promises;
@@ -13,10 +13,11 @@ use crate::report::{messages, reading, summary};
 use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
-/// Judges each path. The exit code is the worst of all. An invalid history does not prevent the judgement of the others.
-pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
+/// Judges each path, and returns the worst exit code. An invalid history does not keep the others from being judged.
+pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
-    let (mut foreign, mut paths) = (args.foreign.clone(), args.paths.clone());
+    let mut foreign = args.foreign.clone();
+    let mut paths = args.paths.clone();
     let are_logs = !paths.is_empty() && foreign.logs.are_meant(&paths);
     if are_logs {
         foreign.logs.more = paths.split_off(1);
@@ -24,10 +25,11 @@ pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
         // A missing path is a mistake in the command line. Then nothing is judged, so it can't hide a violation.
         paths.iter().try_for_each(|path| present(path))?;
     }
-    let is_of_flags = are_logs
+    let has_input_flags = are_logs
         || foreign.model.is_some()
         || foreign.initial.is_some()
         || options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM);
+
     let mut promises = Promises::default();
     let mut exit = Exit::Clean;
     for path in &paths {
@@ -36,13 +38,14 @@ pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
         let (mut verdict, history) = match judged {
             Ok(judged) => judged,
             // With several paths, a flag that does not fit one must not hide a violation in another.
-            Err(error) if paths.len() == 1 && is_of_flags && error.is::<UsageError>() => return Err(error),
+            Err(error) if paths.len() == 1 && has_input_flags && error.is::<UsageError>() => return Err(error),
             Err(error) => {
                 complain(&error);
                 exit = exit.worst(Exit::Failed);
                 continue;
             }
         };
+
         if flags.fails_untested {
             summary::fail_if_untested(&mut verdict);
         }
@@ -58,7 +61,8 @@ pub(super) fn check(args: &CheckArgs, flags: &Flags) -> Result<Exit> {
             } else {
                 format!("{}{system}", path.display()).replace('\n', "\\n") + "\n"
             };
-            let (reading, nodes) = (reading::text(&history), roster::text(&history)?);
+            let reading = reading::text(&history);
+            let nodes = roster::text(&history)?;
             let quotes = reading::quoted_lines(&history, &verdict);
             answer(&format!(
                 "{title}{reading}{nodes}{quotes}{}{}",

@@ -1,10 +1,7 @@
 //! `temblor ctl`: sends one request to the control socket of a running cluster, such as that of `temblor up`.
 //!
-//! The request and the reply are one line of JSON each. A request injects a fault, *lifts* (ends) one, asks for the
-//! status, or executes a command on a node's *machine*, the sandbox in which the node runs.
-//!
-//! For example, `temblor ctl lift 3` sends `{"op":"lift","id":3}`. In `CtlArgs`, `what` is the first word, `words` are
-//! the others, and `command` follows `--`. `length` is `--for`, and `within` is `--in`, which names a container.
+//! The request and the reply are one line of JSON each. A request injects a fault, heals one or all, asks for the
+//! status, or runs a command on a node's machine. For example, `temblor ctl lift 3` sends `{"op":"lift","id":3}`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::campaign::{Detail, Written, absolute, begun, conduct};
+use super::campaign::{CampaignSource, Detail, absolute, prepare_new, run_campaign};
 use super::note;
 use crate::campaign::record::Line;
 use crate::campaign::status::RunMark;
@@ -21,24 +21,24 @@ pub fn demo(args: &DemoArgs) -> Result<Exit> {
     for name in &args.algorithms {
         System::find(&SystemArgs { algorithm: name.clone(), over: None, fanout: None, http: false }, None)?;
     }
-    let of_campaign =
+    let campaign_args =
         CampaignArgs { seed: Some(args.seed), out: args.out.clone(), json: args.json, ..CampaignArgs::default() };
-    let written = Written { name: "demo".to_owned(), text: text(args)?, base: absolute(Path::new("."))? };
-    let prepared = begun(&of_campaign, written)?.with_own_regressions()?;
-    let exit = conduct(&prepared, &of_campaign, Detail::Full)?;
+    let source = CampaignSource { name: "demo".to_owned(), text: text(args)?, base: absolute(Path::new("."))? };
+    let prepared = prepare_new(&campaign_args, source)?.with_own_regressions()?;
+    let exit = run_campaign(&prepared, &campaign_args, Detail::Full)?;
     let lines = journal::read(&prepared.folder.journal())?;
     let runs = lines.iter().filter_map(|line| if let Line::Run(run) = line { Some(run) } else { None });
     // A violation by a correct algorithm matters more than a planted bug.
     let shown = runs.filter(|run| matches!(run.mark, RunMark::Found | RunMark::Violation)).max_by_key(|run| run.mark);
-    if let Some(below) = shown.and_then(|run| run.folder.as_ref()) {
-        let run = prepared.folder.below(below);
+    if let Some(folder) = shown.and_then(|run| run.folder.as_ref()) {
+        let run = prepared.folder.below(folder);
         point_latest(&args.out, &run)?;
         note(&format!("why:   temblor explain {}", quoted_path(&run)));
     }
     Ok(exit)
 }
 
-/// The preset's file with what the command line changes.
+/// The text of the preset, with the changes from the command line.
 fn text(args: &DemoArgs) -> Result<String> {
     let preset = presets::find("demo").context("demo is a preset")?;
     let mut file: toml::Table = preset.text.parse().context("a preset is in TOML")?;

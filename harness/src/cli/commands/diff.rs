@@ -1,6 +1,6 @@
 //! `temblor diff`: shows where the histories of two runs first differ, overall and for each process.
 //!
-//! A history has one op in JSON on each line, and the first is a header. Timestamps are ignored.
+//! Timestamps are ignored.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -159,15 +159,15 @@ fn each_process(first: &[Value], second: &[Value]) -> String {
 
 /// The ops of each process, without their indices, which depend on the other processes.
 fn by_process(ops: &[Value]) -> BTreeMap<String, Vec<Value>> {
-    let mut all: BTreeMap<String, Vec<Value>> = BTreeMap::new();
+    let mut by_name: BTreeMap<String, Vec<Value>> = BTreeMap::new();
     for op in ops {
         let mut op = op.clone();
         if let Some(fields) = op.as_object_mut() {
             fields.shift_remove("index");
         }
-        all.entry(unquoted(&op["process"])).or_default().push(op);
+        by_name.entry(unquoted(&op["process"])).or_default().push(op);
     }
-    all
+    by_name
 }
 
 #[cfg(test)]

@@ -24,12 +24,12 @@ use crate::testbed::machines::examine_contained;
 const INDENT: usize = 22;
 /// The number of nodes in the trial run.
 const NODES: u64 = 3;
-/// The length of its main phase, in us.
+/// The length of the trial run's main phase, in us.
 const LENGTH_US: u64 = 200_000;
 
-/// Checks this machine; exit code 5 if runs on real processes don't work.
+/// Checks this host. The exit code is 5 if runs on real processes don't work.
 pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
-    // It forks, so it must come before the first thread.
+    // The probe forks, so it must come before the first thread.
     let probe = probe();
     let machines = examine_contained();
     let launchers = crate::testbed::launcher::examine_contained();
@@ -41,8 +41,8 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     let nodes = nodes_allowed();
     let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {
-        let found = json!({ "format": 1, "works": works, "checks": checks, "nodes": nodes });
-        answer_json(&serde_json::to_string_pretty(&found)?)?;
+        let document = json!({ "format": 1, "works": works, "checks": checks, "nodes": nodes });
+        answer_json(&serde_json::to_string_pretty(&document)?)?;
     } else {
         let lines: String = checks.iter().map(line).collect();
         answer(&format!("{lines}\n{}\n{}\n", table(&nodes), wrap(&closing(&checks), 0)))?;
@@ -50,7 +50,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     Ok(if works { Exit::Clean } else { Exit::Failed })
 }
 
-/// The checks with real nodes: a single one, and a small run.
+/// The checks that start nodes: a single one, and then a small run.
 async fn with_nodes() -> Result<Vec<Diagnosis>> {
     let system = SystemArgs { algorithm: "retransmit".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&system, None)?;
@@ -81,20 +81,22 @@ async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
         options: Options::default(),
     };
     let runner = settings.runner()?;
-    let order = runner.spec(&plan, folder);
-    let execution = execute(&order, open(&order)?, &Interrupts::default()).await?;
+    let spec = runner.spec(&plan, folder);
+    let execution = execute(&spec, open(&spec)?, &Interrupts::default()).await?;
     let counts = &execution.verdict.counts;
-    let did = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
+    let summary = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
     Ok(match execution.exit() {
-        Exit::Clean => Diagnosis::ok("run", format!("{did}: all required properties held")),
-        Exit::Nothing | Exit::Failed => Diagnosis::missing("run", format!("{did}: the run produced nothing to check"))
-            .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
-        _ => Diagnosis::limited("run", format!("{did}: the run did not pass"))
+        Exit::Clean => Diagnosis::ok("run", format!("{summary}: all required properties held")),
+        Exit::Nothing | Exit::Failed => {
+            Diagnosis::missing("run", format!("{summary}: the run produced nothing to check"))
+                .enabled_by("temblor run retransmit --nodes 3 --nemesis none")
+        }
+        _ => Diagnosis::limited("run", format!("{summary}: the run did not pass"))
             .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
     })
 }
 
-/// One line, and the command below it.
+/// Formats one check as a line, with the command that enables the feature below it.
 fn line(check: &Diagnosis) -> String {
     let state = match check.state {
         Health::Ok => "ok",
@@ -126,14 +128,14 @@ fn table(nodes: &[NodesAllowed]) -> String {
 
 /// The closing line.
 fn closing(checks: &[Diagnosis]) -> String {
-    let names = |such: &dyn Fn(&Diagnosis) -> bool| {
-        checks.iter().filter(|check| such(check)).map(|check| check.name).collect::<Vec<_>>().join(", ")
+    let names = |matches: &dyn Fn(&Diagnosis) -> bool| {
+        checks.iter().filter(|check| matches(check)).map(|check| check.name).collect::<Vec<_>>().join(", ")
     };
     let prevented = names(&Diagnosis::prevents_runs);
-    let less = names(&|check| check.state != Health::Ok);
-    match (prevented.as_str(), less.as_str()) {
+    let limited = names(&|check| check.state != Health::Ok);
+    match (prevented.as_str(), limited.as_str()) {
         ("", "") => "OK: basic runs work, and so do all other features.".to_owned(),
-        ("", less) => format!("OK: basic runs work. These features are limited or missing: {less}."),
+        ("", limited) => format!("OK: basic runs work. These features are limited or missing: {limited}."),
         (prevented, _) => format!("NO: basic runs do not work. Failed checks: {prevented}."),
     }
 }

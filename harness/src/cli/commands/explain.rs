@@ -23,7 +23,7 @@ use crate::systems::trust::{Consent, admit_checker};
 /// The most violations to list after the first.
 const LISTED: usize = 10;
 
-/// Explains every violation of a promised property; with none it draws what there is to see.
+/// Explains every violation of a promised property. Without any, draws the run instead.
 pub fn explain(args: &ExplainArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let history = args.foreign.open(&args.path, &options)?;
@@ -71,7 +71,7 @@ pub(super) fn in_words(path: &Path, history: &History, verdict: &Verdict, all: b
     if let Some(limit) = history.folder().and_then(limit_of) {
         text.push_str(&format!("note: {limit}\n\n"));
     }
-    text.push_str(&rest(verdict, &violations[full..], full, style));
+    text.push_str(&other_violations_text(verdict, &violations[full..], full, style));
     Ok(format!("{}\n", text.trim_end()))
 }
 
@@ -80,37 +80,37 @@ pub(super) fn show(text: &str, style: Style) -> Result<()> {
     if style.colours == Colours::Ansi { answer_in_colours(text) } else { answer(text) }
 }
 
-/// The other violations: the next few as sentences, and the number of the rest.
-fn rest(verdict: &Verdict, folded: &[Violation<'_>], shown: usize, style: Style) -> String {
-    let all: u64 = verdict.properties.iter().filter(|property| is_broken(property)).map(|p| p.violations).sum();
-    let more = all.saturating_sub(shown as u64);
+/// Lists the next few of the other violations as sentences, and counts the rest.
+fn other_violations_text(verdict: &Verdict, others: &[Violation<'_>], shown: usize, style: Style) -> String {
+    let total: u64 = verdict.properties.iter().filter(|property| is_broken(property)).map(|p| p.violations).sum();
+    let more = total.saturating_sub(shown as u64);
     if more == 0 {
         return String::new();
     }
     let them = if more == 1 { "it" } else { "them" };
-    let hint = match (folded.len() as u64, more) {
+    let hint = match (others.len() as u64, more) {
         (0, _) => ", with no example recorded.".to_owned(),
         (kept, more) if kept == more => format!(" (--all shows {them} in full):"),
         (kept, _) => format!(" (--all shows {kept} of them in full):"),
     };
     let title = format!("{}{hint}", counted(more, "more violation", "more violations"));
     let mut text = explanation::lines(&title, "", style, Paint::Strong);
-    let sentences = sentences(folded);
+    let sentences = sentences(others);
     let listed = sentences.iter().take(LISTED);
     listed.clone().for_each(|(properties, witness)| {
         text.push_str(&explanation::folded_up(&properties.join(", "), witness, style));
     });
     let left = more.saturating_sub(listed.map(|(properties, _)| properties.len() as u64).sum());
-    if left > 0 && !folded.is_empty() {
+    if left > 0 && !others.is_empty() {
         text.push_str(&format!("  and {left} more\n"));
     }
     text
 }
 
-/// Violations of several properties with the same sentence are one entry.
-fn sentences<'v>(folded: &[Violation<'v>]) -> Vec<(Vec<&'v str>, &'v Witness)> {
+/// Groups the violations of several properties that have the same sentence.
+fn sentences<'v>(violations: &[Violation<'v>]) -> Vec<(Vec<&'v str>, &'v Witness)> {
     let mut entries: Vec<(Vec<&str>, &Witness)> = Vec::new();
-    for (property, witness) in folded {
+    for (property, witness) in violations {
         let same = |(properties, other): &&mut (Vec<&str>, &Witness)| {
             other.sentence == witness.sentence && !properties.contains(&property.property.as_str())
         };

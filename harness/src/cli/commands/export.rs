@@ -1,8 +1,4 @@
 //! `temblor export`: converts a run to another tool's format, to an archive, or to a bug report in Markdown.
-//!
-//! Beside its history, a run may have a *trace* of the *frames* (messages) between its nodes. A real system is started
-//! from its *description*, a TOML file. A run of `temblor up` has a *script*, the user's command, in place of tests.
-//! *Daemons* are the description's server processes, and *tests* are its commands that check them.
 
 mod archive;
 

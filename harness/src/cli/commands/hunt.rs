@@ -1,11 +1,9 @@
 //! `temblor hunt`: measures how long it takes to find each planted bug, and looks for false alarms.
 //!
-//! A *planted* bug is one that can be switched on in a bundled algorithm. Each is searched for with random plans from
-//! several starting seeds, and the failing plans are shrunk. Then the correct algorithms get *quiet* runs, in which any
-//! violation is a false *alarm*. The executors `sim` (in one process) and `lockstep` run in virtual time.
-//!
-//! A `Hunt` is the result of one search, with the failing plan in `found`. `Quiet` counts the runs of one correct
-//! algorithm: `alarms` and `unknown` (no verdict) list seeds, and `idle` runs tested too little to count.
+//! Each bug is searched for with random plans from several starting seeds, and the failing plans are shrunk. Then the
+//! correct algorithms are run, where any violation is a false alarm.
+
+mod algorithm;
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +13,7 @@ use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_node::bugs::{self, BUGS, BugEntry};
 use temblor_workloads::plan::Plan;
 
-use super::{answer, note, search};
+use super::{answer, note};
 use crate::cli::HuntArgs;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::{Exit, usage};
@@ -32,7 +30,7 @@ use crate::systems::{Subject, System};
 /// The distance between starting seeds, so that no two searches use the same plan.
 const STRIDE: u64 = 1_000_000;
 /// The first seed for correct algorithms, away from all starting seeds.
-const QUIET_SEEDS: u64 = 1_000_000_000;
+const FIRST_CORRECT_SEED: u64 = 1_000_000_000;
 /// The longest time to shrink a plan if all nodes are in this process.
 const SHRINK_BUDGET: Duration = Duration::from_secs(30);
 /// The longest time to shrink a plan if each attempt starts processes.
@@ -65,8 +63,8 @@ impl PlanSize {
 
 /// Searches for bugs and false alarms, and prints one table.
 pub fn hunt(args: &HuntArgs) -> Result<Exit> {
-    if let Some(algorithm) = &args.algorithm {
-        return search::search(args, algorithm);
+    if let Some(name) = &args.algorithm {
+        return algorithm::search(args, name);
     }
     let entries = find_bugs(&args.bug)?;
     if args.executor == Executor::Processes {
@@ -77,14 +75,14 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
     let searches = hunt_all(args, &entries, folder.path())?;
     let quiet = run_correct_algorithms(args, folder.path())?;
 
-    answer(&table(&entries, &searches))?;
+    answer(&bug_table(&entries, &searches))?;
     for entry in &entries {
         if let Some(why) = why_large(entry, &searches, shrink_budget(args.executor)) {
             note(&wrap(&why, 0));
         }
     }
-    answer(&alarms(&quiet))?;
-    Ok(exit(&searches, &quiet, share(args)))
+    answer(&false_alarm_table(&quiet))?;
+    Ok(exit(&searches, &quiet, runs_per_algorithm(args)))
 }
 
 /// Searches for each bug from each starting seed, in parallel, and prints a line as each search ends.
@@ -143,7 +141,7 @@ fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path
 }
 
 /// A runner for plans of this system, on the requested executor.
-pub fn trials<'a>(args: &HuntArgs, subject: Subject<'a>, folder: &'a Path) -> Result<Trials<'a>> {
+fn trials<'a>(args: &HuntArgs, subject: Subject<'a>, folder: &'a Path) -> Result<Trials<'a>> {
     match args.executor {
         Executor::Processes => Ok(Trials::on_processes(subject, folder)),
         executor => Trials::new(subject, executor, folder),
@@ -157,30 +155,30 @@ fn workers(args: &HuntArgs) -> usize {
 }
 
 /// Saves a plan if it is smaller than the saved one.
-pub fn save(folder: &Path, bug: &str, plan: &Plan) -> Result<()> {
+fn save(folder: &Path, bug: &str, plan: &Plan) -> Result<()> {
     std::fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     let path = folder.join(format!("{bug}.json"));
-    let kept = std::fs::read_to_string(&path).ok().and_then(|text| Plan::parse(&text).ok());
-    if kept.is_some_and(|kept| PlanSize::new(&kept) <= PlanSize::new(plan)) {
+    let saved = std::fs::read_to_string(&path).ok().and_then(|text| Plan::parse(&text).ok());
+    if saved.is_some_and(|saved| PlanSize::new(&saved) <= PlanSize::new(plan)) {
         return Ok(());
     }
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))
 }
 
 /// The number of runs for each correct algorithm.
-fn share(args: &HuntArgs) -> u64 {
+fn runs_per_algorithm(args: &HuntArgs) -> u64 {
     args.quiet_runs.div_ceil(ALGORITHMS.len() as u64)
 }
 
 /// Runs the correct algorithms, each with its share of the runs.
 fn run_correct_algorithms(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quiet)>> {
-    let all = Pool::of_width(workers(args), args.executor).map(
+    let results = Pool::of_width(workers(args), args.executor).map(
         Vec::from_iter(ALGORITHMS),
         1,
         &|| true,
         &|algorithm, _| run_correct(args, algorithm, folder).map(|quiet| (algorithm, quiet)),
     )?;
-    all.into_iter().collect()
+    results.into_iter().collect()
 }
 
 /// Runs one correct algorithm, and saves the plans of its false alarms if that was requested.
@@ -190,10 +188,10 @@ fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<
     let trials = trials(args, Subject { system: &system, launch: &launch }, folder)?;
 
     // A run that tests nothing does not count, so there are spare seeds. If too few runs count, the table shows that.
-    let share = share(args);
+    let runs_per_algorithm = runs_per_algorithm(args);
     let mut quiet = Quiet::default();
-    for seed in (0..2 * share + 20).map(|n| QUIET_SEEDS + n) {
-        if quiet.runs >= share {
+    for seed in (0..2 * runs_per_algorithm + 20).map(|n| FIRST_CORRECT_SEED + n) {
+        if quiet.runs >= runs_per_algorithm {
             break;
         }
         run_and_count(&trials, seed, &mut quiet)?;
@@ -205,9 +203,8 @@ fn run_correct(args: &HuntArgs, algorithm: &Algorithm, folder: &Path) -> Result<
     Ok(quiet)
 }
 
-/// Looks up a bundled algorithm, with an optional planted bug. `over` names the algorithm that it is stacked on, as in
-/// `fifo over eager`. The result's `launch(None)` starts temblor's own nodes instead of a user's program.
-pub fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<System> {
+/// Looks up a bundled algorithm over the layer `over`, with an optional planted bug.
+fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<System> {
     System::find(
         &SystemArgs { algorithm: algorithm.to_owned(), over: over.map(str::to_owned), fanout: None, http: false },
         bug,
@@ -229,7 +226,7 @@ fn search_line(search: &Hunt, start: u64) -> String {
 }
 
 /// The first table: a line for each bug, with the median and the worst of the searches that found it.
-fn table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
+fn bug_table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
     let mut text = String::from(
         "                                   plans       seconds      shrunk to, m/w\n\
          bug                       found median worst median worst   ops  faults\n",
@@ -279,9 +276,9 @@ fn tenths(ms: u64) -> String {
 }
 
 /// The second table: the correct algorithms.
-fn alarms(all: &[(&Algorithm, Quiet)]) -> String {
+fn false_alarm_table(results: &[(&Algorithm, Quiet)]) -> String {
     let mut text = String::from("\nunchanged algorithm       runs  operations  deliveries  alarms  unknown  idle\n");
-    for (algorithm, quiet) in all {
+    for (algorithm, quiet) in results {
         let name = algorithm.over.map_or(algorithm.name.to_owned(), |over| format!("{} over {over}", algorithm.name));
         text.push_str(&format!(
             "{name:<24} {:>5} {:>11} {:>11} {:>7} {:>8} {:>5}\n",
@@ -293,7 +290,6 @@ fn alarms(all: &[(&Algorithm, Quiet)]) -> String {
             quiet.idle
         ));
 
-        // The "bites" of a fault are the times that it had an effect.
         let hits: Vec<String> = quiet.bites.iter().map(|(fault, hits)| format!("{fault} {hits}")).collect();
         if !hits.is_empty() {
             text.push_str(&format!("  {}\n", wrap(&format!("bites: {}", hits.join(", ")), 2)));
@@ -315,7 +311,6 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
         found.filter(|found| found.shrunk.as_ref().is_some_and(|plan| PlanSize::new(plan).is_large())).collect();
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
 
-    // A promise pairs a property with the condition under which it holds.
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
         "the check is statistical and needs this many messages"
@@ -329,11 +324,11 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
 }
 
 /// A false alarm is a violation. A missed bug, or an algorithm with under `share` runs that count, is inconclusive.
-fn exit(searches: &[Hunt], quiet: &[(&Algorithm, Quiet)], share: u64) -> Exit {
+fn exit(searches: &[Hunt], quiet: &[(&Algorithm, Quiet)], runs_per_algorithm: u64) -> Exit {
     if quiet.iter().any(|(_, quiet)| !quiet.alarms.is_empty()) {
         return Exit::Violation;
     }
     let missed = searches.iter().any(|search| search.found.is_none());
-    let unknown = quiet.iter().any(|(_, quiet)| !quiet.unknown.is_empty() || quiet.runs < share);
+    let unknown = quiet.iter().any(|(_, quiet)| !quiet.unknown.is_empty() || quiet.runs < runs_per_algorithm);
     if missed || unknown { Exit::Inconclusive } else { Exit::Clean }
 }

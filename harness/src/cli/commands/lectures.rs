@@ -1,4 +1,4 @@
-//! `temblor lectures`: the scenes of the lectures, those about a topic, and each as a run that ends with its picture.
+//! `temblor lectures`: lists the scenes of the lectures, or those about a topic, or runs one and draws its diagram.
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -30,15 +30,15 @@ pub fn lectures(args: &LecturesArgs) -> Result<Exit> {
             "to try this scene with {algorithm}:\n  temblor run {algorithm} --plan {scene} -x sim"
         )));
     }
-    find(&name.replace(' ', "-")).map_or_else(|| about(&name), |scene| play(scene, args))
+    find(&name.replace(' ', "-")).map_or_else(|| list_topic(&name), |scene| play(scene, args))
 }
 
-/// Lists what there is about a topic.
-fn about(words: &str) -> Result<Exit> {
-    let mut text: Vec<String> = topics::search(words).map(of_topic).collect();
+/// Lists the scenes and algorithms that are about a topic.
+fn list_topic(words: &str) -> Result<Exit> {
+    let mut text: Vec<String> = topics::search(words).map(topic_text).collect();
     let listed: Vec<&str> = topics::search(words).flat_map(|topic| topic.scenes).copied().collect();
     let fits = |scene: &&Scene| topics::has(scene.part, words) || listed.is_empty() && topics::has(scene.what, words);
-    text.extend(SCENES.iter().filter(fits).filter(|scene| !listed.contains(&scene.name)).map(entry));
+    text.extend(SCENES.iter().filter(fits).filter(|scene| !listed.contains(&scene.name)).map(scene_text));
     if text.is_empty() {
         let meant =
             suggested(words, SCENES.iter().map(|scene| scene.name).chain(ALGORITHMS.iter().map(|known| known.name)));
@@ -50,9 +50,9 @@ fn about(words: &str) -> Result<Exit> {
 }
 
 /// A topic with its scenes and algorithms.
-fn of_topic(topic: &Topic) -> String {
+fn topic_text(topic: &Topic) -> String {
     let mut text = format!("{}\n", wrap(topic.name, 0));
-    topic.scenes.iter().filter_map(|name| find(name)).for_each(|scene| text.push_str(&entry(scene)));
+    topic.scenes.iter().filter_map(|name| find(name)).for_each(|scene| text.push_str(&scene_text(scene)));
     for algorithm in topic.algorithms {
         text.push_str(&format!("  temblor run {algorithm}\n"));
     }
@@ -62,7 +62,7 @@ fn of_topic(topic: &Topic) -> String {
     text
 }
 
-fn entry(scene: &Scene) -> String {
+fn scene_text(scene: &Scene) -> String {
     format!("  temblor lectures {}\n      {}\n", scene.name, wrap(scene.what, 6))
 }
 
@@ -70,7 +70,7 @@ fn list(json: bool) -> Result<Exit> {
     if json {
         let row = |scene: &Scene| {
             json!({ "name": scene.name, "part": scene.part, "what": scene.what,
-                    "command": format!("temblor lectures {}", scene.name), "on_processes": on_processes(scene) })
+                    "command": format!("temblor lectures {}", scene.name), "on_processes": processes_command(scene) })
         };
         answer_json(&serde_json::to_string_pretty(&SCENES.iter().map(row).collect::<Vec<_>>())?)?;
         return Ok(Exit::Clean);
@@ -80,15 +80,15 @@ fn list(json: bool) -> Result<Exit> {
         if at == 0 || SCENES[at - 1].part != scene.part {
             text.push_str(&format!("{}{}\n", if at == 0 { "" } else { "\n" }, scene.part));
         }
-        text.push_str(&entry(scene));
+        text.push_str(&scene_text(scene));
     }
     answer(&text)?;
     Ok(Exit::Clean)
 }
 
-/// Runs a scene. That something is lost is the point of many, and no failure.
+/// Runs a scene. Many scenes exist to show a violation, so that does not fail the command.
 fn play(scene: &Scene, args: &LecturesArgs) -> Result<Exit> {
-    let run = run_of(scene, args)?;
+    let run = run_args(scene, args)?;
     let mut ended = None;
     let exit = repeat(&run, None, 1, |_, run| ended = Some((run.record.folder.clone(), run.record.verdict().clone())))?;
     let (folder, verdict) = ended.context("the scene did not run")?;
@@ -98,27 +98,27 @@ fn play(scene: &Scene, args: &LecturesArgs) -> Result<Exit> {
     show(&format!("{}\n\n{}", wrap(scene.what, 0), picture), style)?;
     note(&format!("\nfiles:           {}", folder.path().display()));
     if args.executor != Executor::Processes {
-        note(&format!("real processes:  {}", on_processes(scene)));
+        note(&format!("real processes:  {}", processes_command(scene)));
     }
     if !scene.better.is_empty() {
-        note(&format!("does better:     {}", does_better(scene)));
+        note(&format!("does better:     {}", better_algorithm_command(scene)));
     }
     Ok(if exit == Exit::Violation { Exit::Clean } else { exit })
 }
 
-/// A run in which another algorithm does better.
-fn does_better(scene: &Scene) -> String {
+/// The command for a run of the scene in which another algorithm does better.
+fn better_algorithm_command(scene: &Scene) -> String {
     format!("temblor run {} --plan {} -x sim", scene.better, scene.name)
 }
 
-/// The same scene as a run of its own.
-fn on_processes(scene: &Scene) -> String {
+/// The command that runs the scene on real processes.
+fn processes_command(scene: &Scene) -> String {
     format!("temblor run {} --plan {}", scene.system, scene.name)
 }
 
-/// What `temblor run` would be asked for.
-fn run_of(scene: &Scene, args: &LecturesArgs) -> Result<RunArgs> {
-    let command = on_processes(scene);
+/// The arguments of `temblor run` for a scene.
+fn run_args(scene: &Scene, args: &LecturesArgs) -> Result<RunArgs> {
+    let command = processes_command(scene);
     let words = command.split(' ').map(Into::into);
     let more = ["--executor".into(), args.executor.name().into(), "--out".into(), args.out.clone().into_os_string()];
     let cli = Cli::try_parse_from(words.chain(more)).with_context(|| format!("failed to read {}", quoted(&command)))?;

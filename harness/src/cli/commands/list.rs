@@ -14,7 +14,7 @@ use super::{answer, answer_json};
 use crate::cli::{ListArgs, ListWhat};
 use crate::host::exit::Exit;
 use crate::host::text::{and_listed, counted, wrap};
-use crate::systems::daemons::{Description, Real, Role, bundled};
+use crate::systems::daemons::{Description, RealSystem, Role, bundled};
 
 /// Prints a table.
 pub fn list(args: &ListArgs) -> Result<Exit> {
@@ -64,7 +64,7 @@ fn algorithm(algorithm: &algorithms::Algorithm) -> Value {
 
 /// A real system, its workloads with their promises, and its variants.
 fn system(name: &str) -> Option<Value> {
-    let real = Real::find(name, None).ok()??;
+    let real = RealSystem::find(name, None).ok()??;
     let missing = real.missing().join(", ");
     let Description { about, adapter, install, breaks, .. } = &real.description;
     let promises = adapter.asks.iter().map(|asked| {
@@ -74,11 +74,13 @@ fn system(name: &str) -> Option<Value> {
     let about_variant =
         |variant: &toml::Table| json!(variant.get("about").and_then(toml::Value::as_str).unwrap_or_default());
     let variants = real.description.listed_variants().into_iter().map(|(name, variant)| (name, about_variant(variant)));
-    let state = if missing.is_empty() { "yes".to_owned() } else { format!("no; {install}") };
+
+    let installed = if missing.is_empty() { "yes".to_owned() } else { format!("no; {install}") };
     let roles = real.description.roles.iter().filter(|_| real.description.has_roles());
     let roles = roles.map(|role| (role.name.clone(), json!(in_words(&real.description, role))));
+
     Some(json!({ "name": name, "what": about, "roles": roles.collect::<serde_json::Map<_, _>>(),
-                 "changes": changes(&real.description), "installed": state, "breaks": breaks.join(", "),
+                 "changes": changes(&real.description), "installed": installed, "breaks": breaks.join(", "),
                  "promises": promises.collect::<serde_json::Map<_, _>>(),
                  "variants": variants.collect::<serde_json::Map<_, _>>() }))
 }
@@ -90,7 +92,7 @@ fn in_words(description: &Description, role: &Role) -> String {
     format!("{} with {}", counted(role.nodes.unwrap_or(3), "node", "nodes"), and_listed(programs))
 }
 
-/// The faults that it has only because its description provides for them.
+/// The faults that a system supports only because its description provides for them.
 fn changes(description: &Description) -> String {
     let members = description.roles.iter().any(|role| role.membership.is_some()).then_some("membership");
     Vec::from_iter(members.into_iter().chain(description.features().downgrades.then_some("downgrade"))).join(", ")

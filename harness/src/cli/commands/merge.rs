@@ -1,13 +1,10 @@
-//! `temblor merge`: combines the *shards* of a campaign, each one machine's share of the runs, into one result.
+//! `temblor merge`: combines the shards of a campaign into one result.
 //!
-//! All reports are computed from the *journal*, which has a line for each run and each retried *regression* (saved
-//! failure). So merging mostly means joining journals and copying the folders of runs.
+//! All reports are computed from the journal, so merging mostly means joining journals and copying the folders of runs.
 //!
-//! A shard may have been repeated. Its most complete *attempt* counts, and *adopts* the failures that only another
-//! attempt found, so that a retry never masks one.
-//!
-//! A run's number `k` is the same in every attempt. Besides its `Run` line, it may have `Triage` (the result of
-//! shrinking its failure) and `Dropped` (its files were removed). `Began` and `Ended` enclose each start or resumption.
+//! A shard may have been run several times, for example by a CI retry. Its most complete result counts, and adopts the
+//! failures that only another result has, so that a retry never masks one. A run has the same number `k` in all of
+//! them.
 
 mod regressions;
 
@@ -42,8 +39,8 @@ use crate::store::folder::point_latest;
 use crate::store::history::History;
 use crate::store::sparse::punch_holes;
 
-/// The content of one attempt's folder. After `one_per_shard`, only the best part of each shard remains.
-struct Part {
+/// The campaign folder that one shard has produced. After `one_per_shard`, only the best result of each shard remains.
+struct ShardResult {
     folder: CampaignFolder,
     /// The campaign file.
     text: String,
@@ -51,29 +48,30 @@ struct Part {
     invocation: Invocation,
     /// The content of the journal.
     entries: Entries,
-    /// The failures that come from other attempts, each with its campaign's folder, and their lines.
-    adopted: BTreeMap<Subject, CampaignFolder>,
+    /// The failures that come from other results of the shard, each with its campaign's folder.
+    adopted: BTreeMap<LineSubject, CampaignFolder>,
+    /// The journal entries of those failures.
     adopted_entries: Vec<Entry>,
 }
 
-/// The facts that are kept of every `Part`, even of one that loses to a better attempt at its shard.
-struct Attempt {
+/// The facts that are kept of every [`ShardResult`], even of one that loses to a better result of its shard.
+struct ShardFacts {
     folder: CampaignFolder,
     was_killed: bool,
     /// The regressions that its runs belong to.
-    found: BTreeSet<String>,
+    regression_names: BTreeSet<String>,
     /// The failures, each with its run.
     failures: Vec<(u64, Cause)>,
 }
 
 /// The run or the regression that a line of a journal is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Subject {
+enum LineSubject {
     Run(u64),
     Regression(String),
 }
 
-/// What a retry must not mask, the worst last.
+/// A failure that a retry must not mask, from the mildest to the worst.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
     CrashAtStart,
@@ -82,26 +80,26 @@ enum Failure {
 
 /// Merges shards.
 pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
-    let parts = args.shards.iter().map(|path| Part::open(path)).collect::<Result<Vec<_>>>()?;
-    check(&parts)?;
-    let attempts = Vec::from_iter(parts.iter().map(Attempt::new));
-    let parts = one_per_shard(parts)?;
+    let results = args.shards.iter().map(|path| ShardResult::open(path)).collect::<Result<Vec<_>>>()?;
+    check(&results)?;
+    let all_facts = Vec::from_iter(results.iter().map(ShardFacts::new));
+    let results = one_per_shard(results)?;
 
-    // The result looks like a campaign that ran on one machine.
-    let first = &parts[0];
+    // The result looks like a campaign that ran on one host.
+    let first = &results[0];
     let shard_count = first.invocation.shard.of;
-    let whole = Invocation { shard: Shard::default(), ..first.invocation.clone() };
-    let folder = CampaignFolder::create(&args.out, &first.text, &whole)?;
-    let journal = join_parts(&parts, &folder)?;
+    let invocation = Invocation { shard: Shard::default(), ..first.invocation.clone() };
+    let folder = CampaignFolder::create(&args.out, &first.text, &invocation)?;
+    let journal = join_results(&results, &folder)?;
     let entries = journal.entries();
 
     let shards: Vec<Shard> = (1..=shard_count).map(|number| Shard { number, of: shard_count }).collect();
-    let mut summary = Summary::of_entries(&whole.outline, whole.seed, entries, &shards);
+    let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, entries, &shards);
     // Link each failure that only a regression showed to the folder of that retry.
     summary.add_saved_runs(&folder);
-    let exit = add_shard_problems(&mut summary, &shards, &parts);
+    let exit = add_shard_problems(&mut summary, &shards, &results);
     let merged_failures = failed_runs(entries);
-    summary.reasons.extend(attempts.iter().flat_map(|attempt| attempt.replaced_failures(&merged_failures)));
+    summary.reasons.extend(all_facts.iter().flat_map(|facts| facts.replaced_failures(&merged_failures)));
     // `here.shards` has the number of runs of each shard.
     for (shard, runs) in &summary.here.shards {
         note(&wrap(&format!("shard {shard}: {}", counted(runs, "run", "runs")), 0));
@@ -112,12 +110,12 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let search_result = if shard_count == 1 {
         search::merge::copy_report(first.folder.path(), &folder)
     } else {
-        let folders = Vec::from_iter(attempts.iter().map(Attempt::folder));
-        search::merge::shards(&folders, &folder, &whole.outline.name, entries)
+        let folders = Vec::from_iter(all_facts.iter().map(ShardFacts::folder));
+        search::merge::shards(&folders, &folder, &invocation.outline.name, entries)
     };
-    let mut regressions_result = regressions::collect(&attempts, &folder, &whole);
+    let mut regressions_result = regressions::collect(&all_facts, &folder, &invocation);
     if regressions_result.is_ok() && shard_count > 1 {
-        regressions_result = regressions::remove_duplicates(entries, &folder, &whole, &summary);
+        regressions_result = regressions::remove_duplicates(entries, &folder, &invocation, &summary);
     }
 
     let error = publish(&summary, &folder, args.json, detail).or(search_result.err()).or(regressions_result.err());
@@ -128,12 +126,12 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     Ok(if error.is_some() { exit.worst(Exit::Failed) } else { exit })
 }
 
-/// Copies the journals and runs of all parts into one folder, within its disk quota. Returns the joined journal.
-fn join_parts(parts: &[Part], folder: &CampaignFolder) -> Result<Journal> {
+/// Copies the journals and runs of all shards into one folder, within its disk quota. Returns the joined journal.
+fn join_results(results: &[ShardResult], folder: &CampaignFolder) -> Result<Journal> {
     let mut journal = Journal::lock(&folder.journal())?;
-    for part in parts {
-        part.copy_journal(&mut journal)?;
-        part.copy_runs(folder)?;
+    for result in results {
+        result.copy_journal(&mut journal)?;
+        result.copy_runs(folder)?;
         // Copying fills the holes of sparse files.
         punch_holes(&folder.below("runs"));
     }
@@ -144,15 +142,15 @@ fn join_parts(parts: &[Part], folder: &CampaignFolder) -> Result<Journal> {
 }
 
 /// Lowers the summary's verdict for each shard that is missing, empty or unfinished. Returns the resulting exit code.
-fn add_shard_problems(summary: &mut Summary, shards: &[Shard], parts: &[Part]) -> Exit {
+fn add_shard_problems(summary: &mut Summary, shards: &[Shard], results: &[ShardResult]) -> Exit {
     let mut exit = Exit::of_code(summary.exit);
     for shard in shards {
-        let part = parts.iter().find(|part| part.invocation.shard == *shard);
+        let result = results.iter().find(|result| result.invocation.shard == *shard);
         let runs = summary.here.shards.get(&shard.to_string()).copied().unwrap_or(0);
-        let (verdict, reason) = match part {
+        let (verdict, reason) = match result {
             None => (Exit::Inconclusive, format!("shard {shard} is missing")),
             Some(_) if runs == 0 => (Exit::Nothing, format!("shard {shard} has no runs")),
-            Some(part) if !part.is_over() => (Exit::Inconclusive, format!("shard {shard} did not finish")),
+            Some(result) if !result.is_over() => (Exit::Inconclusive, format!("shard {shard} did not finish")),
             Some(_) => continue,
         };
         summary.reasons.push(reason);
@@ -164,7 +162,7 @@ fn add_shard_problems(summary: &mut Summary, shards: &[Shard], parts: &[Part]) -
     exit
 }
 
-impl Part {
+impl ShardResult {
     fn open(path: &Path) -> Result<Self> {
         let (folder, text, invocation) = CampaignFolder::open(path)?;
         let entries = journal::read_entries(&folder.journal())?;
@@ -181,36 +179,36 @@ impl Part {
         matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
-    /// Ranks the attempts at a shard: by whether they finished, by the runs that they could make, and by their date.
+    /// Ranks the results of a shard: by whether they finished, by the runs that they could make, and by their date.
     fn rank(&self) -> (bool, u64, Option<String>) {
         // An item of `runs()` is one run, or a sum of similar ones. The mark `Failed` is for a run that could not be
         // executed, not for a violation.
-        let made = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
+        let run_count = total(self.entries.runs().iter().filter(|runs| runs.line.mark != RunMark::Failed));
         let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
             _ => None,
         });
-        (self.is_over(), made, date)
+        (self.is_over(), run_count, date)
     }
 
     /// The runs and regressions with a failure that the user does not expect.
-    fn failures(&self) -> Result<BTreeMap<Subject, Failure>> {
-        let mut all = BTreeMap::new();
+    fn failures(&self) -> Result<BTreeMap<LineSubject, Failure>> {
+        let mut failures = BTreeMap::new();
         journal::for_each(&self.folder.journal(), &mut |Entry { line, .. }| {
-            all.extend(failure_in(&line));
+            failures.extend(failure_in(&line));
             Ok(())
         })?;
-        all.extend(self.adopted_entries.iter().filter_map(|entry| failure_in(&entry.line)));
-        Ok(all)
+        failures.extend(self.adopted_entries.iter().filter_map(|entry| failure_in(&entry.line)));
+        Ok(failures)
     }
 
-    /// Takes over the failures that only another attempt at this shard found.
-    fn adopt(&mut self, other: &Part) -> Result<()> {
+    /// Takes over the failures that only another result of this shard has.
+    fn adopt(&mut self, other: &ShardResult) -> Result<()> {
         // `None` is less than any failure, so this keeps those that are missing or milder here.
-        let own = self.failures()?;
-        let mut theirs = other.failures()?;
-        theirs.retain(|subject, failure| own.get(subject) < Some(failure));
-        let missed = BTreeSet::from_iter(theirs.into_keys());
+        let own_failures = self.failures()?;
+        let mut other_failures = other.failures()?;
+        other_failures.retain(|subject, failure| own_failures.get(subject) < Some(failure));
+        let missed = BTreeSet::from_iter(other_failures.into_keys());
 
         let used = self.folder.path().display();
         let repeated = other.folder.path().display();
@@ -220,10 +218,11 @@ impl Part {
             0,
         ));
 
-        // Their lines replace any that were adopted from a third attempt.
-        self.adopted_entries.retain(|entry| Subject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
+        // Their lines replace any that were adopted from a third result.
+        self.adopted_entries
+            .retain(|entry| LineSubject::of(&entry.line).is_none_or(|subject| !missed.contains(&subject)));
         journal::for_each(&other.folder.journal(), &mut |entry| {
-            if Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
+            if LineSubject::of(&entry.line).is_some_and(|subject| missed.contains(&subject)) {
                 self.adopted_entries.push(entry);
             }
             Ok(())
@@ -233,12 +232,12 @@ impl Part {
     }
 
     /// Appends the shard's journal to the merged one, with the adopted lines in place of its own.
-    fn copy_journal(&self, whole: &mut Journal) -> Result<()> {
+    fn copy_journal(&self, merged: &mut Journal) -> Result<()> {
         let counts = self.counts_without_adopted()?;
-        whole.append_journal(&self.folder.journal(), &counts, |line| {
-            Subject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject))
+        merged.append_journal(&self.folder.journal(), &counts, |line| {
+            LineSubject::of(line).is_none_or(|subject| !self.adopted.contains_key(&subject))
         })?;
-        self.adopted_entries.iter().try_for_each(|entry| whole.append_entry(entry))
+        self.adopted_entries.iter().try_for_each(|entry| merged.append_entry(entry))
     }
 
     /// A very long journal omits the lines of some runs, and only sums them up in `counts.json`. Returns those sums
@@ -260,7 +259,7 @@ impl Part {
             })?;
         }
 
-        // A run that this attempt finished but has no line for must be in the sums.
+        // A run that this shard finished but has no line for must be in the sums.
         for run in without_line.into_values() {
             if counts.finished.contains(run.k) {
                 counts.remove(run);
@@ -270,41 +269,42 @@ impl Part {
     }
 
     /// Copies the folders of the shard's runs, with the adopted ones in place of its own.
-    fn copy_runs(&self, whole: &CampaignFolder) -> Result<()> {
-        copy_folder(&self.folder.below("runs"), &whole.below("runs"))?;
+    fn copy_runs(&self, merged: &CampaignFolder) -> Result<()> {
+        copy_folder(&self.folder.below("runs"), &merged.below("runs"))?;
         for (subject, from) in &self.adopted {
             let run = match subject {
-                Subject::Run(k) => CampaignFolder::run(*k),
+                LineSubject::Run(k) => CampaignFolder::run(*k),
                 // The name is untrusted. The path stays inside `runs`, because `run_of_saved` replaces slashes.
-                Subject::Regression(name) => CampaignFolder::run_of_saved(name),
+                LineSubject::Regression(name) => CampaignFolder::run_of_saved(name),
             };
-            whole.remove(&run)?;
-            copy_folder(&from.below(&run), &whole.below(&run))?;
+            merged.remove(&run)?;
+            copy_folder(&from.below(&run), &merged.below(&run))?;
         }
         Ok(())
     }
 }
 
-impl Attempt {
-    fn new(part: &Part) -> Self {
-        let last = part.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
+impl ShardFacts {
+    fn new(result: &ShardResult) -> Self {
+        let last = result.lines().rfind(|line| matches!(line, Line::Began(_) | Line::Ended(_)));
         let was_killed = !matches!(last, Some(Line::Ended(_)));
 
-        let mut found = BTreeSet::new();
-        for (triage, state) in part.entries.triages() {
-            found.extend(triage.regression.clone());
-            found.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
+        let mut regression_names = BTreeSet::new();
+        for (triage, state) in result.entries.triages() {
+            regression_names.extend(triage.regression.clone());
+            regression_names.extend(state.replay_failures.iter().map(|failure| failure.regression.clone()));
         }
-        Self { folder: part.folder.clone(), was_killed, found, failures: failed_runs(&part.entries) }
+        Self { folder: result.folder.clone(), was_killed, regression_names, failures: failed_runs(&result.entries) }
     }
 
-    /// Describes the failures that the merged journal lacks, because another attempt failed differently in that run.
+    /// Describes the failures that the merged journal lacks, because another result of the shard failed differently in
+    /// that run.
     fn replaced_failures(&self, merged: &[(u64, Cause)]) -> Vec<String> {
-        let mut known = Vec::from_iter(merged.iter().map(|(_, cause)| cause));
+        let mut reported = Vec::from_iter(merged.iter().map(|(_, cause)| cause));
         let mut sentences = Vec::new();
         for (k, cause) in &self.failures {
-            if !known.iter().any(|known| known.is(cause)) {
-                known.push(cause);
+            if !reported.iter().any(|other| other.is(cause)) {
+                reported.push(cause);
                 let folder = self.folder.path().display();
                 sentences.push(format!("run {k} failed differently in {folder}: {}", cause.sentence));
             }
@@ -334,7 +334,7 @@ impl Failure {
     }
 }
 
-impl Subject {
+impl LineSubject {
     fn of(line: &Line) -> Option<Self> {
         match line {
             Line::Run(run) => Some(Self::Run(run.k)),
@@ -347,8 +347,8 @@ impl Subject {
 }
 
 /// The failure in a line of a journal, with the run or regression that had it.
-fn failure_in(line: &Line) -> Option<(Subject, Failure)> {
-    Subject::of(line).zip(Failure::of(line))
+fn failure_in(line: &Line) -> Option<(LineSubject, Failure)> {
+    LineSubject::of(line).zip(Failure::of(line))
 }
 
 /// The unexpected failures in a journal, each with its run.
@@ -363,19 +363,19 @@ fn failed_runs(entries: &Entries) -> Vec<(u64, Cause)> {
 }
 
 /// Checks that all are shards of the same campaign, and that no folder is named twice.
-fn check(parts: &[Part]) -> Result<()> {
+fn check(results: &[ShardResult]) -> Result<()> {
     let mut seen: BTreeMap<PathBuf, &Path> = BTreeMap::new();
-    for part in parts {
-        let path = part.folder.path();
+    for result in results {
+        let path = result.folder.path();
         let shown = path.display();
-        if let Some(difference) = difference(&parts[0].invocation, &part.invocation) {
-            let first = parts[0].folder.path().display();
+        if let Some(difference) = difference(&results[0].invocation, &result.invocation) {
+            let first = results[0].folder.path().display();
             return Err(usage(format!("{first} and {shown} are not shards of the same campaign: {difference}")));
         }
 
         let canonical = path.canonicalize().with_context(|| format!("failed to find {shown}"))?;
         if let Some(other) = seen.insert(canonical, path) {
-            let shard = part.invocation.shard;
+            let shard = result.invocation.shard;
             return Err(usage(format!(
                 "{} and {shown} are both shard {shard}, in the same directory",
                 other.display()
@@ -401,17 +401,19 @@ fn difference(one: &Invocation, other: &Invocation) -> Option<String> {
     }
 }
 
-/// The best attempt at each shard, with the failures of the others, in the order of the shards.
-fn one_per_shard(mut attempts: Vec<Part>) -> Result<Vec<Part>> {
-    attempts.sort_by_cached_key(|part| (part.invocation.shard, Reverse((part.rank(), part.folder.path().to_owned()))));
-    let mut parts: Vec<Part> = Vec::new();
-    for attempt in attempts {
-        match parts.last_mut() {
-            Some(best) if best.invocation.shard == attempt.invocation.shard => best.adopt(&attempt)?,
-            _ => parts.push(attempt),
+/// The best result of each shard, with the failures of the others, in the order of the shards.
+fn one_per_shard(mut all_results: Vec<ShardResult>) -> Result<Vec<ShardResult>> {
+    all_results.sort_by_cached_key(|result| {
+        (result.invocation.shard, Reverse((result.rank(), result.folder.path().to_owned())))
+    });
+    let mut results: Vec<ShardResult> = Vec::new();
+    for candidate in all_results {
+        match results.last_mut() {
+            Some(best) if best.invocation.shard == candidate.invocation.shard => best.adopt(&candidate)?,
+            _ => results.push(candidate),
         }
     }
-    Ok(parts)
+    Ok(results)
 }
 
 /// Rewrites the HTML pages of all runs below a folder, because the commands on them name folders that have moved.

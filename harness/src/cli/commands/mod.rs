@@ -22,7 +22,6 @@ pub(crate) mod report;
 mod run;
 mod scene;
 pub(super) mod schema;
-mod search;
 mod serve;
 mod shell;
 mod shrink;
@@ -31,8 +30,8 @@ mod test;
 use self::campaign::Detail;
 use crate::cli::args::report::ExportFormat;
 use crate::cli::args::run_path::choose_failure;
-use crate::cli::args::up::ClusterVerb;
-use crate::cli::{Cli, Flags, Verb};
+use crate::cli::args::up::AddedVerb;
+use crate::cli::{AddedFlags, Cli, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::terminal::show_panics;
@@ -40,16 +39,17 @@ pub use crate::host::terminal::{answer, answer_json, complain, note};
 use crate::host::text::wrap;
 use crate::testbed::machines;
 
-/// Does what was asked, in the processes that it takes, and gives the exit code. To be called before there is any other thread.
+/// Runs a parsed command line, under a supervisor if it starts processes. Returns the exit code. It must be called
+/// before there is any other thread.
 pub fn begin(cli: Cli) -> u8 {
-    begin_with(cli, &Flags::default())
+    begin_with(cli, &AddedFlags::default())
 }
 
-/// The same with the flags that [`Cli`] lacks.
-pub(super) fn begin_with(cli: Cli, flags: &Flags) -> u8 {
+/// Like [`begin`], with the flags that [`Cli`] lacks.
+pub(super) fn begin_with(cli: Cli, flags: &AddedFlags) -> u8 {
     match cli.verb {
         Verb::Machine(machine) => machines::run(machine.blueprint.as_deref()),
-        // Verbs that start processes are contained.
+        // Subcommands that start processes are contained.
         Verb::Run(_)
         | Verb::Test(_)
         | Verb::Campaign(_)
@@ -66,13 +66,13 @@ pub(super) fn begin_with(cli: Cli, flags: &Flags) -> u8 {
     }
 }
 
-/// The same for the verbs that it lacks.
-pub(super) fn begin_on_cluster(verb: &ClusterVerb) -> u8 {
+/// Like [`begin`], for the subcommands that [`Cli`] lacks.
+pub(super) fn begin_added_verb(verb: &AddedVerb) -> u8 {
     show_panics();
     match verb {
-        ClusterVerb::Up(args) => contained(|| exit_of(run::up::up(args))),
-        ClusterVerb::Explore(args) => contained(|| exit_of(run::explore::explore(args))),
-        ClusterVerb::Ctl(args) => ctl::ctl(args),
+        AddedVerb::Up(args) => contained(|| exit_of(run::up::up(args))),
+        AddedVerb::Explore(args) => contained(|| exit_of(run::explore::explore(args))),
+        AddedVerb::Ctl(args) => ctl::ctl(args),
     }
 }
 
@@ -91,10 +91,10 @@ fn contained(work: impl FnOnce() -> Exit) -> u8 {
 
 /// Runs the command and returns the exit code. It has already printed all errors.
 pub fn execute(cli: Cli) -> Exit {
-    execute_with(cli, &Flags::default())
+    execute_with(cli, &AddedFlags::default())
 }
 
-fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
+fn execute_with(mut cli: Cli, flags: &AddedFlags) -> Exit {
     show_panics();
     match &mut cli.verb {
         Verb::Explain(args) => choose_failure(&mut args.path),
@@ -106,7 +106,7 @@ fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
         }
         _ => {}
     }
-    let done = match cli.verb {
+    let result = match cli.verb {
         Verb::Run(args) => run::run(&args, &flags.search),
         Verb::Test(args) => test::test(&args, &flags.search),
         Verb::New(args) => new::new(&args, flags),
@@ -135,11 +135,11 @@ fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
         Verb::Schema(args) => flags.schema.map_or_else(|| schema::schema(&args), schema::Output::print),
         Verb::Node(_) | Verb::Machine(_) => unreachable!("a node is started before the harness begins"),
     };
-    exit_of(done)
+    exit_of(result)
 }
 
-fn exit_of(done: anyhow::Result<Exit>) -> Exit {
-    done.unwrap_or_else(|error| {
+fn exit_of(result: anyhow::Result<Exit>) -> Exit {
+    result.unwrap_or_else(|error| {
         complain(&error);
         if error.is::<UsageError>() { Exit::Usage } else { Exit::Failed }
     })
@@ -147,7 +147,7 @@ fn exit_of(done: anyhow::Result<Exit>) -> Exit {
 
 /// Prints help, the version, or an error in the command line. Returns the exit code.
 pub fn print_notice(notice: &clap::Error) -> u8 {
-    // What the standard library and clap say of numbers.
+    // Reword the errors about numbers that come from the standard library and clap.
     let text = notice
         .to_string()
         .replace("invalid digit found in string", "not a whole number")

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::answer;
-use crate::cli::{Deed, Flags, Language, NewArgs, NewNodeArgs, NewWhat};
+use crate::cli::{AddedFlags, Deed, Language, NewArgs, NewNodeArgs, NewWhat};
 use crate::host::exit::{Exit, usage};
 use crate::host::text::quoted_path;
 
@@ -60,7 +60,7 @@ fn broadcast(language: Language) -> Template {
     }
 }
 
-/// A key-value store, which only differs in its own file.
+/// A key-value store. It is built and run like the broadcast node.
 fn lin_kv(language: Language) -> Template {
     let files: &'static [(&'static str, &'static str, bool)] = match language {
         Language::Python => &[("kv.py", include_str!("../templates/python/kv.py"), true)],
@@ -107,21 +107,23 @@ fn election(language: Language) -> Template {
 }
 
 /// Creates the files, and prints how to run them and what to do next.
-pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
+pub(super) fn new(args: &NewArgs, flags: &AddedFlags) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => match args.workload {
-            _ if flags.creates_election => node(args, &election(args.lang), next_of_election),
-            Deed::Broadcast => node(args, &broadcast(args.lang), next),
-            Deed::LinKv => node(args, &lin_kv(args.lang), next_of_store),
+            _ if flags.creates_election => node(args, &election(args.lang), election_instructions),
+            Deed::Broadcast => node(args, &broadcast(args.lang), broadcast_instructions),
+            Deed::LinKv => node(args, &lin_kv(args.lang), store_instructions),
         },
-        NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
+        NewWhat::System(args) if !flags.system.commands.is_empty() => {
+            system::with_commands(args, &flags.system.commands)
+        }
         NewWhat::System(args) if flags.system.launch.is_some() => launcher::system(args, &flags.system),
         NewWhat::System(args) if !flags.system.servers.is_empty() => {
             suite::system(args, flags.system.test.as_deref(), &flags.system.servers)
         }
         NewWhat::System(args) if flags.system.is_library => system::library(args),
         NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
-            (Some(bundled), ..) => system::like(args, bundled),
+            (Some(bundled), ..) => system::copy_bundled(args, bundled),
             (_, Some(from), _) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
             (.., Some(server)) => s3::system(args, server, flags.system.test.as_deref()),
             _ => match flags.system.protocol {
@@ -168,8 +170,8 @@ fn write(path: &Path, text: &str, is_program: bool) -> Result<()> {
     Ok(())
 }
 
-/// The next steps.
-fn next(folder: &Path, template: &Template) -> String {
+/// The instructions for a new broadcast node.
+fn broadcast_instructions(folder: &Path, template: &Template) -> String {
     let build = if template.build.is_empty() { String::new() } else { format!("  {}\n", template.build) };
     let program = template.program;
     format!(
@@ -188,7 +190,7 @@ fn next(folder: &Path, template: &Template) -> String {
     )
 }
 
-fn next_of_store(folder: &Path, template: &Template) -> String {
+fn store_instructions(folder: &Path, template: &Template) -> String {
     let build = if template.build.is_empty() { String::new() } else { format!("  {}\n", template.build) };
     let program = template.program;
     format!(
@@ -203,7 +205,7 @@ fn next_of_store(folder: &Path, template: &Template) -> String {
     )
 }
 
-fn next_of_election(folder: &Path, template: &Template) -> String {
+fn election_instructions(folder: &Path, template: &Template) -> String {
     let build = if template.build.is_empty() { String::new() } else { format!("  {}\n", template.build) };
     let run = format!("temblor run election --bin {} --nemesis kill,partition", template.program);
     format!(

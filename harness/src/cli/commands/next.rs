@@ -1,5 +1,5 @@
-//! The one command that makes sense after a run of somebody's own node or service: faults if there were none, then more runs, then more
-//! promises.
+//! Suggests the next command after a passing run of the user's node or system: faults if there were none, then more
+//! runs, then more promises.
 
 use temblor_checkers::verdict::{Outcome, Verdict};
 
@@ -8,30 +8,30 @@ use crate::host::paths::is_description;
 use crate::host::text::quoted;
 use crate::systems::upgrade::names_upgrade;
 
-/// This many runs show more than one.
+/// The number of runs to suggest.
 const RUNS: &str = "20";
 
-/// What to do next; `None` where nothing follows, or where another line says it already.
+/// The command to run next; `None` if there is none, or if another line of the output already names it.
 pub fn next(args: &RunArgs, verdict: &Verdict) -> Option<String> {
     let typed: Vec<String> = std::env::args().skip(1).collect();
-    let is_own = args.foreign().is_some() || is_description(&args.system.algorithm);
-    let is_plain = is_own && args.plan.is_none();
-    if !is_plain || verdict.outcome != Outcome::Clean {
+    let is_user_system = args.foreign().is_some() || is_description(&args.system.algorithm);
+    let has_random_plan = is_user_system && args.plan.is_none();
+    if !has_random_plan || verdict.outcome != Outcome::Clean {
         return None;
     }
-    let was_quiet = args.wishes.nemesis.iter().all(|name| name == "none" || names_upgrade(name));
-    let was_quiet = was_quiet && !args.wishes.nemesis.is_empty();
+    let was_fault_free = args.wishes.nemesis.iter().all(|name| name == "none" || names_upgrade(name));
+    let was_fault_free = was_fault_free && !args.wishes.nemesis.is_empty();
     let is_alone = args.wishes.nodes == Some(1);
     Some(match typed.first()?.as_str() {
-        // Nothing can part a node from itself.
+        // A single node can't be partitioned.
         _ if is_alone => return None,
-        "run" if was_quiet => command(&without(typed, "--nemesis"), &[]),
-        "test" if was_quiet => command(&without(typed, "--nemesis"), &["--nemesis", "partition"]),
+        "run" if was_fault_free => command(&without(typed, "--nemesis"), &[]),
+        "test" if was_fault_free => command(&without(typed, "--nemesis"), &["--nemesis", "partition"]),
         "run" if args.runs == 1 => command(&without(typed, "--runs"), &["--runs", RUNS]),
         "test" if args.runs == 1 => command(&typed, &["--test-count", RUNS]),
         "run" if args.system.algorithm == "broadcast" => {
-            let of_eager = |word: String| if word == "broadcast" { "eager".to_owned() } else { word };
-            command(&typed.into_iter().map(of_eager).collect::<Vec<_>>(), &[])
+            let replace_algorithm = |word: String| if word == "broadcast" { "eager".to_owned() } else { word };
+            command(&typed.into_iter().map(replace_algorithm).collect::<Vec<_>>(), &[])
         }
         _ => return None,
     })
@@ -59,9 +59,9 @@ fn without(typed: Vec<String>, option: &str) -> Vec<String> {
 
 /// The typed command with more options, which precede the node's arguments.
 fn command(typed: &[String], more: &[&str]) -> String {
-    let own = typed.iter().position(|word| word == "--").unwrap_or(typed.len());
-    let (before, behind) = typed.split_at(own);
-    let words = before.iter().map(String::as_str).chain(more.iter().copied()).chain(behind.iter().map(String::as_str));
+    let separator = typed.iter().position(|word| word == "--").unwrap_or(typed.len());
+    let (before, after) = typed.split_at(separator);
+    let words = before.iter().map(String::as_str).chain(more.iter().copied()).chain(after.iter().map(String::as_str));
     let words: Vec<String> = std::iter::once("temblor").chain(words).map(quoted).collect();
     words.join(" ")
 }

@@ -24,18 +24,20 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
     // Newest first, because the names begin with the date.
     folders.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
     let newest = args.keep.unwrap_or(0) as usize;
-    let before = args.older_than.map(|us| {
+    let cutoff = args.older_than.map(|us| {
         let moment = SystemTime::now().checked_sub(Duration::from_micros(us)).unwrap_or(SystemTime::UNIX_EPOCH);
         stamp(moment)
     });
-    let is_old = |path: &PathBuf| before.as_ref().is_none_or(|before| stamp_of(path) < *before);
-    let (mut gone, mut spared) = (0, 0);
+    let is_old = |path: &PathBuf| cutoff.as_ref().is_none_or(|cutoff| stamp_of(path) < *cutoff);
+
+    let mut deleted = 0;
+    let mut spared = 0;
     for path in folders.iter().skip(newest).filter(|path| is_old(path)) {
         if !args.violations && shows_a_violation(path) {
             spared += 1;
             continue;
         }
-        gone += 1;
+        deleted += 1;
         answer(&format!("{}\n", path.display()))?;
         if !args.dry_run {
             fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
@@ -51,19 +53,19 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
     } else {
         String::new()
     };
-    note(&format!("{} {verb}, {} left{kept}", counted(gone, "directory", "directories"), folders.len() - gone));
+    note(&format!("{} {verb}, {} left{kept}", counted(deleted, "directory", "directories"), folders.len() - deleted));
     Ok(Exit::Clean)
 }
 
 /// Deletes the images that no run is using.
 pub(super) fn images(args: &PruneArgs) -> Result<Exit> {
     let age = Duration::from_micros(args.older_than.unwrap_or(0));
-    let gone = images::prune(|used| used.elapsed().unwrap_or_default() >= age, args.dry_run)?;
-    gone.iter().try_for_each(|path| answer(&format!("{}\n", path.display())))?;
+    let deleted = images::prune(|used| used.elapsed().unwrap_or_default() >= age, args.dry_run)?;
+    deleted.iter().try_for_each(|path| answer(&format!("{}\n", path.display())))?;
     let (_, count, _) = images::cache_usage()?;
     let (verb, left) =
-        if args.dry_run { ("would be deleted", count.saturating_sub(gone.len())) } else { ("deleted", count) };
-    note(&format!("{} {verb}, {left} left", counted(gone.len(), "image", "images")));
+        if args.dry_run { ("would be deleted", count.saturating_sub(deleted.len())) } else { ("deleted", count) };
+    note(&format!("{} {verb}, {left} left", counted(deleted.len(), "image", "images")));
     Ok(Exit::Clean)
 }
 
@@ -74,9 +76,10 @@ fn folders(results: &Path) -> Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
     for entry in entries {
         let path = entry.with_context(|| format!("failed to read {}", results.display()))?.path();
-        let ours = ["plan.json", "campaign.toml", "matrix.txt"].iter().any(|name| path.join(name).exists());
+        let has_temblor_files =
+            ["plan.json", "campaign.toml", "matrix.txt"].iter().any(|name| path.join(name).exists());
         let stamped = stamp_of(&path).ends_with('Z') && stamp_of(&path).as_bytes().get(8) == Some(&b'T');
-        if ours && stamped && path.is_dir() && !path.is_symlink() {
+        if has_temblor_files && stamped && path.is_dir() && !path.is_symlink() {
             folders.push(path);
         }
     }

@@ -1,4 +1,4 @@
-//! `temblor regressions`: the failures that campaigns kept.
+//! `temblor regressions`: lists, adds and verifies saved failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,7 +19,7 @@ use crate::campaign::regressions::{self, Regression};
 use crate::campaign::rerun::TimeLeft;
 use crate::campaign::shape::shape;
 use crate::campaign::triage::virtual_plan::{VirtualPlan, smallest};
-use crate::cli::{Flags, RegressionsArgs, RegressionsVerb};
+use crate::cli::{AddedFlags, RegressionsArgs, RegressionsVerb};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
@@ -38,8 +38,8 @@ use crate::systems::trust::{Consent, admit, admit_checker};
 /// The number of smaller plans to try.
 const TRIES: u64 = 400;
 
-/// Lists, adds or runs them.
-pub(super) fn regressions(args: &RegressionsArgs, flags: &Flags) -> Result<Exit> {
+/// Runs a subcommand of `regressions`.
+pub(super) fn regressions(args: &RegressionsArgs, flags: &AddedFlags) -> Result<Exit> {
     match &args.verb {
         RegressionsVerb::Add { run, regressions, trust } => add(run, regressions, Consent::of(*trust)),
         RegressionsVerb::List { regressions, json } => list(regressions, *json),
@@ -63,9 +63,10 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     };
     let mut cell = Cell::of(&past, consent)?;
     // A path is relative to the current folder, and is saved relative to the regressions.
-    let (here, place) = (absolute(Path::new("."))?, absolute(folder)?);
-    cell.foreign = cell.foreign.map(|node| node.placed(&here));
-    let base = place.parent().unwrap_or(&here);
+    let current_folder = absolute(Path::new("."))?;
+    let regressions_folder = absolute(folder)?;
+    cell.foreign = cell.foreign.map(|node| node.placed(&current_folder));
+    let base = regressions_folder.parent().unwrap_or(&current_folder);
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     if !has_causes(&cell) {
         cause.error = None;
@@ -82,22 +83,24 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     regression.judged_by = options;
     progress("rerunning the plan to see how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
-    let (name, fresh) = (regression.name(), regression.keep(folder)?);
+
+    let name = regression.name();
+    let is_new = regression.keep(folder)?;
     let mut progress = RegressionState::read(folder, &name).reopened();
     if regression.is_real() {
         progress.learn_from_run(&regression.plan, &past.folder);
         progress.learn_signature(&cause);
     }
     progress.save(folder, &name)?;
-    let news = if fresh { "saved" } else { "already saved" };
-    answer(&format!("{news}: {}\n", folder.join(format!("{name}.json")).display()))?;
+    let status = if is_new { "saved" } else { "already saved" };
+    answer(&format!("{status}: {}\n", folder.join(format!("{name}.json")).display()))?;
     Ok(Exit::Clean)
 }
 
 fn list(folder: &Path, as_json: bool) -> Result<Exit> {
-    let all = regressions::load(folder)?;
+    let saved = regressions::load(folder)?;
     if as_json {
-        let data: Vec<_> = all
+        let data: Vec<_> = saved
             .iter()
             .map(|regression| {
                 json!({ "name": regression.name(), "system": regression.what(), "property": regression.property,
@@ -108,23 +111,23 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
         answer_json(&serde_json::to_string_pretty(&data)?)?;
         return Ok(Exit::Clean);
     }
-    for regression in &all {
+    for regression in &saved {
         let Regression { property, shape, sentence, .. } = regression;
         let shape = split_error(shape).0.trim_end_matches(regressions::NEEDS_FAULTS);
         let text = format!("{}: {property} ({shape}): {sentence}", regression.what());
         let state = match RegressionState::read(folder, &regression.name()) {
             progress if progress.fixed => " (fixed)",
-            progress if progress.clean.is_empty() => "",
+            progress if progress.clean_tries.is_empty() => "",
             _ => " (not seen again)",
         };
         answer(&format!("{}{state}\n  {}\n", regression.name(), wrap(&text, 2)))?;
     }
-    note(&format!("{} in {}", counted(all.len(), "failure", "failures"), folder.display()));
-    name_other_folders(folder, all.is_empty(), "list");
+    note(&format!("{} in {}", counted(saved.len(), "failure", "failures"), folder.display()));
+    name_other_folders(folder, saved.is_empty(), "list");
     Ok(Exit::Clean)
 }
 
-/// Says where searches and campaigns have saved their failures.
+/// Prints the other folders in which searches and campaigns have saved their failures.
 fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
     let results = fs::read_dir("results").into_iter().flatten().flatten().map(|entry| entry.path());
     let mut others =
@@ -132,7 +135,7 @@ fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
     others.extend(regressions_of(Path::new("results/latest")));
     others.retain(|other| {
         other.canonicalize().ok() != folder.canonicalize().ok()
-            && regressions::load(other).is_ok_and(|all| !all.is_empty())
+            && regressions::load(other).is_ok_and(|saved| !saved.is_empty())
     });
     if is_empty {
         note(
@@ -149,13 +152,13 @@ fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
 
 /// The regressions with these names, or all.
 fn named(names: &[String], folder: &Path) -> Result<Vec<Regression>> {
-    let mut all = regressions::load(folder)?;
-    if let Some(stranger) = names.iter().find(|name| !all.iter().any(|regression| regression.name() == **name)) {
+    let mut saved = regressions::load(folder)?;
+    if let Some(unknown) = names.iter().find(|name| !saved.iter().any(|regression| regression.name() == **name)) {
         name_other_folders(folder, false, "list");
-        return Err(usage(format!("{stranger} is not a regression in {}", folder.display())));
+        return Err(usage(format!("{unknown} is not a regression in {}", folder.display())));
     }
-    all.retain(|regression| names.is_empty() || names.contains(&regression.name()));
-    Ok(all)
+    saved.retain(|regression| names.is_empty() || names.contains(&regression.name()));
+    Ok(saved)
 }
 
 /// Deletes regressions that can't be run any more.
@@ -168,7 +171,7 @@ fn close(names: &[String], folder: &Path) -> Result<Exit> {
     Ok(Exit::Clean)
 }
 
-/// Runs each as often as it takes to call it fixed. If it `closes` them, those that are fixed go.
+/// Runs each regression as often as it takes to call it fixed. With `closes`, deletes those that are fixed.
 fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u64>, closes: bool) -> Result<Exit> {
     die_of_panics();
     let wanted = named(names, folder)?;
@@ -177,8 +180,9 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
         name_other_folders(folder, true, "verify");
         return Ok(Exit::Nothing);
     }
-    let place = absolute(folder)?;
-    let foreign = wanted.iter().filter_map(|regression| regression.untrusted_launch(&regression.base(&place)));
+    let absolute_folder = absolute(folder)?;
+    let foreign =
+        wanted.iter().filter_map(|regression| regression.untrusted_launch(&regression.base(&absolute_folder)));
     admit(&Vec::from_iter(foreign), folder, consent)?;
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
@@ -186,7 +190,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut exit = Exit::Clean;
     for regression in wanted {
-        let verified = Verifier { folder: &place, retries: &retries, new_plans, closes }.verify(regression);
+        let verified = Verifier { folder: &absolute_folder, retries: &retries, new_plans, closes }.verify(regression);
         let Verified { name, word, why, command, .. } = &verified;
         let command = command.as_ref().map_or(String::new(), |command| format!("  {command}\n"));
         answer(&format!("{name}\n  {}\n{command}", wrap(&harmless(&format!("{word}: {why}")), 2)))?;

@@ -1,11 +1,8 @@
 //! `temblor replay`: repeats a past run.
 //!
-//! In virtual time (the executors `sim` and `lockstep`), the history must be the same, byte for byte. On real processes
-//! the command counts how often the violation returns. It then tries the run in virtual time *frame by frame*: with a
-//! concrete plan that treats each message as the run's trace shows. A *foreign* node is the user's own program.
-//!
-//! A *real system*, such as etcd, only runs on real processes, and a *variant* is one of its named configurations.
-//! `output.text` is for people, while `fact`, `verdict` and `difference` collect the fields for `--json`.
+//! In virtual time, the history must be the same, byte for byte. On real processes, the command counts how often the
+//! violation returns. Unless the system is a real one, it then tries the run in virtual time, frame by frame, with a
+//! plan that treats each frame as the run's trace shows.
 
 mod output;
 
@@ -72,7 +69,6 @@ fn dispatch(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     }
 
     let system = past.system()?;
-    // `launch` is the command that will start a node. `lockstep` runs it, while `sim` simulates bundled nodes instead.
     let launch = past.launch(&system, Consent::of(args.trust))?;
     let executor = args.executor.unwrap_or(past.executor);
     if past.foreign.is_some() && executor == Executor::Sim {
@@ -198,16 +194,16 @@ fn in_virtual_time(
 }
 
 /// Reports that this temblor gives another history. Returns the new verdict, unless that would mask a violation.
-fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &Output) -> Result<Verdict> {
+fn after_upgrade(recorded: Verdict, replayed: Verdict, difference: &Difference, output: &Output) -> Result<Verdict> {
     let line = difference.line;
     output.text(&format!(
         "the history differs from line {line} on; another version of temblor recorded it\n{difference}"
     ))?;
-    if Exit::from(&then) == Exit::Violation && Exit::from(&now) != Exit::Violation {
+    if Exit::from(&recorded) == Exit::Violation && Exit::from(&replayed) != Exit::Violation {
         output.text("the violation did not return; the recorded history's verdict is:\n")?;
-        return Ok(then);
+        return Ok(recorded);
     }
-    Ok(now)
+    Ok(replayed)
 }
 
 /// Counts how often the run's violation returns. Returns the exit code of the new runs, and that violation.
@@ -217,20 +213,20 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let mut returns = Returns::new(past, &record, &system);
     // Refuse real processes if the violated property can only be checked in virtual time.
     let property = returns.failure.as_ref().map(|failure| slice::from_ref(&failure.property));
-    system.check_required(again(args, past).executor, property)?;
+    system.check_required(replay_args(args, past).executor, property)?;
 
-    let mut made = Vec::new();
-    let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
+    let mut runs = Vec::new();
+    let exit = repeat(&replay_args(args, past), past.script.as_ref(), args.times, |_, run| {
         output.verdict(run.record.verdict());
-        made.push(json!({ "folder": run.record.path().to_string_lossy(), "exit": run.exit.code() }));
+        runs.push(json!({ "folder": run.record.path().to_string_lossy(), "exit": run.exit.code() }));
         note(&format!("  {}", result_in_words(run.record.verdict(), run.exit)));
         returns.add(&run.record);
     })?;
 
-    output.fact("runs", made);
+    output.fact("runs", runs);
     output.fact("returned", returns.same.count);
     if returns.failure.is_some() && returns.runs > 0 {
-        keep_count(args, past, returns.runs, returns.same.count);
+        save_count(args, past, returns.runs, returns.same.count);
     }
     print_returns(&returns, exit, output)?;
     // If a targeted fault missed in every replay, none could have shown the violation.
@@ -245,7 +241,7 @@ fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<(
     let Returns { failure, same, alike, other, missed, .. } = returns;
     let runs = counted(returns.runs, "run", "runs");
     let text = match failure {
-        Some(failure) => returned(&failure.property, same.count, alike.count, &runs),
+        Some(failure) => returns_text(&failure.property, same.count, alike.count, &runs),
         None if other.count > 0 => {
             format!("VIOLATION in {} of {runs} on real processes, though the original run had none:", other.count)
         }
@@ -290,7 +286,7 @@ fn caveat(exit: Exit) -> &'static str {
 }
 
 /// Saves in the run's folder how often the violation has returned, if the replays used the run's own programs.
-fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
+fn save_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
     if args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
         // Only a bug report reads it, and the folder may be read-only.
         let _ = Replays::of_plan(&past.folder, runs, returned).write(&past.folder);
@@ -301,7 +297,7 @@ fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
 fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, output: &mut Output) -> Result<Exit> {
     let (exit, failure) = count_returns(args, past, output)?;
 
-    // Nodes in machines (network sandboxes) exchange packets, not frames, and virtual time can't upgrade nodes.
+    // Nodes on machines exchange packets, not frames, and virtual time can't upgrade nodes.
     let can_convert = past.executor == Executor::Processes && !past.in_machines && !past.has_upgrade();
     if failure.is_none() || !can_convert {
         return Ok(exit);
@@ -318,18 +314,18 @@ fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, output:
 }
 
 /// How often a violation returned, and how often its promise was broken in another way.
-fn returned(property: &str, back: u64, alike: u64, runs: &str) -> String {
+fn returns_text(property: &str, same: u64, alike: u64, runs: &str) -> String {
     let otherwise = format!("{} violated it in a different way", counted(alike, "run", "runs"));
-    match (back, alike) {
-        (_, 0) => format!("the violation of {property} returned in {back} of {runs} on real processes"),
+    match (same, alike) {
+        (_, 0) => format!("the violation of {property} returned in {same} of {runs} on real processes"),
         (0, _) => format!("the old violation of {property} did not return in {runs} on real processes; {otherwise}:"),
-        _ => format!("the violation of {property} returned in {back} of {runs} on real processes; {otherwise}:"),
+        _ => format!("the violation of {property} returned in {same} of {runs} on real processes; {otherwise}:"),
     }
 }
 
-/// The arguments of `temblor run` that repeat a past run. The plan is given, so of the options for generating one
-/// (`wishes`) only `beyond_model` is kept, which allows faults that the system does not claim to tolerate.
-pub fn again(args: &ReplayArgs, past: &PastRun) -> RunArgs {
+/// The arguments of `temblor run` that repeat a past run. The plan is given, so `beyond_model` is the only plan option
+/// that is kept.
+pub fn replay_args(args: &ReplayArgs, past: &PastRun) -> RunArgs {
     let foreign = past.foreign.clone().unwrap_or_default();
     let executor = args.executor.unwrap_or(past.executor);
     RunArgs {
@@ -372,40 +368,44 @@ fn frame_by_frame(
 
     output.verdict(&trial.verdict);
     output.fact("reproduced", first_failure(&verdict) == first_failure(&trial.verdict));
-    let text = compared(executor, first_failure(&verdict).as_ref(), &trial.verdict);
+    let text = comparison_text(executor, first_failure(&verdict).as_ref(), &trial.verdict);
     output.text(&format!("{}\n", wrap(&text, 0)))?;
     note(&format!("plan:  {}", path.display()));
     Ok(Exit::from(&trial.verdict))
 }
 
 /// The result of trying a run frame by frame.
-fn compared(executor: Executor, then: Option<&Failure>, now: &Verdict) -> String {
-    let place = format!("message by message in {}", executor.name());
-    match (then, first_failure(now)) {
-        (Some(then), Some(now)) if *then == now => format!("{place}: reproduced, {} is violated", now.property),
-        (Some(then), Some(now)) => {
+fn comparison_text(executor: Executor, original: Option<&Failure>, replayed: &Verdict) -> String {
+    let method = format!("message by message in {}", executor.name());
+    match (original, first_failure(replayed)) {
+        (Some(original), Some(replayed)) if *original == replayed => {
+            format!("{method}: reproduced, {} is violated", replayed.property)
+        }
+        (Some(original), Some(replayed)) => {
             format!(
-                "{place}: not reproduced: {} is violated first; in the original run it was {}",
-                now.property, then.property
+                "{method}: not reproduced: {} is violated first; in the original run it was {}",
+                replayed.property, original.property
             )
         }
-        (Some(then), None) => format!(
-            "{place}: not reproduced: {} holds. The violation depends on something that the trace does not show: the order \
+        (Some(original), None) => format!(
+            "{method}: not reproduced: {} holds. The violation depends on something that the trace does not show: the order \
              in which a node reads its connections, or the step in which it was killed",
-            then.property
+            original.property
         ),
-        (None, Some(now)) => format!("{place}: {} is violated, but the original run had no violation", now.property),
-        (None, None) => format!("{place}: no violation, as in the original run"),
+        (None, Some(replayed)) => {
+            format!("{method}: {} is violated, but the original run had no violation", replayed.property)
+        }
+        (None, None) => format!("{method}: no violation, as in the original run"),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::returned;
+    use super::returns_text;
 
     #[test]
     fn another_violation_of_the_same_promise_is_not_the_old_one() {
-        let text = |back, alike| returned("linearizable", back, alike, "5 runs");
+        let text = |back, alike| returns_text("linearizable", back, alike, "5 runs");
         assert_eq!(text(2, 0), "the violation of linearizable returned in 2 of 5 runs on real processes");
         assert_eq!(
             text(0, 2),

@@ -34,7 +34,7 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     // A history under another name has no plan, even in the folder of a run.
     let is_of_run = args.run.file_name().is_some_and(is_history) && args.run.with_file_name("plan.json").exists();
     let run = args.run.parent().filter(|_| is_of_run).unwrap_or(&args.run);
-    let invocation = Invocation { flags: flags(args), is_packed: is_archive(run), ..Invocation::of(run) };
+    let invocation = Invocation { flags: explain_flags(args), is_packed: is_archive(run), ..Invocation::of(run) };
     let folder = history.folder().filter(|_| invocation.is_packed || is_of_run).unwrap_or(run);
     write_for(&history, &verdict, (folder, &invocation), &path)?;
     if args.judge.json {
@@ -53,7 +53,7 @@ fn is_history(name: &OsStr) -> bool {
 }
 
 /// The flags with which `explain` comes to the same verdict.
-fn flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> {
+fn explain_flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> {
     let levels = (!foreign.consistency_models.is_empty()).then(|| foreign.consistency_models.join(","));
     let flags = [
         ("require", judge.require.as_ref().map(|names| names.join(","))),

@@ -4,7 +4,7 @@ mod cost;
 pub(super) mod explore;
 mod output;
 mod search;
-mod several;
+mod series;
 pub(super) mod up;
 
 use anyhow::{Context, Result, anyhow};
@@ -30,16 +30,16 @@ use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::options;
 use crate::store::record::RunRecord;
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::{System, upgrade};
 use cost::Cost;
 
 /// Runs one plan, or one plan per seed, and judges each run.
-pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
-    if many.resume.is_some() {
-        return search::resume(args, many);
+pub fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
+    if search_args.resume.is_some() {
+        return search::resume(args, search_args);
     }
     options(&args.judge)?;
     if args.verify && args.executor == Executor::Processes {
@@ -52,14 +52,14 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.machines && args.executor != Executor::Processes {
         return Err(usage("--machines needs --executor processes".to_owned()));
     }
-    note_idle_flags(args, many);
+    note_ignored_flags(args, search_args);
     let system = system(args)?;
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;
     system.check_required(args.executor, args.judge.require.as_deref())?;
     let mut launch = system.launch(args.foreign().as_ref())?;
-    if many.time.is_some() {
-        return search::search(args, many, &system);
+    if search_args.time.is_some() {
+        return search::search(args, search_args, &system);
     }
     let mut args = args.clone();
     args.wishes.nemesis = system.with_upgrade(&args.wishes.nemesis, args.foreign().as_ref())?;
@@ -71,24 +71,24 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.runs == 1 {
         follow_runs();
     }
-    several::run_all(args, &runner(args, system, launch)?, &plans, many)
+    series::run_all(args, &runner(args, system, launch)?, &plans, search_args)
 }
 
-/// Names the flags that can't apply to this command. Releases have accepted them, so they are not refused.
-fn note_idle_flags(args: &RunArgs, many: &SearchArgs) {
-    for (is_idle, flag, needed) in [
+/// Reports the flags that have no effect on this command. Earlier releases accepted them, so they are not refused.
+fn note_ignored_flags(args: &RunArgs, search_args: &SearchArgs) {
+    for (is_ignored, flag, needed) in [
         (args.log_stderr && args.executor != Executor::Processes, "--log-stderr", "--executor processes"),
-        (many.no_feedback && many.time.is_none(), "--no-feedback", "--for"),
-        (many.fail_fast && many.time.is_none(), "--fail-fast", "--for"),
-        (many.trust, "--trust", "--resume"),
+        (search_args.no_feedback && search_args.time.is_none(), "--no-feedback", "--for"),
+        (search_args.fail_fast && search_args.time.is_none(), "--fail-fast", "--for"),
+        (search_args.trust, "--trust", "--resume"),
     ] {
-        if is_idle {
+        if is_ignored {
             note(&format!("{flag} has no effect without {needed}"));
         }
     }
 }
 
-/// The system of this command. A real one's promises depend on the workload, which a plan has as well.
+/// The system of this command. A real system's promises depend on the workload, which may come from the plan.
 fn system(args: &RunArgs) -> Result<System> {
     let asked = args.wishes.workload.clone();
     let system = System::find(&args.system.or_of(asked.as_deref())?, args.bug.as_deref())?;
@@ -100,7 +100,8 @@ fn system(args: &RunArgs) -> Result<System> {
     Ok(system.played_by(args.foreign().as_ref()))
 }
 
-/// The arguments with the consistency models among the required properties. They replace only the promised isolation levels.
+/// The arguments with the consistency models among the required properties. They replace only the promised isolation
+/// levels.
 pub(super) fn with_levels(args: &RunArgs, system: &System) -> Result<RunArgs> {
     let mut args = args.clone();
     if args.wishes.transactions.consistency_models.is_empty() {
@@ -129,7 +130,7 @@ impl<'a> Plans<'a> {
             let mut plan = generator::read(system, &args.wishes, path)?;
             upgrade::require_upgrade(&mut plan, path, args.foreign().as_ref())?;
             if args.executor == Executor::Processes {
-                is_for_real_time(&plan)?;
+                check_real_time(&plan)?;
             }
             return Ok(Plans::One(Box::new(plan)));
         }
@@ -148,8 +149,9 @@ impl<'a> Plans<'a> {
     }
 }
 
-/// On real processes, temblor can't control when a frame arrives, or what happens between two outputs of a node.
-fn is_for_real_time(plan: &Plan) -> Result<()> {
+/// Rejects a plan that needs virtual time. On real processes, temblor can't control when a frame arrives, or what
+/// happens between two outputs of a node.
+fn check_real_time(plan: &Plan) -> Result<()> {
     let refused =
         |what: String| usage(format!("{what}, which is only possible in virtual time; use --executor lockstep or sim"));
     let of_operations = plan.operations.iter().map(|operation| (&operation.when, operation.number));
@@ -179,14 +181,14 @@ pub fn repeat(
     let plans = Plans::new(args, &system)?;
     let plan = plans.plan(&system, 0)?;
     let wishes = WishArgs { nodes: Some(system.main_size(&plan.nodes)), seed: Some(plan.seed), ..args.wishes.clone() };
-    let of_script = RunArgs { wishes, ..args.clone() };
+    let script_args = RunArgs { wishes, ..args.clone() };
     let runner = runner(args, system, launch)?;
     die_of_panics();
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let mut exit = Exit::Clean;
     for nth in 1..=times {
         let run = match script {
-            Some(script) => block_on(up::run_script(&of_script, script, &interrupts))?,
+            Some(script) => block_on(up::run_script(&script_args, script, &interrupts))?,
             None => {
                 let folder = open(&runner.spec(&plan, &args.out))?;
                 announce(args, &runner.settings.system, &plan);
@@ -206,19 +208,19 @@ pub fn repeat(
 /// A finished run.
 pub struct FinishedRun {
     pub(crate) record: RunRecord,
-    /// Its result.
+    /// The run's exit code.
     pub exit: Exit,
     /// Further notes.
     notes: Vec<String>,
     cost: Option<Cost>,
     reached: Option<Reached>,
-    /// The line of its own description that would promise what did not hold.
-    promising: Option<String>,
-    /// The promises that its system is known to break.
+    /// The line for the user's description that would promise the properties that did not hold.
+    promises_line: Option<String>,
+    /// The promises that the system is known to break.
     breaks: Vec<String>,
-    /// Why a run that holds may not show what its system or variant is meant to break.
-    unbroken: Option<String>,
-    /// The labels of its violations, if all of them are expected. They still fail a single run.
+    /// Why an OK run may have missed what its system or variant is meant to break.
+    unbroken_note: Option<String>,
+    /// The labels of the run's violations, if all of them are expected. They still fail a single run.
     known_failures: Vec<String>,
     /// Whether the user expects some of its violations, but not all.
     has_expected_failure: bool,
@@ -237,10 +239,11 @@ fn runner(args: &RunArgs, system: System, launch: Launch) -> Result<Runner> {
     settings.runner()
 }
 
-/// All that is reported of a run that has ended.
+/// Collects all that is reported of a run that has ended.
 fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: ExecutedRun) -> Result<FinishedRun> {
     let system = &settings.system;
-    let (mut exit, cost) = (execution.exit(), Cost::of(args, plan, &execution.record));
+    let mut exit = execution.exit();
+    let cost = Cost::of(args, plan, &execution.record);
     let ExecutedRun { record, notes, failures, .. } = execution;
     let mut notes: Vec<String> = notes.iter().map(|text| wrapped(text)).collect();
     let is_silent = record.facts().traffic().is_some_and(|traffic| traffic.frames == 0);
@@ -249,18 +252,19 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
     }
     failures.iter().for_each(complain);
     if args.verify
-        && let Some(unlike) = second(settings, plan, &record.folder)?
+        && let Some(difference) = verify_determinism(settings, plan, &record.folder)?
     {
-        complain(&unlike);
+        complain(&difference);
         exit = exit.worst(Exit::Failed);
     }
+
     let breaks = system.real().map(|real| real.description.breaks.clone()).unwrap_or_default();
     // A note has the skipped faults, with their reasons.
     let reached = Reached::of_run(record.facts()).map(|reached| Reached { skipped_faults: 0, ..reached });
-    let own = system.real().filter(|real| real.is_own() && args.judge.require.is_none());
-    let promising =
-        own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
-    let unbroken = settings.launch.real.as_deref().and_then(unbroken_promises);
+    let user_system = system.real().filter(|real| !real.is_bundled() && args.judge.require.is_none());
+    let promises_line =
+        user_system.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
+    let unbroken_note = settings.launch.real.as_deref().and_then(unbroken_promises_note);
     let sorted = sort(&system.expected_failures(), &record.judged, record.path());
     let met = sorted.met.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.clone());
     let known_failures = if sorted.are_all_expected() { met.collect() } else { Vec::new() };
@@ -271,16 +275,16 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
         notes,
         cost,
         reached,
-        promising,
+        promises_line,
         breaks,
-        unbroken,
+        unbroken_note,
         known_failures,
         has_expected_failure,
     })
 }
 
-/// What to say if a system that is meant to fail has held.
-fn unbroken_promises(real: &Real) -> Option<String> {
+/// The note for an OK run of a system that is meant to fail.
+fn unbroken_promises_note(real: &RealSystem) -> Option<String> {
     if let Some(text) = real.missing_weakness() {
         return Some(text);
     }
@@ -294,7 +298,7 @@ fn unbroken_promises(real: &Real) -> Option<String> {
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
-fn second(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
+fn verify_determinism(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trial = settings.trials(scratch.path())?.run(plan)?;
     let path = folder.file("history.jsonl");

@@ -1,5 +1,4 @@
-//! What there is to see of a run without a violation: the whole run if it is short, and how a property was lost that nobody
-//! promised.
+//! Draws a run without a violation: the whole run if it is short, and how it lost any property that was not promised.
 
 use std::fs::File;
 
@@ -15,8 +14,8 @@ use crate::report::explanation::{drawing, headline, lines, picture};
 use crate::report::violations::{Violation, diagram, frames};
 use crate::store::history::{History, unpacked};
 
-/// The picture of a run without a violation; `None` where nothing happened that could be drawn. Of a scene of the lectures it is
-/// about the property that the scene is for.
+/// The diagram of a run without a violation; `None` if nothing happened that could be drawn. For a scene of the
+/// lectures, it shows the property that the scene is about.
 ///
 /// # Errors
 /// The history or its trace can't be read.
@@ -34,7 +33,7 @@ pub fn drawn(history: &History, verdict: &Verdict, scene: Option<&Scene>, style:
             Ok(Some(format!("{}{}", loss(lost, style), picture(lost.1, &diagram(history, lost)?, style))))
         }
         (None, Some(figure)) => Ok(Some(figure)),
-        (None, None) => story_of(history, style),
+        (None, None) => highlights(history, style),
     }
 }
 
@@ -68,7 +67,7 @@ fn loss((property, witness): Violation<'_>, style: Style) -> String {
 }
 
 /// The highlights of a long run.
-fn story_of(history: &History, style: Style) -> Result<Option<String>> {
+fn highlights(history: &History, style: Style) -> Result<Option<String>> {
     let Some((witness, steps)) = story::read_typed(history.bytes()?).with_context(|| history.failed())? else {
         return Ok(None);
     };

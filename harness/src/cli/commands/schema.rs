@@ -8,7 +8,8 @@ use super::answer;
 use crate::cli::{SchemaArgs, SchemaWhat};
 use crate::host::exit::Exit;
 
-/// The JSON Schema (2020-12) of a system's description. It uses only keywords that the older validators of editors know too.
+/// The JSON Schema (2020-12) of a system's description. It uses only keywords that the older validators of editors know
+/// too.
 pub(super) const DESCRIPTION: &str = include_str!("../../../description.schema.json");
 const SHARED: &str = include_str!("../../../schemas/shared.schema.json");
 
@@ -61,7 +62,7 @@ impl Output {
         OUTPUTS.iter().find(|output| output.name == name)
     }
 
-    /// Prints its schema with the shared definitions that it uses, so that a validator needs no second file.
+    /// Prints the format's schema with the shared definitions that it uses, so that a validator needs no second file.
     pub(super) fn print(&self) -> Result<Exit> {
         let mut schema: Value = serde_json::from_str(&self.schema.replace("shared.schema.json#", "#"))?;
         let shared: Value = serde_json::from_str(SHARED)?;

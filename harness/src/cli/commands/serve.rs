@@ -1,4 +1,4 @@
-//! `temblor serve`: runs and campaigns in a browser, on this machine alone.
+//! `temblor serve`: shows runs and campaigns in a browser. The server accepts only requests from this host.
 
 use anyhow::{Result, anyhow};
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use temblor_workloads::plan::{Kind, Plan};
 
-use super::replay::again;
+use super::replay::replay_args;
 use super::run::repeat;
 use super::{answer, explain, note};
 use crate::cli::{ExplainArgs, ReplayArgs, ShrinkArgs};
@@ -31,13 +31,13 @@ use crate::store::shrunk::{Progress, SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
-const GOING_ON: &str = "resuming from shrunk.json; delete it to start over";
+const RESUMING: &str = "resuming from shrunk.json; delete it to start over";
 /// How long to search by default.
 const BUDGET: Duration = Duration::from_secs(60);
-/// The same on real processes, where a run takes seconds.
-const BUDGET_REAL: Duration = Duration::from_secs(600);
+/// How long to search by default on real processes, where a run takes seconds.
+const BUDGET_ON_PROCESSES: Duration = Duration::from_secs(600);
 
-/// Why a search ended, if nobody interrupted it.
+/// Why a search ended, unless it was interrupted.
 #[derive(Clone, Copy)]
 enum End {
     Done,
@@ -54,8 +54,8 @@ struct Outcome<'a> {
 /// Shrinks the plan of a run.
 pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let begun = Instant::now();
-    let (mut past, mut args) =
-        (PastRun::open_to_repeat(&args.run, &args.out, true, Consent::of(args.trust))?, args.clone());
+    let mut past = PastRun::open_to_repeat(&args.run, &args.out, true, Consent::of(args.trust))?;
+    let mut args = args.clone();
     past.check_planned()?;
     let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
     past.enter_working_directory(&mut args.out)?;
@@ -63,23 +63,25 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         past.replace_programs(version, Consent::of(args.trust))?;
     }
     let args = &args;
-    let (system, judge) = (past.system()?, as_then(&JudgeArgs::default(), &past.folder)?);
+    let system = past.system()?;
+    let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     let launch = past.launch(&system, Consent::of(args.trust))?;
     let record = RunRecord::open(&past.folder, &options(&judge)?)?;
     let Some(failure) = main_cause(&record, &system) else {
         note(&wrap(&format!("{}: the run has no violation to shrink", past.folder.display()), 0));
         if !past.plan.requests.is_empty() {
-            // Its checker may have changed.
+            // The workload's custom checker may have changed.
             note(&summary::closing(record.verdict()));
         }
         return Ok(Exit::from(record.verdict()).worst(Exit::Nothing));
     };
-    let own = match past.foreign {
+
+    let default_executor = match past.foreign {
         _ if system.real().is_some() || past.has_upgrade() => Executor::Processes,
         Some(_) => Executor::Lockstep,
         None => Executor::Sim,
     };
-    let executor = args.executor.unwrap_or(own);
+    let executor = args.executor.unwrap_or(default_executor);
     upgrade::check_executor(past.foreign.as_ref(), executor)?;
     if past.foreign.is_some() && executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
@@ -87,12 +89,12 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let settings = past.settings(Subject { system: &system, launch: &launch })?.on(executor);
     let budget = |default| Budget::new(begun, args.budget.map_or(default, Duration::from_micros));
     if executor == Executor::Processes {
-        return real::shrink(args, &past, &settings.runner()?, &failure, budget(BUDGET_REAL));
+        return real::shrink(args, &past, &settings.runner()?, &failure, budget(BUDGET_ON_PROCESSES));
     }
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = settings.trials(folder.path())?;
-    let Some(plan) = failing(&past, &trials, &failure)? else {
-        answer(&format!("{}\n", wrap(&not_here(&failure, executor), 0)))?;
+    let Some(plan) = failing_plan(&past, &trials, &failure)? else {
+        answer(&format!("{}\n", wrap(&not_reproduced_message(&failure, executor), 0)))?;
         return Ok(Exit::Violation);
     };
     // From here on, an interrupt only ends the search.
@@ -106,25 +108,26 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, progress }, executor)
 }
 
-/// Says how to go on with the smallest plan so far.
+/// Prints how to continue with the smallest plan so far.
 fn interrupted(past: &PastRun, executor: Executor) -> Exit {
     let plan = past.folder.join(SHRUNK);
     note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
     Exit::Inconclusive
 }
 
-/// A plan that fails in the same way in virtual time: that of an earlier call, the run's own, or its frame-by-frame version.
-fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Cause) -> Result<Option<Plan>> {
+/// A plan that fails in the same way in virtual time: that of an earlier call, the run's own, or its frame-by-frame
+/// version.
+fn failing_plan(past: &PastRun, trials: &Trials<'_>, failure: &Cause) -> Result<Option<Plan>> {
     if let Some(plan) = past.shrunk_plan(trials.system)
         && trials.shows(&plan, failure)?
     {
-        note(GOING_ON);
+        note(RESUMING);
         return Ok(Some(plan));
     }
     reproduce(trials, past, failure)
 }
 
-fn not_here(failure: &Cause, executor: Executor) -> String {
+fn not_reproduced_message(failure: &Cause, executor: Executor) -> String {
     format!(
         "the violation of {} does not reproduce in {}, either with the run's plan or message by message. Try \
          --executor processes to shrink it in real time\n",
@@ -133,7 +136,7 @@ fn not_here(failure: &Cause, executor: Executor) -> String {
     )
 }
 
-/// The smallest plan so far.
+/// Shrinks a plan in virtual time, and saves each improvement. Returns the smallest plan.
 fn smallest(
     budget: Budget,
     past: &PastRun,
@@ -144,12 +147,12 @@ fn smallest(
 ) -> Result<(Plan, End)> {
     let path = past.folder.join(SHRUNK);
     note(&format!("{} ({}): {}", failure.property, failure.shape, size(&plan)));
-    keep(&path, &plan)?;
+    save_plan(&path, &plan)?;
     let mut last_progress = Duration::ZERO;
     let mut written = Ok(());
     let limit = Limit { plans: None, until: Instant::now().checked_add(budget.left()), interrupts: interrupts.clone() };
     let smallest = in_virtual_time(trials, plan.clone(), failure, &limit, &mut |best| {
-        written = keep(&path, best);
+        written = save_plan(&path, best);
         if budget.used() - last_progress > Duration::from_secs(2) {
             last_progress = budget.used();
             note(&format!("so far: {}", size(best)));
@@ -164,17 +167,17 @@ fn smallest(
 
 /// Prints the result of a search.
 fn conclude(original: &Plan, smallest: &Plan, took: &str, end: End, interrupts: &Interrupts) -> Result<()> {
-    let word = if smallest == original { "not shrunk" } else { "shrunk" };
-    let over = match (interrupts.count(), end) {
+    let label = if smallest == original { "not shrunk" } else { "shrunk" };
+    let early_end = match (interrupts.count(), end) {
         (0, End::Done) => String::new(),
         (0, End::OutOfTime) => "; time ran out; a longer --budget may shrink it further".to_owned(),
         _ => format!("; interrupted by {}", interrupts.name()),
     };
-    answer(&format!("{}\n\n", wrap(&format!("{word}: {}, after {took}{over}", size(smallest)), 0)))
+    answer(&format!("{}\n\n", wrap(&format!("{label}: {}, after {took}{early_end}", size(smallest)), 0)))
 }
 
-/// Replaces the file in one step, so that it always has a complete plan.
-fn keep(path: &Path, plan: &Plan) -> Result<()> {
+/// Saves a plan atomically, so that the file always has a complete one.
+fn save_plan(path: &Path, plan: &Plan) -> Result<()> {
     replace(path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))
 }
 
@@ -191,15 +194,17 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
         out: args.out.clone(),
         judge: as_then(&JudgeArgs::default(), &past.folder)?,
     };
-    let (plan, mut folder) = (past.folder.join(SHRUNK), None);
-    keep(&plan, outcome.plan)?;
-    let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
+    let plan = past.folder.join(SHRUNK);
+    save_plan(&plan, outcome.plan)?;
+    let run = crate::cli::RunArgs { plan: Some(plan), ..replay_args(&replay, past) };
+    let mut folder = None;
     let exit = repeat(&run, None, 1, |_, run| folder = Some(run.record.path().to_owned()))?;
     folder.map_or(Ok(()), |folder| show(past, &folder, outcome))?;
     Ok(exit)
 }
 
-/// Keeps the result with the original run, and with a run of the smallest plan. Their pages tell it, and the latter is explained.
+/// Saves the result with the original run and with `run`, a run of the smallest plan. Rewrites the reports of both, and
+/// explains the latter.
 fn show(past: &PastRun, run: &Path, Outcome { plan, failure, progress }: &Outcome<'_>) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     for folder in [run, &past.folder] {
@@ -227,7 +232,7 @@ pub fn by_any_clock(args: &ShrinkArgs) -> Result<Exit> {
             note("the node has no virtual clock, so smaller plans run on real processes");
             shrink(&ShrinkArgs { executor: Some(Executor::Processes), ..args.clone() })
         }
-        done => done,
+        result => result,
     }
 }
 

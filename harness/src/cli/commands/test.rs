@@ -4,7 +4,7 @@
 //! for the broadcast workload, and ten quiet seconds before the last reads. A fault without an effect is tolerated.
 //!
 //! With one of temblor's bundled algorithms, or without a program, it is `temblor run` with Maelstrom's default rate,
-//! length and faults. `wishes` are the options for drawing a plan, and `rest` is the rest of the command line.
+//! length and faults.
 
 mod faults;
 
@@ -28,18 +28,18 @@ use crate::systems::System;
 /// Maelstrom's default for transactions.
 const MODEL: &str = "strict-serializable";
 
-/// Tests a node. `many` has the flags for a series of runs, such as `--for` and `--resume`.
-pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
+/// Tests a node. `search_args` has the flags for a series of runs, such as `--for` and `--resume`.
+pub fn test(args: &TestArgs, search_args: &SearchArgs) -> Result<Exit> {
     let mut run = as_run(args);
-    if many.resume.is_some() {
-        return run::run(&run, many);
+    if search_args.resume.is_some() {
+        return run::run(&run, search_args);
     }
 
     // Decide what runs. If exactly one of the program's arguments came without `--` (a bare word), it may be meant as
     // the algorithm.
     if args.rest.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
-        remark(&format!(
+        note_wrapped(&format!(
             "{} is taken as the algorithm; put -- before it if it is for the program",
             run.system.algorithm
         ));
@@ -70,21 +70,22 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     }
 
     // Adapt the faults to the system, and print the notes on all options that are not taken literally.
-    // With `--for` (`many.time`), the faults are fitted to a search rather than a single run.
+    // With `--for` (`search_args.time`), the faults are fitted to a search rather than a single run.
     for text in &args.rest.notes {
-        remark(text);
+        note_wrapped(text);
     }
-    for text in faults::fit(args, &system, &mut run.wishes, many.time.is_some()) {
-        remark(&text);
+    for text in faults::fit(args, &system, &mut run.wishes, search_args.time.is_some()) {
+        note_wrapped(&text);
     }
 
-    let exit = run::run(&run, many)?;
+    let exit = run::run(&run, search_args)?;
     // Unlike `temblor run`, this command has no faults by default, so it points out when there were none.
     faults::report_none(&run, &system, exit)?;
     Ok(exit)
 }
 
-fn remark(text: &str) {
+/// Prints a note, wrapped to the terminal's width.
+fn note_wrapped(text: &str) {
     note(&wrap(text, 0));
 }
 
@@ -110,7 +111,7 @@ fn fit_transactions(workload: &str, system: &System, wanted: &mut TransactionArg
     }
     // `shaping` names the given options that shape transactions, such as `--key-count`.
     for option in wanted.shaping() {
-        remark(&format!("{option} has no effect: {workload} has no transactions"));
+        note_wrapped(&format!("{option} has no effect: {workload} has no transactions"));
     }
     *wanted = TransactionArgs::default();
     Ok(())
@@ -192,7 +193,7 @@ fn as_maelstrom(args: &TestArgs, run: &mut RunArgs) -> Result<()> {
         // An upgrade restarts nodes, and Maelstrom has no option to allow that. So stack the algorithm on (`over`) one
         // whose fault model includes restarts.
         run.system.over = System::find(&run.system, None)?.restarting_layer().map(str::to_owned);
-        remark("an upgrade restarts each node; it can keep its state in $TEMBLOR_DATA_DIR or in a service");
+        note_wrapped("an upgrade restarts each node; it can keep its state in $TEMBLOR_DATA_DIR or in a service");
     }
 
     // Require the workload's properties, and that no node crashes (`survives`). The user's consistency models replace
@@ -250,7 +251,7 @@ fn name_nodes(args: &TestArgs, wishes: &mut WishArgs) -> Result<()> {
     }
 
     if wishes.nodes.is_some() {
-        remark("the names of the nodes have no effect: their number overrides them");
+        note_wrapped("the names of the nodes have no effect: their number overrides them");
     } else {
         wishes.nodes = u16::try_from(names.len()).ok();
         wishes.names = names;

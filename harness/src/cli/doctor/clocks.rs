@@ -3,7 +3,7 @@
 use super::Diagnosis;
 use crate::testbed::clock::examine;
 
-/// Tries it.
+/// Checks whether a machine can have its own wall clock.
 pub fn clocks() -> Diagnosis {
     match examine() {
         Ok(()) => Diagnosis::ok("clocks", "each machine can have its own wall clock"),

@@ -7,12 +7,12 @@ use super::{Diagnosis, ms, read};
 use crate::host::text::counted;
 
 /// The command that shows which programs use the processor.
-const WHO: &str = "ps -eo pcpu,pid,comm --sort=-pcpu | head";
-/// The number of timers to try ...
+const TOP_PROCESSES: &str = "ps -eo pcpu,pid,comm --sort=-pcpu | head";
+/// The number of timers to try.
 const TIMERS: usize = 50;
-/// ... the length of each ...
+/// The length of each timer.
 const SLEEP: Duration = Duration::from_millis(1);
-/// ... and the greatest delay of the median.
+/// The greatest acceptable delay of the median timer.
 const LATE_MAX: Duration = Duration::from_millis(1);
 
 /// Checks the number of cores, and whether they are free.
@@ -23,7 +23,8 @@ pub fn cores() -> Diagnosis {
     let found = format!("{}, load {load}", counted(allowed, "core", "cores"));
     let busy = load.split('.').next().and_then(|whole| whole.parse::<u64>().ok()).is_some_and(|load| load >= allowed);
     if busy {
-        Diagnosis::limited("cores", format!("{found}: the host is busy, so faults will be late")).enabled_by(WHO)
+        Diagnosis::limited("cores", format!("{found}: the host is busy, so faults will be late"))
+            .enabled_by(TOP_PROCESSES)
     } else if allowed < present {
         Diagnosis::limited("cores", format!("{found}, out of {present} on this host"))
             .enabled_by(format!("taskset -cp 0-{} $$", present - 1))
@@ -36,11 +37,11 @@ pub fn cores() -> Diagnosis {
 
 /// The number of cores in a list from the kernel: `0-3,8` has 5.
 fn count(list: &str) -> Option<u64> {
-    let of = |part: &str| {
+    let cores_in = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         (last.parse::<u64>().ok()? + 1).checked_sub(first.parse().ok()?)
     };
-    list.split(',').map(of).sum()
+    list.split(',').map(cores_in).sum()
 }
 
 /// Measures how late timers are.
@@ -52,12 +53,13 @@ pub fn timers() -> Diagnosis {
     };
     let mut lateness: Vec<Duration> = (0..TIMERS).map(|_| late()).collect();
     lateness.sort_unstable();
-    let (middle, worst) = (lateness[TIMERS / 2], lateness[TIMERS - 1]);
-    let found = format!("late by {} typically, {} at worst", ms(middle), ms(worst));
-    if middle <= LATE_MAX {
+    let median = lateness[TIMERS / 2];
+    let worst = lateness[TIMERS - 1];
+    let found = format!("late by {} typically, {} at worst", ms(median), ms(worst));
+    if median <= LATE_MAX {
         Diagnosis::ok("timers", found)
     } else {
-        Diagnosis::limited("timers", found).enabled_by(WHO)
+        Diagnosis::limited("timers", found).enabled_by(TOP_PROCESSES)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Diagnosis;
 use crate::testbed::disk::served::{REMEDY, examine};
 
-/// The result of trying it.
+/// Checks that a served disk works.
 pub(crate) fn disks() -> Diagnosis {
     match examine() {
         Ok(()) => Diagnosis::ok("disks", "a served disk kept its synced data through a power failure"),

@@ -8,7 +8,7 @@ use crate::host::text::{and_listed, counted};
 use crate::systems::program::searched;
 use crate::testbed::images::{Support, TOOLS, cache_usage, examine};
 
-/// The result of trying it in the results folder, or where that will be.
+/// Starts a container in the results folder, or in its nearest existing ancestor.
 pub(crate) fn images(results: &Path) -> Diagnosis {
     let folder = results.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("."));
     let tools = Vec::from_iter(TOOLS.into_iter().filter(|tool| searched(Path::new(tool)).is_absolute()));

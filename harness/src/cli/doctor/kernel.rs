@@ -17,10 +17,10 @@ pub fn namespaces(probe: &Probe) -> Diagnosis {
     match (&probe.namespace, &probe.guardian) {
         (Ok(()), _) => Diagnosis::ok(name, "a PID namespace: the kernel cleans up all of a run's processes"),
         (Err(reason), Ok(())) => {
-            remedied(Diagnosis::limited(name, format!("a guardian process; no namespace: {reason}")))
+            with_remedy(Diagnosis::limited(name, format!("a guardian process; no namespace: {reason}")))
         }
         (Err(reason), Err(_)) => {
-            remedied(Diagnosis::missing(name, format!("some processes may outlive a run: {reason}")))
+            with_remedy(Diagnosis::missing(name, format!("some processes may outlive a run: {reason}")))
         }
     }
 }
@@ -38,7 +38,7 @@ pub fn network_namespaces(probe: &Probe) -> Diagnosis {
     match &probe.network {
         Ok(()) => Diagnosis::ok("network ns", "unprivileged user and network namespaces work"),
         Err(reason) => {
-            remedied(Diagnosis::limited("network ns", format!("{reason}; real systems and --machines need them")))
+            with_remedy(Diagnosis::limited("network ns", format!("{reason}; real systems and --machines need them")))
         }
     }
 }
@@ -62,7 +62,7 @@ pub fn pidfd(probe: &Probe) -> Diagnosis {
 /// The kernel's version.
 pub fn version() -> Diagnosis {
     let release = uname().map(|names| names.release().to_string_lossy().into_owned()).unwrap_or_default();
-    match parsed(&release) {
+    match parse_release(&release) {
         Some(version) if version >= VERSION_MIN => Diagnosis::ok("kernel", format!("Linux {release}")),
         Some(_) => Diagnosis::limited("kernel", format!("Linux {release}; PID namespaces need 5.3 or later")),
         None => Diagnosis::limited("kernel", format!("unknown version of Linux: {release:?}")),
@@ -70,7 +70,7 @@ pub fn version() -> Diagnosis {
 }
 
 /// `6.18.44-generic` as 6 and 18.
-fn parsed(release: &str) -> Option<(u32, u32)> {
+fn parse_release(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
@@ -89,19 +89,19 @@ pub fn cgroups() -> Diagnosis {
     }
 }
 
-/// The folder of this process's control group: the mount point of version 2, and the path inside. A mount may only show a part
-/// of the hierarchy.
+/// The folder of this process's control group: the mount point of version 2, and the path inside. A mount may only show
+/// a part of the hierarchy.
 fn own_group(mounts: &str, groups: &str) -> Option<PathBuf> {
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
     let mount = mounts.lines().find(|line| line.contains(" - cgroup2 "))?;
     let mut fields = mount.split(' ').skip(3);
-    let (root, place) = (fields.next()?, fields.next()?);
-    let within = Path::new(own).strip_prefix(root).unwrap_or(Path::new(own));
-    Some(Path::new(place).join(within.strip_prefix("/").unwrap_or(within)))
+    let (root, mount_point) = (fields.next()?, fields.next()?);
+    let within = Path::new(group).strip_prefix(root).unwrap_or(Path::new(group));
+    Some(Path::new(mount_point).join(within.strip_prefix("/").unwrap_or(within)))
 }
 
 /// A check for namespaces, with the command that allows them.
-fn remedied(check: Diagnosis) -> Diagnosis {
+fn with_remedy(check: Diagnosis) -> Diagnosis {
     check.enabled_by(remedy().unwrap_or("sudo temblor doctor"))
 }
 
@@ -109,13 +109,13 @@ fn remedied(check: Diagnosis) -> Diagnosis {
 mod tests {
     use std::path::PathBuf;
 
-    use super::{own_group, parsed};
+    use super::{own_group, parse_release};
 
     #[test]
     fn versions_are_compared_by_number() {
-        assert_eq!(parsed("6.18.44-generic"), Some((6, 18)));
-        assert!(parsed("5.10.0").unwrap() > parsed("5.3").unwrap());
-        assert_eq!(parsed("plan9"), None);
+        assert_eq!(parse_release("6.18.44-generic"), Some((6, 18)));
+        assert!(parse_release("5.10.0").unwrap() > parse_release("5.3").unwrap());
+        assert_eq!(parse_release("plan9"), None);
     }
 
     #[test]

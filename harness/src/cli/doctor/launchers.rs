@@ -3,7 +3,7 @@
 use super::Diagnosis;
 use crate::testbed::machines::Refusal;
 
-/// The result of trying it.
+/// The diagnosis for a trial with a launcher.
 pub(crate) fn launchers(tried: &Result<(), Refusal>) -> Diagnosis {
     match tried {
         Ok(()) => Diagnosis::ok("launchers", "the servers of a launcher can run on machines of their own"),

@@ -25,8 +25,8 @@ pub struct NodesAllowed {
 /// Clusters of several sizes.
 pub fn nodes_allowed() -> Vec<NodesAllowed> {
     let limit = limit();
-    let of = |nodes: u64| NodesAllowed { nodes, open_files: needed_descriptors(nodes), allowed: fits(nodes, limit) };
-    SIZES.iter().map(|nodes| of(*nodes)).collect()
+    let row = |nodes: u64| NodesAllowed { nodes, open_files: needed_descriptors(nodes), allowed: fits(nodes, limit) };
+    SIZES.iter().map(|nodes| row(*nodes)).collect()
 }
 
 /// Whether the limit of open files allows clusters of every size.
@@ -35,13 +35,13 @@ pub fn open_files() -> Diagnosis {
 }
 
 fn of_limit(limit: u64) -> Diagnosis {
-    let most = (1..=NODES_MAX).rev().find(|nodes| fits(*nodes, limit)).unwrap_or(0);
+    let nodes_max = (1..=NODES_MAX).rev().find(|nodes| fits(*nodes, limit)).unwrap_or(0);
     let needed = needed_descriptors(NODES_MAX);
     let raise = format!("sudo prlimit --pid $$ --nofile={needed}:{needed}");
     let allowed = if limit == u64::MAX { "no limit".to_owned() } else { format!("limit {}", grouped(limit)) };
-    match most {
+    match nodes_max {
         NODES_MAX => Diagnosis::ok("open files", format!("{allowed}, enough for {NODES_MAX} nodes")),
-        2.. => Diagnosis::limited("open files", format!("{allowed}, enough for {most} nodes")).enabled_by(raise),
+        2.. => Diagnosis::limited("open files", format!("{allowed}, enough for {nodes_max} nodes")).enabled_by(raise),
         _ => Diagnosis::missing("open files", format!("{allowed}, too low for 2 nodes")).enabled_by(raise),
     }
 }

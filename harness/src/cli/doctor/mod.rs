@@ -1,7 +1,7 @@
-//! The doctor: tries every feature that a run can use on this machine.
+//! Tries every feature that a run can use on this host.
 //!
-//! Every check has one line with its result. If something is missing or limited, it names the command that helps, if there is
-//! one. Runs on real processes only need a few of the checks ([`Diagnosis::needed`]).
+//! Each check gives one line. If a feature is missing or limited, the line names the command that helps, if there is
+//! one. Runs on real processes need only a few of the checks ([`Diagnosis::needed`]).
 
 mod clocks;
 mod cores;
@@ -37,26 +37,26 @@ pub use crate::compat::nested::of_rehearsal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Health {
-    /// It works.
+    /// The feature works.
     Ok,
-    /// It works in part.
+    /// The feature works in part.
     Limited,
-    /// It does not work.
+    /// The feature does not work.
     Missing,
 }
 
 /// One feature that works or doesn't.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Diagnosis {
-    /// Its name.
+    /// The feature's name.
     pub name: &'static str,
     /// The result.
     pub state: Health,
-    /// Whether runs on real processes need it.
+    /// Whether runs on real processes need the feature.
     pub needed: bool,
     /// The result in words.
     pub found: String,
-    /// The command that enables it.
+    /// The command that enables the feature.
     pub enable: Option<String>,
 }
 
@@ -76,17 +76,17 @@ impl Diagnosis {
         Self { state: Health::Missing, ..Self::ok(name, found) }
     }
 
-    /// The same, with the command that would enable it.
+    /// Adds the command that would enable the feature.
     pub fn enabled_by(self, command: impl Into<String>) -> Self {
         Self { enable: Some(command.into()), ..self }
     }
 
-    /// The same, as a requirement for runs on real processes.
+    /// Marks the feature as one that runs on real processes need.
     pub fn as_needed(self) -> Self {
         Self { needed: true, ..self }
     }
 
-    /// Whether it prevents runs on real processes.
+    /// Whether the result prevents runs on real processes.
     pub fn prevents_runs(&self) -> bool {
         self.needed && self.state == Health::Missing
     }
@@ -110,8 +110,8 @@ pub fn of_start_check(start_check: &StartCheck) -> Vec<Diagnosis> {
         Err(reason) => Diagnosis::missing("node", reason.clone()).enabled_by(SHOW_STDERR),
     };
     let stop = match &start_check.stopped {
-        Ok((stop, go_on)) => {
-            Diagnosis::ok("pauses", format!("SIGSTOP works after {}, SIGCONT after {}", ms(*stop), ms(*go_on)))
+        Ok((stop, resume)) => {
+            Diagnosis::ok("pauses", format!("SIGSTOP works after {}, SIGCONT after {}", ms(*stop), ms(*resume)))
         }
         Err(reason) => {
             Diagnosis::missing("pauses", reason.clone()).enabled_by("temblor run fifo --nemesis kill,partition")

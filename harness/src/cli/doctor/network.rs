@@ -6,38 +6,42 @@ use std::time::Duration;
 
 use super::Diagnosis;
 
-/// The address for nodes and proxies ...
-const OWN: Ipv4Addr = Ipv4Addr::LOCALHOST;
-/// ... and another address of this machine.
-const OTHER: Ipv4Addr = Ipv4Addr::new(127, 77, 1, 2);
+/// The address for nodes and proxies.
+const MAIN_ADDRESS: Ipv4Addr = Ipv4Addr::LOCALHOST;
+/// A second loopback address.
+const SECOND_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 77, 1, 2);
 /// The longest time for a byte over loopback.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether local connections work.
 pub fn loopback() -> Diagnosis {
-    let check = match (converse(OWN), converse(OTHER)) {
-        (Ok(()), Ok(())) => Diagnosis::ok("loopback", format!("{OWN} and {OTHER} accept connections")),
-        (Ok(()), Err(error)) => Diagnosis::limited("loopback", format!("{OWN} works; {OTHER} does not: {error}"))
-            .enabled_by("sudo ip address replace 127.0.0.1/8 dev lo"),
-        (Err(error), _) => Diagnosis::missing("loopback", format!("connections over {OWN} fail: {error}"))
+    let check = match (send_one_byte(MAIN_ADDRESS), send_one_byte(SECOND_ADDRESS)) {
+        (Ok(()), Ok(())) => {
+            Diagnosis::ok("loopback", format!("{MAIN_ADDRESS} and {SECOND_ADDRESS} accept connections"))
+        }
+        (Ok(()), Err(error)) => {
+            Diagnosis::limited("loopback", format!("{MAIN_ADDRESS} works; {SECOND_ADDRESS} does not: {error}"))
+                .enabled_by("sudo ip address replace 127.0.0.1/8 dev lo")
+        }
+        (Err(error), _) => Diagnosis::missing("loopback", format!("connections over {MAIN_ADDRESS} fail: {error}"))
             .enabled_by("sudo ip link set lo up"),
     };
     check.as_needed()
 }
 
 /// Sends one byte over a connection to its listener.
-fn converse(address: Ipv4Addr) -> io::Result<()> {
+fn send_one_byte(address: Ipv4Addr) -> io::Result<()> {
     let listener = TcpListener::bind((address, 0))?;
-    let mut dialled = TcpStream::connect_timeout(&listener.local_addr()?, PATIENCE)?;
+    let mut dialled = TcpStream::connect_timeout(&listener.local_addr()?, TIMEOUT)?;
     let (mut accepted, _) = listener.accept()?;
     dialled.write_all(b"?")?;
-    accepted.set_read_timeout(Some(PATIENCE))?;
+    accepted.set_read_timeout(Some(TIMEOUT))?;
     accepted.read_exact(&mut [0])
 }
 
 /// Whether the system shows which process listens where.
 pub fn sockets() -> Diagnosis {
-    let listener = TcpListener::bind((OWN, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
+    let listener = TcpListener::bind((MAIN_ADDRESS, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
     let Ok((SocketAddr::V4(address), _listener)) = listener else {
         return Diagnosis::missing("sockets", "failed to open a listening socket for this check")
             .enabled_by("sudo ip link set lo up");

@@ -11,51 +11,52 @@ use nix::sys::statvfs::statvfs;
 use super::{Diagnosis, ms};
 use crate::host::text::quoted_path;
 
-/// With less free space than this, a run may not finish, in bytes ...
+/// With less free space than this, a run may not finish. In bytes.
 const FREE_MIN: u64 = 64 << 20;
-/// ... and with this much, it will.
+/// With this much free space, a run will finish. In bytes.
 const FREE_ENOUGH: u64 = 1 << 30;
 /// The number of syncs to try; the median counts.
 const SYNCS: usize = 5;
 
 /// The checks of the results folder.
 pub fn results(folder: &Path) -> Vec<Diagnosis> {
-    let place = existing(folder);
+    let existing_folder = existing(folder);
     let shown = folder.display();
-    let scratch = match tempfile::Builder::new().prefix(".temblor-doctor-").tempdir_in(&place) {
+    let scratch = match tempfile::Builder::new().prefix(".temblor-doctor-").tempdir_in(&existing_folder) {
         Ok(scratch) => scratch,
         Err(error) => {
             let found = format!("failed to write to {shown}: {error}");
             return vec![
                 Diagnosis::missing("results", found)
-                    .enabled_by(format!("chmod u+rwx {}", quoted_path(&place)))
+                    .enabled_by(format!("chmod u+rwx {}", quoted_path(&existing_folder)))
                     .as_needed(),
             ];
         }
     };
-    vec![space(folder, &place).as_needed(), syncs(scratch.path())]
+    vec![space(folder, &existing_folder).as_needed(), syncs(scratch.path())]
 }
 
 /// The results folder or, if it does not exist yet, the nearest existing one above it.
 fn existing(folder: &Path) -> PathBuf {
-    let mut all = folder.ancestors().map(|above| if above.as_os_str().is_empty() { Path::new(".") } else { above });
-    all.find(|above| above.exists()).unwrap_or(Path::new(".")).to_owned()
+    let mut ancestors =
+        folder.ancestors().map(|above| if above.as_os_str().is_empty() { Path::new(".") } else { above });
+    ancestors.find(|above| above.exists()).unwrap_or(Path::new(".")).to_owned()
 }
 
-fn space(folder: &Path, place: &Path) -> Diagnosis {
+fn space(folder: &Path, existing_folder: &Path) -> Diagnosis {
     let shown = folder.display();
-    let free = match statvfs(place) {
+    let free = match statvfs(existing_folder) {
         Ok(system) => system.blocks_available() * system.fragment_size(),
         Err(error) => {
             return Diagnosis::limited("results", format!("{shown} is writable; its free space is unknown: {error}"));
         }
     };
     let found = format!("{shown} is writable, {} free", size(free));
-    let look = format!("du -sh {shown}/* | sort -h | tail");
+    let remedy = format!("du -sh {shown}/* | sort -h | tail");
     match free {
         FREE_ENOUGH.. => Diagnosis::ok("results", found),
-        FREE_MIN.. => Diagnosis::limited("results", found).enabled_by(look),
-        _ => Diagnosis::missing("results", found).enabled_by(look),
+        FREE_MIN.. => Diagnosis::limited("results", found).enabled_by(remedy),
+        _ => Diagnosis::missing("results", found).enabled_by(remedy),
     }
 }
 

@@ -6,10 +6,10 @@ use crate::report::diagram::text::{Charset, Colours};
 
 /// How `explain` will draw here.
 pub fn terminal() -> Diagnosis {
-    seen(|name| std::env::var(name).ok(), is_watched())
+    diagnose(|name| std::env::var(name).ok(), is_watched())
 }
 
-fn seen(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Diagnosis {
+fn diagnose(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Diagnosis {
     if Charset::of_locale(&variable) == Charset::Ascii {
         let found = "the locale is not UTF-8, so diagrams use ASCII";
         return Diagnosis::limited("terminal", found).enabled_by("export LC_ALL=C.UTF-8");
@@ -25,12 +25,12 @@ fn seen(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Diagnos
 
 #[cfg(test)]
 mod tests {
-    use super::seen;
+    use super::diagnose;
     use crate::cli::doctor::Diagnosis;
 
     fn with(variables: &[(&str, &str)], is_terminal: bool) -> Diagnosis {
         let value = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, v)| (*v).to_owned());
-        seen(value, is_terminal)
+        diagnose(value, is_terminal)
     }
 
     #[test]

@@ -1,20 +1,15 @@
-//! Decides how temblor learns that a node imported from a Compose file is ready: by its Docker health check, or else by
-//! a connection to its port. If the user gave no `--test`, the same checks also serve as the tests.
+//! Chooses the readiness check for each node that is imported from a Compose file: its Docker health check, or else a
+//! connection to its port. If the user gave no `--test`, the same checks also serve as the tests.
 //!
-//! The results are lines of the *description*, the TOML file that defines a system under test. A *role* is a group of
-//! nodes that run the same software. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
-//!
-//! The importer calls `Checks::new` for each role, and `stand_ins` if it needs tests. A typical result is
-//! `ready = { port = 5432, limit = "90s" }`. A check is *awaited* if another service depends on `service_healthy`. A
-//! *sidecar* is a further service on the same node.
+//! The results are lines of the description, such as `ready = { port = 5432, limit = "90s" }`.
 
-use super::life::Health;
+use super::host_files::HostFiles;
+use super::notes::{Level, Notes};
 use super::ports;
-use super::project::{Project, Service};
-use super::remarks::{Level, Remarks};
+use super::project::Project;
 use super::roles::{Node, Role};
-use super::sources::Sources;
-use super::texts::{Replacements, is_in, string};
+use super::service::{Health, Service};
+use super::texts::{Replacements, is_in_list, toml_string};
 use crate::host::text::seconds;
 
 /// The time allowed for a node to get ready, as a TOML key.
@@ -27,7 +22,7 @@ pub(crate) enum Workload {
     Service(String),
     /// A command on the host, as the keys of a test.
     Command(String),
-    /// Nothing but the checks of readiness.
+    /// No `--test` was given, so the readiness checks serve as tests.
     Checks,
 }
 
@@ -50,43 +45,44 @@ impl Workload {
 }
 
 impl<'a> Checks<'a> {
-    /// Chooses a check for each node of `role`. `texts` replaces fixed IP addresses in the commands with placeholders.
+    /// Chooses a check for each node of `role`. `addresses` replaces fixed IP addresses in commands with placeholders.
     pub fn new(
         project: &Project,
         role: &'a Role<'a>,
-        texts: &Replacements,
-        sources: &Sources,
-        remarks: &mut Remarks,
+        addresses: &Replacements,
+        host_files: &HostFiles,
+        notes: &mut Notes,
     ) -> Self {
-        let ports = Vec::from_iter(role.nodes.iter().map(|node| ports::likeliest(project, node)));
+        let ports = Vec::from_iter(role.nodes.iter().map(|node| ports::likeliest_port(project, node)));
         let mut health_commands = Vec::new();
         for (node, port) in role.nodes.iter().zip(&ports) {
-            let uses_health_check = health_keys(project, node.service, texts, *port).is_some();
-            health_commands.push(if uses_health_check { whole_command(node.service, sources) } else { None });
+            let uses_health_check = health_keys(project, node.service, addresses, *port).is_some();
+            health_commands.push(if uses_health_check { health_command(node.service, host_files) } else { None });
         }
 
         // Checks that differ only in the node's host name (`hosts[0]`) become one check, by one more replacement that
         // puts `{host}` in place of the name.
-        let general = Vec::from_iter(role.nodes.iter().map(|node| texts.with(&node.hosts[0], "{host}")));
-        let literal = vec![texts.clone(); role.nodes.len()];
+        let with_host_placeholder =
+            Vec::from_iter(role.nodes.iter().map(|node| addresses.with(&node.hosts[0], "{host}")));
+        let literal = vec![addresses.clone(); role.nodes.len()];
         let differ_only_in_host = !are_equal(&commands_as_toml(&health_commands, &literal))
-            && are_equal(&commands_as_toml(&health_commands, &general));
-        let texts = if differ_only_in_host { general } else { literal };
+            && are_equal(&commands_as_toml(&health_commands, &with_host_placeholder));
+        let replacements = if differ_only_in_host { with_host_placeholder } else { literal };
 
         let mut ready_lines = Vec::new();
-        for ((node, texts), port) in role.nodes.iter().zip(&texts).zip(&ports) {
-            let keys = health_keys(project, node.service, texts, *port);
-            remark(node, keys.as_deref(), *port, remarks);
+        for ((node, replacements), port) in role.nodes.iter().zip(&replacements).zip(&ports) {
+            let keys = health_keys(project, node.service, replacements, *port);
+            note_guesses(node, keys.as_deref(), *port, notes);
             ready_lines.push(match (keys, port) {
                 (Some(keys), _) => {
                     // `in` names the container to run in. `healthcheck = true` takes omitted keys from its image.
-                    format!("ready = {{ in = {}, healthcheck = true{keys}, {LIMIT} }}\n", string(&role.name))
+                    format!("ready = {{ in = {}, healthcheck = true{keys}, {LIMIT} }}\n", toml_string(&role.name))
                 }
                 (None, Some(port)) => format!("ready = {{ port = {port}, {LIMIT} }}\n"),
                 (None, None) => String::new(),
             });
         }
-        Self { role, ready_lines, commands: commands_as_toml(&health_commands, &texts), ports }
+        Self { role, ready_lines, commands: commands_as_toml(&health_commands, &replacements), ports }
     }
 
     /// The `ready` line, if all nodes of the role have the same one.
@@ -99,19 +95,19 @@ impl<'a> Checks<'a> {
     fn test_keys(&self) -> Option<String> {
         let command = self.commands[0].as_ref()?;
         let role = &self.role.name;
-        let which = if are_equal(&self.commands) { "all" } else { "first" };
-        Some(format!("on = \"{role}.{which}\"\nin = \"{role}\"\ncommand = {command}\n{LIMIT}\n"))
+        let subset = if are_equal(&self.commands) { "all" } else { "first" };
+        Some(format!("on = \"{role}.{subset}\"\nin = \"{role}\"\ncommand = {command}\n{LIMIT}\n"))
     }
 }
 
 /// Writes each node's command as a TOML array, after applying that node's replacements.
 fn commands_as_toml(commands: &[Option<Vec<String>>], replacements: &[Replacements]) -> Vec<Option<String>> {
-    replacements.iter().zip(commands).map(|(texts, words)| Some(texts.list(words.as_ref()?))).collect()
+    replacements.iter().zip(commands).map(|(replacements, words)| Some(replacements.list(words.as_ref()?))).collect()
 }
 
 /// The keys of `ready` that configure a service's health check, each after a comma, as in
 /// `, shell = "pg_isready", retries = 0`. Returns `None` if no health check is used.
-fn health_keys(project: &Project, service: &Service, texts: &Replacements, port: Option<u16>) -> Option<String> {
+fn health_keys(project: &Project, service: &Service, replacements: &Replacements, port: Option<u16>) -> Option<String> {
     let is_awaited = project.awaits_health(service);
     let image_defaults = Health::default();
     let check = match &service.health {
@@ -126,8 +122,8 @@ fn health_keys(project: &Project, service: &Service, texts: &Replacements, port:
 
     // `text` and `list` apply the replacements and quote for TOML. The port is for an image without a check.
     let mut keys = match check.command.last() {
-        Some(script) if check.is_script => format!(", shell = {}", texts.text(script)),
-        Some(_) => format!(", command = {}", texts.list(&check.command)),
+        Some(script) if check.is_script => format!(", shell = {}", replacements.text(script)),
+        Some(_) => format!(", command = {}", replacements.list(&check.command)),
         None => port.map(|port| format!(", port = {port}")).unwrap_or_default(),
     };
     // `times` has the check's durations, such as `interval`.
@@ -142,31 +138,31 @@ fn health_keys(project: &Project, service: &Service, texts: &Replacements, port:
 }
 
 /// Reports what was guessed or dropped about a node's check. `keys` is the result of [`health_keys`].
-fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Remarks) {
+fn note_guesses(node: &Node, keys: Option<&str>, port: Option<u16>, notes: &mut Notes) {
     let name = &node.service.name;
-    let own = node.service.health.as_ref().filter(|check| !check.command.is_empty());
-    if own.is_some() && keys.is_none() {
-        remarks.add(Level::Dropped, name, "healthcheck (it can't fail)");
+    let health_check = node.service.health.as_ref().filter(|check| !check.command.is_empty());
+    if health_check.is_some() && keys.is_none() {
+        notes.add(Level::Dropped, name, "healthcheck (it can't fail)");
     }
     for sidecar in node.sidecars.iter().filter(|sidecar| sidecar.health.is_some()) {
-        remarks.add(Level::Dropped, &sidecar.name, "healthcheck (a node uses only its first process's check)");
+        notes.add(Level::Dropped, &sidecar.name, "healthcheck (a node uses only its first process's check)");
     }
 
     // For a node without a usable check of its own, `keys` means that the image's check is tried first.
     let why = if keys.is_some() { "unless its image has a HEALTHCHECK" } else { "because it has no health check" };
-    match (own, port) {
+    match (health_check, port) {
         (Some(Health { times, .. }), _) if keys.is_some() => {
             if !times.contains_key("start-period") && times.get("interval").is_none_or(|us| *us >= 30_000_000) {
                 let text = "as in Docker, its first health check waits for the interval (30 s by default). A shorter \
                             `ready.interval` makes each run faster";
-                remarks.add(Level::Guessed, name, text);
+                notes.add(Level::Guessed, name, text);
             }
         }
         (_, Some(port)) => {
-            remarks.add(Level::Guessed, name, format!("ready when port {port} accepts a connection, {why}"))
+            notes.add(Level::Guessed, name, format!("ready when port {port} accepts a connection, {why}"))
         }
-        (_, None) => remarks.add(
-            Level::Open,
+        (_, None) => notes.add(
+            Level::ToDo,
             name,
             format!("no port is known, so it counts as ready immediately, {why}. Add a `ready` check"),
         ),
@@ -175,8 +171,8 @@ fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Rema
 
 /// The full command of a service's health check. If the image is a local file, it supplies the shell for a script, and
 /// the command for a service that has none.
-fn whole_command(service: &Service, sources: &Sources) -> Option<Vec<String>> {
-    let image = sources.open_image(&service.image);
+fn health_command(service: &Service, host_files: &HostFiles) -> Option<Vec<String>> {
+    let image = host_files.open_image(&service.image);
     let inherits =
         !service.disables_health_check && service.health.as_ref().is_none_or(|check| check.command.is_empty());
     match (fallible_health_check(service), image.as_ref().map(|image| &image.config.health)) {
@@ -188,12 +184,12 @@ fn whole_command(service: &Service, sources: &Sources) -> Option<Vec<String>> {
     }
 }
 
-/// The TOML keys of each test that stands in for a missing `--test`.
-pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -> Vec<String> {
+/// The TOML keys of each test that replaces a missing `--test`.
+pub(super) fn fallback_tests(role_checks: &[Checks], roles: &[Role], notes: &mut Notes) -> Vec<String> {
     // Run the health checks, and probe the ports of the nodes that those don't cover.
     let mut tests = Vec::new();
-    let mut places = String::new();
-    for checks in all {
+    let mut endpoints = String::new();
+    for checks in role_checks {
         let mut covered = 0;
         if let Some(keys) = checks.test_keys() {
             covered = if are_equal(&checks.commands) { checks.ready_lines.len() } else { 1 };
@@ -201,13 +197,13 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
         }
         for (node, port) in checks.role.nodes.iter().zip(&checks.ports).skip(covered) {
             if let Some(port) = port {
-                // Bash connects by opening `/dev/tcp/HOST/PORT`. `own_host` prefers a name that no other node has.
-                places += &format!(" {}/{port}", node.own_host(roles));
+                // Bash connects by opening `/dev/tcp/HOST/PORT`.
+                endpoints += &format!(" {}/{port}", node.unique_host(roles));
             }
         }
     }
-    if !places.is_empty() {
-        let script = string(&format!("for place in{places}; do (exec 3<>/dev/tcp/$place) || exit 1; done"));
+    if !endpoints.is_empty() {
+        let script = toml_string(&format!("for place in{endpoints}; do (exec 3<>/dev/tcp/$place) || exit 1; done"));
         tests.push(format!("name = \"ports-are-open\"\ncommand = [\"bash\", \"-c\", {script}]\n"));
     }
 
@@ -215,8 +211,8 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
     if tests.is_empty() {
         let advice =
             "Replace the command of each [[test]] with one that exercises the system and exits with 0 if it works";
-        remarks.add(
-            Level::Open,
+        notes.add(
+            Level::ToDo,
             "",
             format!("There is no --test, no health check and no known port, so the test fails. {advice}"),
         );
@@ -225,7 +221,7 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
 
     let text = "There is no --test, so the tests check only that the nodes come back, not that their data is \
          correct. Write a real [[test]], or pass --test SERVICE or --test COMMAND";
-    remarks.add(Level::Open, "", text);
+    notes.add(Level::ToDo, "", text);
     tests
 }
 
@@ -251,5 +247,5 @@ fn fallible_health_check(service: &Service) -> Option<&Health> {
 /// Whether a script is empty, or a single statement that can't fail: `exit 0`, `true`, `:` or `echo`.
 fn always_succeeds(script: &str) -> bool {
     let program = script.split_whitespace().next().and_then(|word| word.rsplit('/').next()).unwrap_or("true");
-    script.trim() == "exit 0" || (is_in(program, "true : echo") && !script.contains(['|', '&', ';', '>', '\n']))
+    script.trim() == "exit 0" || (is_in_list(program, "true : echo") && !script.contains(['|', '&', ';', '>', '\n']))
 }

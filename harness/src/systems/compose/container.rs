@@ -1,14 +1,15 @@
-//! The keys that start a container, and their split into what the nodes of a role share and what each has alone.
+//! Builds the description keys that start one Compose service as a container. Keys that all nodes of a role share are
+//! split from those that differ between nodes.
 
 use std::fmt::{self, Display};
 
+use super::host_files::HostFiles;
 use super::mounts::{self, Storage};
-use super::project::Service;
-use super::remarks::{Level, Remarks};
-use super::sources::Sources;
-use super::texts::{Replacements, array, from_here, key};
+use super::notes::{Level, Notes};
+use super::service::Service;
+use super::texts::{Replacements, here_relative_path, key, toml_array};
 
-/// Keys of a description with their values, all in TOML.
+/// The description keys that run one service, with their values in TOML. `Display` prints them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Container {
     keys: Vec<(String, String)>,
@@ -18,59 +19,65 @@ pub(super) struct Container {
 impl Container {
     pub fn new(
         service: &Service,
-        texts: &Replacements,
-        sources: &mut Sources,
-        remarks: &mut Remarks,
+        replacements: &Replacements,
+        host_files: &mut HostFiles,
+        notes: &mut Notes,
     ) -> Result<Self, String> {
-        let image = match sources.image(&service.image) {
-            Some(path) if path.is_relative() => from_here(&path),
+        let image = match host_files.image(&service.image) {
+            Some(path) if path.is_relative() => here_relative_path(&path),
             _ => Replacements::default().text(&service.image),
         };
         if service.build.is_some() {
-            remarks.add(Level::Open, &service.name, "temblor does not build images. Run `docker compose build` first");
+            notes.add(Level::ToDo, &service.name, "temblor does not build images. Run `docker compose build` first");
         }
         let keys = [
             ("image", Some(image)),
-            ("entrypoint", service.entrypoint.as_ref().map(|words| texts.list(words))),
-            ("command", service.command.as_ref().map(|words| texts.list(words))),
-            ("user", service.user.as_ref().map(|user| texts.text(user))),
-            ("folder", service.folder.as_ref().map(|folder| texts.text(folder))),
+            ("entrypoint", service.entrypoint.as_ref().map(|words| replacements.list(words))),
+            ("command", service.command.as_ref().map(|words| replacements.list(words))),
+            ("user", service.user.as_ref().map(|user| replacements.text(user))),
+            ("folder", service.folder.as_ref().map(|folder| replacements.text(folder))),
         ];
-        let of_daemon = [
-            ("stop-signal", service.stop_signal.as_ref().map(|name| texts.text(name))),
+        let daemon_keys = [
+            ("stop-signal", service.stop_signal.as_ref().map(|name| replacements.text(name))),
             ("init", service.has_init.then(|| "true".to_owned())),
             ("tmpfs", (!service.tmpfs.is_empty()).then(|| Replacements::default().list(&service.tmpfs))),
             ("restart", service.restart.clone()),
         ];
         let keys = keys
             .into_iter()
-            .chain(of_daemon.into_iter().filter(|_| service.kind.is_node()))
+            .chain(daemon_keys.into_iter().filter(|_| service.kind.is_node()))
             .filter_map(|(key, value)| Some((key.to_owned(), value?)));
-        let variables =
-            service.environment.iter().map(|(name, value)| (format!("environment.{}", key(name)), texts.text(value)));
-        Ok(Self { keys: keys.chain(variables).collect(), storage: mounts::storage(service, texts, sources, remarks)? })
+        let variables = service
+            .environment
+            .iter()
+            .map(|(name, value)| (format!("environment.{}", key(name)), replacements.text(value)));
+        Ok(Self {
+            keys: keys.chain(variables).collect(),
+            storage: mounts::storage(service, replacements, host_files, notes)?,
+        })
     }
 
-    /// Takes out what all have in common. A process needs an image, so that of the first counts as common.
-    pub fn take_common(all: &mut [Container]) -> Container {
-        let mut common = all[0].clone();
-        let has_one_entrypoint = all.iter().all(|other| other.value("entrypoint") == common.value("entrypoint"));
+    /// Removes the keys that all containers share, and returns them. A process needs an image, so the first container's
+    /// image counts as shared.
+    pub fn take_common(containers: &mut [Container]) -> Container {
+        let mut common = containers[0].clone();
+        let has_one_entrypoint = containers.iter().all(|other| other.value("entrypoint") == common.value("entrypoint"));
         common.keys.retain(|pair| {
-            let is_common = all.iter().all(|other| other.keys.contains(pair));
+            let is_common = containers.iter().all(|other| other.keys.contains(pair));
             // A command belongs to its entrypoint.
             pair.0 == "image" || (is_common && (pair.0 != "command" || has_one_entrypoint))
         });
-        common.storage.data.retain(|path| all.iter().all(|other| other.storage.data.contains(path)));
-        common.storage.files.retain(|file| all.iter().all(|other| other.storage.files.contains(file)));
-        for own in all {
-            own.keys.retain(|pair| !common.keys.contains(pair));
-            own.storage.data.retain(|path| !common.storage.data.contains(path));
-            own.storage.files.retain(|file| !common.storage.files.contains(file));
+        common.storage.data.retain(|path| containers.iter().all(|other| other.storage.data.contains(path)));
+        common.storage.files.retain(|file| containers.iter().all(|other| other.storage.files.contains(file)));
+        for container in containers {
+            container.keys.retain(|pair| !common.keys.contains(pair));
+            container.storage.data.retain(|path| !common.storage.data.contains(path));
+            container.storage.files.retain(|file| !common.storage.files.contains(file));
         }
         common
     }
 
-    /// The same for a preparation, whose command has another key.
+    /// Adapts the keys to a `[[prepare]]` table, which has its command under `all`.
     pub fn for_preparation(mut self) -> Self {
         let command = self.value("command").map_or("[]".to_owned(), str::to_owned);
         self.keys.retain(|(key, _)| key != "command");
@@ -78,7 +85,7 @@ impl Container {
         self
     }
 
-    /// The same for a set-up step or a test. It has no disk, so its volumes are folders of its own container.
+    /// Adapts the keys to a set-up step or a test. Those have no disk, so volumes become folders of the container.
     pub fn for_one_execution(mut self) -> Self {
         for path in std::mem::take(&mut self.storage.data) {
             let path = Replacements::default().text(&format!("{path}/.keep"));
@@ -100,6 +107,6 @@ impl Display for Container {
         lists
             .iter()
             .filter(|(_, list)| !list.is_empty())
-            .try_for_each(|(key, list)| writeln!(out, "{key} = {}", array(list)))
+            .try_for_each(|(key, list)| writeln!(out, "{key} = {}", toml_array(list)))
     }
 }

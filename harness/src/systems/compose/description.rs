@@ -1,29 +1,21 @@
-//! The last step of importing a Compose file: writes the *description*, the TOML file that defines a system under test.
+//! Writes the description, which is the last step of importing a Compose file.
 //!
-//! By now the long-running services are grouped into *roles* (nodes that run the same software), which are identified
-//! by their index. A *sidecar* is a service that shares a node's network, and becomes an extra process on that node.
-//! Each *job* (a service that runs once) is either a *preparation*, which fills a node's volume before its first start,
-//! or a *set-up step*, which runs against started nodes. *Remarks* list for the user what was guessed, dropped or left
-//! to do (`Open`).
-//!
-//! `written` is the entry point. A `Container` prints as the TOML keys that run one service. A service's `needs` is its
-//! `depends_on`, with conditions ordered `Started < Healthy < Completed`. `on = "db.first"` means the first node of the
-//! role `db`.
+//! Each role gets its start order, preparations, processes and nodes. The set-up steps and the tests follow. The notes
+//! of all steps become the comments at the top of the file.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::checks::{self, Checks, Workload};
 use super::container::Container;
-use super::jobs::{Job, Place, ancestors};
-use super::kinds::Kind;
-use super::mounts::{Borrowed, Source};
+use super::host_files::HostFiles;
+use super::notes::{Level, Notes};
 use super::ports;
-use super::project::{Condition, Project, Service};
-use super::remarks::{Level, Remarks};
-use super::roles::{self, Node, Role, network_owner, plain, stem};
-use super::sources::Sources;
-use super::texts::{Replacements, array, one_line, string};
+use super::project::Project;
+use super::roles::{self, Node, Role, network_owner, slug, without_number};
+use super::service::{BorrowedVolume, Condition, Service, ServiceKind, Source};
+use super::tasks::{Task, TaskPlacement, ancestors};
+use super::texts::{Replacements, one_line, toml_array, toml_string};
 use crate::systems::daemons::{ANTITHESIS_TESTS, node_name};
 
 /// The default fault model, since a Compose file declares none.
@@ -34,19 +26,19 @@ settle = "20s"                            # time allowed for recovery after the 
 patience = "1s"                           # how long the other nodes take to consider a silent node dead
 "#;
 /// When each test runs, relative to the faults, and the comment that explains a failure at that time.
-const TIMES: [(&str, &str); 3] = [
+const TEST_TIMES: [(&str, &str); 3] = [
     ("before", "a failure here is a setup error"),
     ("during", "the workload: failures are reported, and count only if they match fail-on"),
     ("after", "a failure here is a violation"),
 ];
 
-/// All that has been decided about a system.
+/// The results of the earlier steps of the import.
 #[derive(Clone, Copy)]
 pub(super) struct Outline<'a> {
     pub name: &'a str,
     pub project: &'a Project,
     pub roles: &'a [Role<'a>],
-    pub jobs: &'a [Job<'a>],
+    pub tasks: &'a [Task<'a>],
     pub workload: &'a Workload,
 }
 
@@ -55,20 +47,23 @@ struct Writer<'a> {
     /// Replaces the fixed IP addresses of the Compose file with placeholders.
     addresses: Replacements,
     /// The host's files that will be copied next to the description.
-    sources: &'a mut Sources,
-    remarks: &'a mut Remarks,
+    host_files: &'a mut HostFiles,
+    notes: &'a mut Notes,
     /// The tables so far.
     text: String,
 }
 
-/// The description, with all remarks as its first comments.
-pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Remarks) -> Result<String, String> {
+/// The description, with all notes as its first comments.
+pub(super) fn write_description(
+    outline: Outline,
+    host_files: &mut HostFiles,
+    notes: &mut Notes,
+) -> Result<String, String> {
     let Outline { name, project, roles, .. } = outline;
-    let addresses = roles::addresses(project, roles, remarks);
-    // A role's `Checks` tell when each of its nodes is ready.
-    let checks = Vec::from_iter(roles.iter().map(|role| Checks::new(project, role, &addresses, sources, remarks)));
+    let addresses = roles::addresses(project, roles, notes);
+    let checks = Vec::from_iter(roles.iter().map(|role| Checks::new(project, role, &addresses, host_files, notes)));
 
-    let mut writer = Writer { outline, addresses, sources, remarks, text: String::new() };
+    let mut writer = Writer { outline, addresses, host_files, notes, text: String::new() };
     for (index, role_checks) in checks.iter().enumerate() {
         writer.write_role(index, role_checks)?;
     }
@@ -76,12 +71,12 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
     writer.write_tests(&checks)?;
     let tables = writer.text;
 
-    // The head of the file is written last, because it lists the remarks of all other steps. Its `localhost` line
+    // The head of the file is written last, because it lists the notes of all other steps. Its `localhost` line
     // forwards the published ports.
-    let localhost = ports::localhost(roles, remarks);
+    let localhost = ports::localhost(roles, notes);
     let text = "A Compose file declares no guarantees. Review [model] and each role's `faulty`, and set `survives` \
          to add disk and clock faults";
-    remarks.add(Level::Guessed, "", text);
+    notes.add(Level::Guessed, "", text);
     let partition = if roles.iter().map(|role| role.nodes.len()).sum::<usize>() > 1 { "\"partition\", " } else { "" };
     Ok(format!(
         "#:schema ./description.schema.json\n\n\
@@ -96,13 +91,13 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
          memory-safe = true   # an I/O error excuses no segfault or nil dereference\n\
          # survives = [\"power-failure\", \"clock\"]   # disk and clock faults that `--nemesis all` includes\n\
          {localhost}{tables}{MODEL}",
-        remarks.comments()
+        notes.comments()
     ))
 }
 
 impl Outline<'_> {
-    /// The entry of `volumes` that lets a job or a test read a node's volume.
-    fn volume_entry(&self, Borrowed { owner, from, path }: &Borrowed) -> Option<String> {
+    /// The entry of `volumes` that lets a task or a test read a node's volume.
+    fn volume_entry(&self, BorrowedVolume { owner, from, path }: &BorrowedVolume) -> Option<String> {
         let role = self.roles.iter().find(|role| role.has(owner))?;
         let index = role.nodes.iter().position(|node| node.services().any(|service| service.name == *owner))?;
         // Without replacements, `text` only quotes and escapes a string for the description.
@@ -111,13 +106,13 @@ impl Outline<'_> {
         Some(format!("{{ node = \"{}\", from = {from}, path = {path} }}", node_name(&role.name, index + 1)))
     }
 
-    /// The roles with a service or a set-up step on which `service` depends, with the condition `least` or a stronger.
-    fn roles_needed_by(&self, service: &Service, least: Condition) -> BTreeSet<usize> {
-        let is_needed = |other: &Service| service.needs.get(&other.name) >= Some(&least);
+    /// The roles with a service or a set-up step on which `service` depends, with a condition of at least `weakest`.
+    fn roles_needed_by(&self, service: &Service, weakest: Condition) -> BTreeSet<usize> {
+        let is_needed = |other: &Service| service.depends_on.get(&other.name) >= Some(&weakest);
         let mut needed = BTreeSet::new();
         for (index, role) in self.roles.iter().enumerate() {
-            let mut steps = self.jobs.iter().filter(|job| job.place == Place::Setup(index));
-            if role.services().any(is_needed) || steps.any(|job| is_needed(job.service)) {
+            let mut steps = self.tasks.iter().filter(|task| task.placement == TaskPlacement::Setup(index));
+            if role.services().any(is_needed) || steps.any(|task| is_needed(task.service)) {
                 needed.insert(index);
             }
         }
@@ -141,9 +136,9 @@ impl Writer<'_> {
             self.text += ready;
         }
 
-        for job in self.outline.jobs {
-            if matches!(&job.place, Place::Prepare(roles) if roles.contains(&index)) {
-                self.write_preparation(job, role)?;
+        for task in self.outline.tasks {
+            if matches!(&task.placement, TaskPlacement::Prepare(roles) if roles.contains(&index)) {
+                self.write_preparation(task, role)?;
             }
         }
 
@@ -154,7 +149,7 @@ impl Writer<'_> {
         self.write_sidecars(role)?;
 
         for ((node, container), ready_line) in role.nodes.iter().zip(&containers).zip(&checks.ready_lines) {
-            let hosts = array(&Vec::from_iter(node.hosts.iter().map(|host| string(host))));
+            let hosts = toml_array(&Vec::from_iter(node.hosts.iter().map(|host| toml_string(host))));
             let ready = if checks.common().is_none() { ready_line } else { "" };
             let _ = write!(self.text, "\n[[role.{name}.node]]\nhosts = {hosts}\n{container}{ready}");
         }
@@ -165,9 +160,8 @@ impl Writer<'_> {
     fn write_sidecars(&mut self, role: &Role) -> Result<(), String> {
         let mut used_names = vec![role.name.clone()];
         for sidecar in &role.nodes[0].sidecars {
-            // A process that runs on several nodes loses its number: `agent-1` becomes `agent`. `plain` only reduces a
-            // name to lower-case letters, digits and hyphens.
-            let mut name = if role.nodes.len() > 1 { stem(&sidecar.name) } else { plain(&sidecar.name) };
+            // A process that runs on several nodes loses its number: `agent-1` becomes `agent`.
+            let mut name = if role.nodes.len() > 1 { without_number(&sidecar.name) } else { slug(&sidecar.name) };
             if name.is_empty() || used_names.contains(&name) {
                 name = format!("process-{}", used_names.len());
             }
@@ -185,25 +179,28 @@ impl Writer<'_> {
             write!(self.text, "\n[[role.{role}.process]]\nname = \"{name}\"\n{container}forbidden = [\"<crashes>\"]\n");
     }
 
-    /// Writes a job as a preparation of `role`. If the two mount a volume at different paths, the job's mounts and
-    /// texts are changed from its own path (`old`) to the role's (`new`).
-    fn write_preparation(&mut self, job: &Job, role: &Role) -> Result<(), String> {
-        let moves = job.moves(role);
-        let mut service = job.service.clone();
-        let mut texts = self.addresses.clone();
-        for (old, new) in &moves.0 {
-            self.remarks.add(Level::Guessed, &service.name, format!("{old} is {new} here, as in {}", role.name));
+    /// Writes a task as a preparation of `role`. If the two mount a volume at different paths, the task's mounts and
+    /// texts are changed to the role's path.
+    fn write_preparation(&mut self, task: &Task, role: &Role) -> Result<(), String> {
+        let moves = task.moves(role);
+        let mut service = task.service.clone();
+        let mut replacements = self.addresses.clone();
+        for (task_path, role_path) in &moves.0 {
+            self.notes.add(
+                Level::Guessed,
+                &service.name,
+                format!("{task_path} is {role_path} here, as in {}", role.name),
+            );
             // Without replacements, `applied` only escapes braces that would read as placeholders.
-            texts = texts.with(old, &Replacements::default().applied(new));
+            replacements = replacements.with(task_path, &Replacements::default().apply(role_path));
             for mount in &mut service.mounts {
-                if mount.target == *old && matches!(mount.source, Source::Volume(_)) {
-                    mount.target.clone_from(new);
+                if mount.target == *task_path && matches!(mount.source, Source::Volume(_)) {
+                    mount.target.clone_from(role_path);
                 }
             }
         }
 
-        // A preparation has its command under another key than a process.
-        let container = Container::new(&service, &texts, self.sources, self.remarks)?.for_preparation();
+        let container = Container::new(&service, &replacements, self.host_files, self.notes)?.for_preparation();
         let _ = write!(
             self.text,
             "\n# The service {}.\n[[role.{}.prepare]]\n{container}",
@@ -213,22 +210,22 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes which roles start before one, and which of them have to be ready by then.
+    /// Writes the roles that start before the current one, and which of them have to be ready by then.
     fn write_order(&mut self, earlier: &BTreeSet<usize>, awaited: &BTreeSet<usize>) {
         for (key, roles) in [("after", awaited), ("after-start", &(earlier - awaited))] {
-            self.write_list(key, &Vec::from_iter(roles.iter().map(|at| string(&self.outline.roles[*at].name))));
+            self.write_list(key, &Vec::from_iter(roles.iter().map(|at| toml_string(&self.outline.roles[*at].name))));
         }
     }
 
     fn write_list(&mut self, key: &str, values: &[String]) {
         if !values.is_empty() {
-            let _ = writeln!(self.text, "{key} = {}", array(values));
+            let _ = writeln!(self.text, "{key} = {}", toml_array(values));
         }
     }
 
     fn write_setup(&mut self) -> Result<(), String> {
-        for Job { service, place } in self.outline.jobs {
-            let Place::Setup(on) = *place else { continue };
+        for Task { service, placement } in self.outline.tasks {
+            let TaskPlacement::Setup(on) = *placement else { continue };
             let role = &self.outline.roles[on].name;
             let name = one_line(&service.name);
             self.report_lost_settings(service);
@@ -241,14 +238,15 @@ impl Writer<'_> {
     }
 
     /// Writes which nodes must be ready before a set-up step runs on the role `on`. By default a step begins before its
-    /// role is ready, and a job may exit with 0 although it came too early.
-    fn write_awaits(&mut self, job: &Service, on: usize) {
+    /// role is ready, and a task may exit with 0 although it came too early.
+    fn write_awaits(&mut self, task: &Service, on: usize) {
         let roles = self.outline.roles;
-        let mut places = Vec::new();
-        let is_awaited =
-            |node: &Node| node.services().any(|service| job.needs.get(&service.name) == Some(&Condition::Healthy));
-        for (at, role) in roles.iter().enumerate() {
-            let which = match (is_awaited(&role.nodes[0]), role.nodes[1..].iter().any(is_awaited)) {
+        let mut awaited = Vec::new();
+        let is_awaited = |node: &Node| {
+            node.services().any(|service| task.depends_on.get(&service.name) == Some(&Condition::Healthy))
+        };
+        for (index, role) in roles.iter().enumerate() {
+            let subset = match (is_awaited(&role.nodes[0]), role.nodes[1..].iter().any(is_awaited)) {
                 (false, false) => continue,
                 (true, false) => "first",
                 (false, true) => "others",
@@ -256,33 +254,33 @@ impl Writer<'_> {
             };
 
             // Waiting for a role that itself starts after `on` could deadlock.
-            if ancestors(roles, at).contains(&on) {
-                self.remarks.add(
+            if ancestors(roles, index).contains(&on) {
+                self.notes.add(
                     Level::Dropped,
-                    &job.name,
+                    &task.name,
                     format!("depends_on {} (that role starts later)", role.name),
                 );
             } else {
-                places.push(format!("\"{}.{which}\"", role.name));
+                awaited.push(format!("\"{}.{subset}\"", role.name));
             }
         }
-        self.write_list("awaits", &places);
+        self.write_list("awaits", &awaited);
     }
 
     /// The keys of a set-up step or a test that runs a service. These have no disk, so `for_one_execution` turns the
     /// service's own volumes into folders of its container.
     fn execution_keys(&mut self, service: &Service) -> Result<String, String> {
         let volumes = Vec::from_iter(service.borrowed.iter().filter_map(|volume| self.outline.volume_entry(volume)));
-        let volumes = if volumes.is_empty() { String::new() } else { format!("volumes = {}\n", array(&volumes)) };
+        let volumes = if volumes.is_empty() { String::new() } else { format!("volumes = {}\n", toml_array(&volumes)) };
         Ok(format!("{}{volumes}limit = \"5m\"\n", self.container(service)?.for_one_execution()))
     }
 
     /// Writes `[antithesis]` if an image has test commands for the Antithesis platform, and returns whether one has. A
-    /// service that exists only for its commands (`Kind::Workload`) is preferred to a node.
+    /// service that exists only for its commands (`ServiceKind::AntithesisWorkload`) is preferred to a node.
     fn write_antithesis(&mut self) -> Result<bool, String> {
         let Outline { project, roles, .. } = self.outline;
-        let own = project.services.iter().find(|service| service.kind == Kind::Workload);
-        let chosen = match (own, roles.iter().find(|role| role.nodes[0].service.has_commands)) {
+        let dedicated = project.services.iter().find(|service| service.kind == ServiceKind::AntithesisWorkload);
+        let source = match (dedicated, roles.iter().find(|role| role.nodes[0].service.has_antithesis_commands)) {
             (Some(service), _) => {
                 self.write_workload(service)?;
                 service
@@ -293,18 +291,16 @@ impl Writer<'_> {
             }
             (None, None) => return Ok(false),
         };
-        self.remarks.add(
+        self.notes.add(
             Level::Guessed,
-            &chosen.name,
+            &source.name,
             format!("the commands in its {ANTITHESIS_TESTS} are the workload"),
         );
 
-        for other in project.services.iter().filter(|other| other.has_commands && other.image != chosen.image) {
-            self.remarks.add(
-                Level::Dropped,
-                &other.name,
-                "its Antithesis commands (only one image's commands are run)",
-            );
+        for other in
+            project.services.iter().filter(|other| other.has_antithesis_commands && other.image != source.image)
+        {
+            self.notes.add(Level::Dropped, &other.name, "its Antithesis commands (only one image's commands are run)");
         }
         Ok(true)
     }
@@ -322,7 +318,7 @@ impl Writer<'_> {
 
         self.report_lost_settings(service);
         if service.folder.is_some() {
-            self.remarks.add(
+            self.notes.add(
                 Level::Dropped,
                 &service.name,
                 "working_dir (the entrypoint starts in the image's working directory)",
@@ -340,30 +336,30 @@ impl Writer<'_> {
     /// Antithesis commands, the readiness checks serve as tests.
     fn write_tests(&mut self, checks: &[Checks]) -> Result<(), String> {
         let Outline { project, roles, workload, .. } = self.outline;
-        let has_commands = self.write_antithesis()?;
-        let tests = match (workload, project.services.iter().find(|service| service.kind == Kind::Test)) {
+        let has_antithesis_commands = self.write_antithesis()?;
+        let tests = match (workload, project.services.iter().find(|service| service.kind == ServiceKind::Test)) {
             (Workload::Command(keys), _) => {
                 let text = "The test runs on its own machine. It reaches nodes by their host names and container \
                      ports, and their published ports at localhost";
-                self.remarks.add(Level::Guessed, "", text);
+                self.notes.add(Level::Guessed, "", text);
                 vec![format!("{keys}\n")]
             }
             (_, Some(service)) => {
                 self.report_lost_settings(service);
                 let text = "it runs before, during and after the faults against the same data, so it has to pass more than once";
-                self.remarks.add(Level::Guessed, &service.name, text);
+                self.notes.add(Level::Guessed, &service.name, text);
 
                 // A test that shares a node's network runs on that node's role.
                 let host = roles.iter().find(|role| role.has(&network_owner(project, service).name));
                 let on = host.map(|role| format!("on = \"{}.first\"\n", role.name)).unwrap_or_default();
-                let name = Some(plain(&service.name)).filter(|name| !name.is_empty()).unwrap_or("suite".to_owned());
+                let name = Some(slug(&service.name)).filter(|name| !name.is_empty()).unwrap_or("suite".to_owned());
                 vec![format!("name = \"{name}\"\n{on}{}", self.execution_keys(service)?)]
             }
-            _ if has_commands => Vec::new(),
-            _ => checks::stand_ins(checks, roles, self.remarks),
+            _ if has_antithesis_commands => Vec::new(),
+            _ => checks::fallback_tests(checks, roles, self.notes),
         };
 
-        for (when, meaning) in TIMES {
+        for (when, meaning) in TEST_TIMES {
             for keys in &tests {
                 let _ = write!(self.text, "\n{:<42}# {meaning}\nwhen = \"{when}\"\n{keys}", "[[test]]");
             }
@@ -371,7 +367,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Reports the settings that a job or the test loses, since it has no node of its own.
+    /// Reports the settings that a task or the test loses, since it has no node of its own.
     fn report_lost_settings(&mut self, service: &Service) {
         let Outline { project, roles, .. } = self.outline;
         let owner = &network_owner(project, service).name;
@@ -380,21 +376,21 @@ impl Writer<'_> {
                 "it runs on the first node of {}, not on {owner}. Check what it expects at localhost",
                 role.name
             );
-            self.remarks.add(Level::Open, &service.name, text);
+            self.notes.add(Level::ToDo, &service.name, text);
         }
 
         if service.health.is_some() {
-            self.remarks.add(Level::Dropped, &service.name, "healthcheck (its exit code is used instead)");
+            self.notes.add(Level::Dropped, &service.name, "healthcheck (its exit code is used instead)");
         }
         if !service.published.is_empty() {
-            self.remarks.add(Level::Dropped, &service.name, "ports (it is not a node)");
+            self.notes.add(Level::Dropped, &service.name, "ports (it is not a node)");
         }
         if service.hostname.is_some() || !service.aliases.is_empty() || !service.addresses.is_empty() {
-            self.remarks.add(Level::Dropped, &service.name, "its host names and addresses (it is not a node)");
+            self.notes.add(Level::Dropped, &service.name, "its host names and addresses (it is not a node)");
         }
     }
 
     fn container(&mut self, service: &Service) -> Result<Container, String> {
-        Container::new(service, &self.addresses, self.sources, self.remarks)
+        Container::new(service, &self.addresses, self.host_files, self.notes)
     }
 }

@@ -1,39 +1,43 @@
 //! Translates a Compose file into a description (`harness/docs/compose.md`).
 //!
-//! Compose itself resolves the file to JSON. Its services are sorted into daemons, one-time jobs and the test. The daemons are grouped
-//! into roles, and the jobs are placed among those.
+//! Compose itself resolves the file to JSON. `kinds` classifies its services as daemons, one-off tasks and the test.
+//! `roles` groups the daemons, `tasks` decides where each task runs, and `description` writes the TOML. Every step
+//! reports what it has guessed, dropped or left to the user in [`Notes`].
 
 mod antithesis;
 pub(crate) mod checks;
 mod container;
 mod description;
-mod jobs;
+pub(crate) mod host_files;
+mod keys;
 mod kinds;
-mod life;
+mod lifecycle;
 mod limits;
 mod mounts;
+pub(crate) mod notes;
+pub(crate) mod parse;
 mod ports;
 pub(crate) mod project;
-pub(crate) mod remarks;
 pub(crate) mod resolve;
 mod roles;
 mod scripts;
+mod service;
 mod shared_volumes;
-pub(crate) mod sources;
+mod tasks;
 pub(crate) mod texts;
 
 use self::checks::Workload;
 use self::description::Outline;
+use self::host_files::HostFiles;
+use self::notes::Notes;
 use self::project::Project;
-use self::remarks::Remarks;
-use self::sources::Sources;
 
-/// A description, and what its reader has to know.
+/// A generated description, with the notes for its user.
 pub(crate) struct Translation {
     pub text: String,
     /// The number of nodes of each role.
     pub sizes: Vec<(String, usize)>,
-    pub remarks: Remarks,
+    pub notes: Notes,
 }
 
 /// Writes the description of a project.
@@ -41,19 +45,19 @@ pub(crate) fn translate(
     name: &str,
     mut project: Project,
     workload: &Workload,
-    sources: &mut Sources,
-    mut remarks: Remarks,
+    host_files: &mut HostFiles,
+    mut notes: Notes,
 ) -> Result<Translation, String> {
-    antithesis::find(&mut project, workload.service(), sources);
-    kinds::sort(&mut project, workload.service(), &mut remarks)?;
-    mounts::locate(&mut project, sources);
-    ports::read_settings(&mut project, sources);
-    shared_volumes::unshare(&mut project, sources, &mut remarks);
-    project.check(&mut remarks)?;
-    let mut roles = roles::grouped(&project, &mut remarks)?;
-    let jobs = jobs::placed(&project, &mut roles, &mut remarks);
-    let outline = Outline { name, project: &project, roles: &roles, jobs: &jobs, workload };
-    let text = description::written(outline, sources, &mut remarks)?;
+    antithesis::find(&mut project, workload.service(), host_files);
+    kinds::classify_services(&mut project, workload.service(), &mut notes)?;
+    mounts::locate(&mut project, host_files);
+    ports::read_settings(&mut project, host_files);
+    shared_volumes::unshare(&mut project, host_files, &mut notes);
+    project.check(&mut notes)?;
+    let mut roles = roles::group_daemons(&project, &mut notes)?;
+    let tasks = tasks::place_tasks(&project, &mut roles, &mut notes);
+    let outline = Outline { name, project: &project, roles: &roles, tasks: &tasks, workload };
+    let text = description::write_description(outline, host_files, &mut notes)?;
     let sizes = roles.iter().map(|role| (role.name.clone(), role.nodes.len())).collect();
-    Ok(Translation { text, sizes, remarks })
+    Ok(Translation { text, sizes, notes })
 }

@@ -1,61 +1,30 @@
-//! Translates the volumes, binds, configs and secrets of a Compose file for a *description*, the TOML file that defines
-//! a system under test.
+//! Translates the volumes, binds, configs and secrets of a Compose file.
 //!
 //! Each mount becomes a `data` path (a folder on the node's disk), a `file` entry (content that is put into the
-//! container), or both. The host's files are copied to the folder [`COPIES`] next to the description; [`Sources`]
-//! inspects them and plans those copies. *Remarks* list for the user what was guessed, dropped or left to do (`Open`).
+//! container), or both. The host's files are copied to the folder [`COPIES`] next to the description.
 //!
-//! The import calls `read` for each service, then `inherit` and `locate` once, and finally `storage` for each container
-//! that it writes. A service is a *daemon* (long-running, so it becomes a node), a one-time *job*, or the test. `is_in`
-//! and `has_word` look up a word, or any word of a name, in a list that is separated by spaces.
+//! The import calls [`read`] for each service, then [`inherit`] and [`locate`] once, and finally [`storage`] for each
+//! container that it writes.
 
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::project::{Keys, Project, Service};
-use super::remarks::{Level, Remarks};
+use super::host_files::{COPIES, HostFiles, PathContent};
+use super::keys::UnreadKeys;
+use super::notes::{Level, Notes};
+use super::project::Project;
 use super::resolve::Resolved;
-use super::sources::{COPIES, Found, Sources};
-use super::texts::{Replacements, from_here, has_word, is_in, string, words_of};
+use super::service::{Mount, Service, Source};
+use super::texts::{Replacements, has_listed_word, here_relative_path, is_in_list, toml_string, words_of};
 use crate::host::sort::SortCold;
 
-/// Words in the paths of what a daemon writes, and of what it only reads.
-const WRITTEN: &str = "data datalog db lib log logs store storage wal pgdata mnesia bitnami export backup backups tmp";
-const READ: &str = "etc conf config configs configuration script scripts cert certs secret secrets ssl tls initdb init keys bin src sql";
-
-/// Something at a path of a container.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Mount {
-    pub target: String,
-    pub source: Source,
-    pub is_read_only: bool,
-}
-
-/// A volume of a daemon in the container of a job or the test.
-#[derive(Clone, Debug)]
-pub(super) struct Borrowed {
-    /// The daemon's service.
-    pub owner: String,
-    /// The volume's path in the daemon's container.
-    pub from: String,
-    /// The volume's path in the reader's container.
-    pub path: String,
-}
-
-/// Where the content of a mount comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// A volume, by a name that is the same in all services that share it.
-    Volume(String),
-    Host(PathBuf),
-    /// A config or a secret, and its mode.
-    Text(String, Option<String>),
-    /// A folder below the copies, which the user has to fill.
-    Unfilled(PathBuf),
-    /// All mounts of another service. None is left once the file has been read.
-    Service(String),
-}
+/// Words that suggest a path to which a daemon writes.
+const WRITTEN_WORDS: &str =
+    "data datalog db lib log logs store storage wal pgdata mnesia bitnami export backup backups tmp";
+/// Words that suggest a path which a daemon only reads.
+const READ_WORDS: &str = "etc conf config configs configuration script scripts cert certs secret secrets ssl tls \
+    initdb init keys bin src sql";
 
 /// The `data` paths of a container, and its `file` entries as TOML values.
 #[derive(Clone, Debug, Default)]
@@ -65,17 +34,17 @@ pub(super) struct Storage {
 }
 
 /// Translates the mounts of one service.
-struct Mounter<'a> {
+struct MountTranslator<'a> {
     service: &'a Service,
     /// Replaces fixed IP addresses and moved paths in the content of files.
     replacements: &'a Replacements,
-    sources: &'a mut Sources,
-    remarks: &'a mut Remarks,
+    host_files: &'a mut HostFiles,
+    notes: &'a mut Notes,
     storage: Storage,
 }
 
 /// Reads all keys that mount something.
-pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Result<(), String> {
+pub(super) fn read(service: &mut Service, keys: &mut UnreadKeys, resolved: &Resolved) -> Result<(), String> {
     for volume in keys.take_each("volumes")? {
         read_volume(service, volume, resolved)?;
     }
@@ -91,7 +60,7 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) 
 
 /// Reads one entry of a service's `volumes`, such as `{"type": "volume", "source": "db", "target": "/data"}`.
 /// `resolved` has the whole output of `docker compose config`.
-fn read_volume(service: &mut Service, mut volume: Keys, resolved: &Resolved) -> Result<(), String> {
+fn read_volume(service: &mut Service, mut volume: UnreadKeys, resolved: &Resolved) -> Result<(), String> {
     let kind: String = volume.take("type")?;
     let name: String = volume.take("source")?;
     let target = absolute("/", &volume.take::<String>("target")?);
@@ -114,13 +83,13 @@ fn read_volume(service: &mut Service, mut volume: Keys, resolved: &Resolved) -> 
         }
         _ => {
             let text = format!("the {kind} mount at {target} was not converted. Add it as a `file`");
-            service.remarks.push((Level::Open, text));
+            service.notes.push((Level::ToDo, text));
             return Ok(());
         }
     };
 
     if declared["external"] == true {
-        service.remarks.push((Level::Guessed, format!("the external volume at {target} starts empty")));
+        service.notes.push((Level::Guessed, format!("the external volume at {target} starts empty")));
     }
     service.mounts.push(Mount { target, source, is_read_only: volume.take("read_only")? });
     Ok(())
@@ -128,20 +97,20 @@ fn read_volume(service: &mut Service, mut volume: Keys, resolved: &Resolved) -> 
 
 /// Replaces each `volumes_from` with the mounts of the service that it names.
 pub(super) fn inherit(services: &mut [Service]) {
-    let all = services.to_vec();
+    let originals = services.to_vec();
     for service in services {
         let mut seen = vec![service.name.clone()];
         while let Some(at) = service.mounts.iter().position(|mount| matches!(mount.source, Source::Service(_))) {
             let Mount { source: Source::Service(name), is_read_only, .. } = service.mounts.remove(at) else { continue };
-            let Some(giver) = all.iter().find(|other| other.name == name && !seen.contains(&name)) else {
+            let Some(origin) = originals.iter().find(|other| other.name == name && !seen.contains(&name)) else {
                 service.drop_key(&format!("volumes_from {name}"), "it does not refer to another service");
                 continue;
             };
             seen.push(name);
 
             // The service's own mounts win. An empty target is another `volumes_from`, which a later round resolves.
-            for mount in &giver.mounts {
-                if mount.target.is_empty() || service.mounts.iter().all(|own| own.target != mount.target) {
+            for mount in &origin.mounts {
+                if mount.target.is_empty() || service.mounts.iter().all(|existing| existing.target != mount.target) {
                     service.mounts.push(Mount { is_read_only: is_read_only || mount.is_read_only, ..mount.clone() });
                 }
             }
@@ -151,11 +120,11 @@ pub(super) fn inherit(services: &mut [Service]) {
 
 /// Makes host paths relative to the Compose file where possible, so that they can be compared. Mounts of the host's
 /// system files are dropped, and those of its devices and sockets are marked as refused, which fails the import.
-pub(super) fn locate(project: &mut Project, sources: &Sources) {
+pub(super) fn locate(project: &mut Project, host_files: &HostFiles) {
     for service in &mut project.services {
         for mut mount in std::mem::take(&mut service.mounts) {
             if let Source::Host(path) = &mut mount.source {
-                *path = sources.located(path);
+                *path = host_files.located(path);
                 let is_below = |folders: &str| folders.split(' ').any(|folder| path.starts_with(folder));
                 if is_below(
                     "/etc/localtime /etc/timezone /usr/share/zoneinfo /etc/passwd /etc/group /dev/shm /dev/urandom",
@@ -177,38 +146,41 @@ pub(super) fn locate(project: &mut Project, sources: &Sources) {
 pub(super) fn storage(
     service: &Service,
     replacements: &Replacements,
-    sources: &mut Sources,
-    remarks: &mut Remarks,
+    host_files: &mut HostFiles,
+    notes: &mut Notes,
 ) -> Result<Storage, String> {
-    let mut mounter = Mounter { service, replacements, sources, remarks, storage: Storage::default() };
+    let mut translator = MountTranslator { service, replacements, host_files, notes, storage: Storage::default() };
     let mut mounts = Vec::from_iter(&service.mounts);
     // A folder has to be there before what is mounted in it.
     mounts.sort_cold_by_key(|mount| &mount.target);
     for mount in mounts {
-        mounter.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
+        translator.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
     }
 
-    // The container of a job is in memory anyway, so it only needs the folder.
-    for path in service.tmpfs.iter().filter(|path| !service.kind.is_node() && !is_in(path, "/tmp /run /dev/shm")) {
-        mounter.add_inline_file(&format!("{path}/.keep"), "", None);
+    // The container of a task is in memory anyway, so it only needs the folder.
+    for path in service.tmpfs.iter().filter(|path| !service.kind.is_node() && !is_in_list(path, "/tmp /run /dev/shm")) {
+        translator.add_inline_file(&format!("{path}/.keep"), "", None);
     }
-    Ok(mounter.storage)
+    Ok(translator.storage)
 }
 
 impl Mount {
     /// Whether the mount is a folder that has nothing until a container writes to it.
-    pub fn starts_empty(&self, sources: &Sources) -> bool {
+    pub fn starts_empty(&self, host_files: &HostFiles) -> bool {
         match &self.source {
             Source::Volume(_) => true,
-            Source::Host(path) if self.is_like_file(path) || has_word(&self.target, "script scripts initdb") => false,
-            Source::Host(path) => sources.look(path) != Found::Something,
+            Source::Host(path) if self.is_like_file(path) || has_listed_word(&self.target, "script scripts initdb") => {
+                false
+            }
+            Source::Host(path) => host_files.content_at(path) != PathContent::Present,
             _ => false,
         }
     }
 
     /// Guesses from its two paths whether the mount is a file rather than a folder.
     fn is_like_file(&self, source: &Path) -> bool {
-        has_file_extension(Path::new(&self.target)) || (has_file_extension(source) && !has_word(&self.target, WRITTEN))
+        has_file_extension(Path::new(&self.target))
+            || (has_file_extension(source) && !has_listed_word(&self.target, WRITTEN_WORDS))
     }
 
     /// Guesses whether the container writes to the mount, from the last known word of its path. `None` if it has none.
@@ -220,10 +192,12 @@ impl Mount {
         let mut words = words_of(&self.target);
         // Below /etc, `db` and the like are the names of programs.
         if self.target.starts_with("/etc/") {
-            words.retain(|word| is_in(word, "etc data"));
+            words.retain(|word| is_in_list(word, "etc data"));
         }
-        let last = words.iter().rfind(|word| is_in(word, WRITTEN) || is_in(word, READ) || word.ends_with("data"))?;
-        Some(!is_in(last, READ))
+        let last = words
+            .iter()
+            .rfind(|word| is_in_list(word, WRITTEN_WORDS) || is_in_list(word, READ_WORDS) || word.ends_with("data"))?;
+        Some(!is_in_list(last, READ_WORDS))
     }
 }
 
@@ -231,7 +205,7 @@ impl Source {
     /// The name of the source in messages.
     pub fn shown(&self) -> String {
         match self {
-            Source::Host(path) if Sources::is_inside(path) => format!("./{}", path.display()),
+            Source::Host(path) if HostFiles::is_inside(path) => format!("./{}", path.display()),
             Source::Host(path) | Source::Unfilled(path) => path.display().to_string(),
             Source::Volume(name) | Source::Service(name) => format!("the volume {name}"),
             Source::Text(..) => "a text".to_owned(),
@@ -239,9 +213,9 @@ impl Source {
     }
 
     /// The path of the source's copy below [`COPIES`].
-    pub fn place(&self) -> PathBuf {
+    pub fn copy_path(&self) -> PathBuf {
         match self {
-            Source::Host(path) if Sources::is_inside(path) => path.clone(),
+            Source::Host(path) if HostFiles::is_inside(path) => path.clone(),
             Source::Host(path) => Path::new("outside").join(path.file_name().unwrap_or_default()),
             Source::Volume(name) => {
                 Path::new("volumes").join(name.replace(|c: char| !c.is_alphanumeric() && c != '_', "-"))
@@ -252,7 +226,7 @@ impl Source {
     }
 }
 
-impl Mounter<'_> {
+impl MountTranslator<'_> {
     fn add(&mut self, mount: &Mount) -> Result<(), String> {
         match &mount.source {
             Source::Volume(_) => self.add_data_path(&mount.target),
@@ -269,41 +243,44 @@ impl Mounter<'_> {
     fn bind(&mut self, mount: &Mount, path: &Path) -> Result<(), String> {
         let target = &mount.target;
         let shown = mount.source.shown();
-        let is_inside = Sources::is_inside(path);
-        // `Nothing` is a missing path, and `Something` a file or a folder with content.
-        let found = self.sources.look(path);
-        let is_folder = self.sources.is_folder(path) || (found == Found::Nothing && !mount.is_like_file(path));
+        let is_inside = HostFiles::is_inside(path);
+        let content = self.host_files.content_at(path);
+        let is_folder =
+            self.host_files.is_folder(path) || (content == PathContent::Missing && !mount.is_like_file(path));
         let is_written = if is_folder { mount.is_written() } else { Some(false) };
 
         let starts_empty = format!("{target} starts empty, and the host's directory is not used");
-        match found {
-            Found::Something if !is_inside && is_written != Some(true) => {
+        match content {
+            PathContent::Present if !is_inside && is_written != Some(true) => {
                 return Err(format!(
                     "{shown} is outside the Compose file's directory, so it can't be copied. Move it inside, or save \
                      the output of `docker compose config --format json` in a common parent directory and pass that \
                      file to --from"
                 ));
             }
-            Found::Nothing if is_written == Some(false) => {
-                let place = mount.source.place();
-                self.remark(
-                    Level::Open,
-                    format!("{shown} was not found. Put it at {COPIES}/{} next to the description", place.display()),
+            PathContent::Missing if is_written == Some(false) => {
+                let copy_path = mount.source.copy_path();
+                self.note(
+                    Level::ToDo,
+                    format!(
+                        "{shown} was not found. Put it at {COPIES}/{} next to the description",
+                        copy_path.display()
+                    ),
                 );
-                self.add_copied_file(target, &place);
+                self.add_copied_file(target, &copy_path);
             }
-            Found::Something if is_inside => match self.sources.plan(path) {
+            PathContent::Present if is_inside => match self.host_files.plan(path) {
                 Ok(()) => self.bind_copy(mount, path, is_written),
                 // Data that can't be copied is probably what an earlier `docker compose up` left.
                 Err(why) if is_written == Some(true) => {
-                    self.remark(Level::Guessed, format!("{starts_empty}: {why}"));
+                    self.note(Level::Guessed, format!("{starts_empty}: {why}"));
                     self.add_data_path(target);
                 }
                 Err(why) => return Err(why),
             },
             // The folder is empty, or it is a missing or outside one to which the container may write.
             _ => {
-                self.remark(Level::Guessed, starts_empty);
+                self.note(Level::Guessed, starts_empty);
                 self.add_data_path(target);
             }
         }
@@ -314,27 +291,27 @@ impl Mounter<'_> {
     fn bind_copy(&mut self, mount: &Mount, path: &Path, is_written: Option<bool>) {
         let target = &mount.target;
         if is_written != Some(false) && self.service.kind.is_node() {
-            self.remark(
+            self.note(
                 Level::Guessed,
                 format!("{target} is on the node's disk, and starts as a copy of the host's directory"),
             );
             self.add_data_path(target);
         }
 
-        // Text files that need replacements (`apply_to` tests that) are inlined. `rest` is a file's path below the
+        // Text files that need replacements (`affects` tests that) are inlined. `rest` is a file's path below the
         // mount. If it is empty, the mount is that file, and the copy is not used.
-        let texts = self.sources.texts(path).filter(|(_, text, _)| self.replacements.apply_to(text));
+        let texts = self.host_files.texts(path).filter(|(_, text, _)| self.replacements.affects(text));
         let texts = Vec::from_iter(texts.map(|(rest, text, mode)| (rest.display().to_string(), text, mode)));
         if texts.iter().all(|(rest, ..)| !rest.is_empty()) {
             self.add_copied_file(target, path);
         }
         for (rest, text, mode) in texts {
-            let place = absolute(target, &rest);
-            self.remark(
+            let container_path = absolute(target, &rest);
+            self.note(
                 Level::Guessed,
-                format!("{place} contains hard-coded addresses or paths, so it is inlined in the description"),
+                format!("{container_path} contains hard-coded addresses or paths, so it is inlined in the description"),
             );
-            self.add_inline_file(&place, &text, Some(&format!("{mode:o}")));
+            self.add_inline_file(&container_path, &text, Some(&format!("{mode:o}")));
         }
     }
 
@@ -342,27 +319,27 @@ impl Mounter<'_> {
         self.storage.data.push(target.to_owned());
     }
 
-    /// Adds a `file` entry for the copy at `place`. Without any replacements, `text` only quotes a string for TOML.
-    fn add_copied_file(&mut self, target: &str, place: &Path) {
-        let source = from_here(&Path::new(COPIES).join(place));
+    /// Adds a `file` entry for the copy at `copy_path`. Without any replacements, `text` only quotes a string for TOML.
+    fn add_copied_file(&mut self, target: &str, copy_path: &Path) {
+        let source = here_relative_path(&Path::new(COPIES).join(copy_path));
         self.storage.files.push(format!("{{ path = {}, source = {source} }}", Replacements::default().text(target)));
     }
 
     /// Adds a `file` entry that contains its text. `mode` is octal; `None` leaves that key out.
     fn add_inline_file(&mut self, target: &str, text: &str, mode: Option<&str>) {
-        let mode = mode.map(|mode| format!(", mode = {}", string(mode))).unwrap_or_default();
+        let mode = mode.map(|mode| format!(", mode = {}", toml_string(mode))).unwrap_or_default();
         let path = Replacements::default().text(target);
         let text = self.replacements.text(text);
         self.storage.files.push(format!("{{ path = {path}{mode}, text = {text} }}"));
     }
 
-    fn remark(&mut self, level: Level, text: String) {
-        self.remarks.add(level, &self.service.name, text);
+    fn note(&mut self, level: Level, text: String) {
+        self.notes.add(level, &self.service.name, text);
     }
 }
 
 /// Reads a service's `configs` and `secrets` as read-only mounts.
-fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Result<(), String> {
+fn read_files(service: &mut Service, keys: &mut UnreadKeys, resolved: &Resolved) -> Result<(), String> {
     for (key, folder) in [("configs", "/"), ("secrets", "/run/secrets")] {
         for mut entry in keys.take_each(key)? {
             let name: String = entry.take("source")?;
@@ -375,8 +352,8 @@ fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Re
             let source = declared_source(&resolved.json[key][&name], mode, resolved)
                 .unwrap_or_else(|| request_content(service, key, &name));
             if key == "secrets" && !matches!(source, Source::Unfilled(_)) {
-                service.remarks.push((
-                    Level::Open,
+                service.notes.push((
+                    Level::ToDo,
                     format!("the secret {name} was copied into the new directory. Review it before you commit"),
                 ));
             }
@@ -399,19 +376,19 @@ fn declared_source(declared: &Value, mode: Option<u64>, resolved: &Resolved) -> 
 
 /// Asks the user to supply a config or a secret, and returns where it is expected.
 fn request_content(service: &mut Service, key: &str, name: &str) -> Source {
-    let place = Path::new(key).join(name.replace(['/', '.'], "-"));
+    let copy_path = Path::new(key).join(name.replace(['/', '.'], "-"));
     let text = format!(
         "the contents of {key}.{name} are not available. Put them at {COPIES}/{} next to the description",
-        place.display()
+        copy_path.display()
     );
-    service.remarks.push((Level::Open, text));
-    Source::Unfilled(place)
+    service.notes.push((Level::ToDo, text));
+    Source::Unfilled(copy_path)
 }
 
 /// Whether a path has an extension other than those that folders often have, as in `conf.d`.
 fn has_file_extension(path: &Path) -> bool {
     let extension = path.extension().and_then(|extension| extension.to_str());
-    extension.is_some_and(|extension| !is_in(extension, "d data etcd db"))
+    extension.is_some_and(|extension| !is_in_list(extension, "d data etcd db"))
 }
 
 /// Normalizes a path in a container. A relative path starts at `folder`.

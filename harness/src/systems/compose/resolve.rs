@@ -1,4 +1,5 @@
-//! Gets the resolved form of a compose file from Compose, which runs without the user's environment, or reads that JSON.
+//! Resolves the anchors, includes and variables of a Compose file, by running `docker compose config` without the
+//! user's environment. A JSON file counts as resolved already.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -11,19 +12,19 @@ use std::{env, thread};
 use anyhow::Result;
 use serde_json::Value;
 
-use super::remarks::{Level, Remarks};
+use super::notes::{Level, Notes};
 use super::texts::one_line;
 use crate::host::exit::usage;
 use crate::host::programs;
 use crate::host::text::abridged;
 
-/// The largest compose file, before and after it is resolved.
+/// The largest Compose file, before and after it is resolved.
 const BYTES_MAX: u64 = 4 << 20;
 /// How long one call of Compose may take.
 const CALL_LIMIT: Duration = Duration::from_secs(60);
 const AS_JSON: [&str; 3] = ["config", "--format", "json"];
 
-/// A compose file without anchors, includes and variables.
+/// A Compose file without anchors, includes and variables.
 #[derive(Debug, Default)]
 pub(crate) struct Resolved {
     pub json: Value,
@@ -31,34 +32,34 @@ pub(crate) struct Resolved {
     pub inactive: BTreeSet<String>,
     /// The variables of `.env` and `--env`.
     pub variables: BTreeMap<String, String>,
-    /// The variables that it uses, and that have no value.
+    /// The variables that the file uses, and that have no value.
     pub unset: BTreeSet<String>,
 }
 
 /// A way to call Compose for one file.
 struct Compose<'a> {
     program: PathBuf,
-    /// The arguments before its own.
-    verb: &'static [&'static str],
+    /// The subcommand that comes before Compose's own arguments, as in `docker compose`.
+    subcommand: &'static [&'static str],
     file: &'a Path,
     variables: &'a BTreeMap<String, String>,
 }
 
 /// The output of a call that succeeded.
 struct Output {
-    out: String,
-    err: String,
+    stdout: String,
+    stderr: String,
 }
 
 /// Resolves a file, unless it is JSON. Each of the `variables` is `NAME` or `NAME=VALUE`.
-pub(crate) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks) -> Result<Resolved> {
+pub(crate) fn resolved(from: &Path, variables: &[String], notes: &mut Notes) -> Result<Resolved> {
     let variables = variables.iter().map(|given| variable(given)).collect::<Result<_, _>>().map_err(usage)?;
     let refused = |why: String| usage(one_line(&format!("{}: {why}", from.display())));
     let text = read(from).map_err(refused)?;
     if from.extension().is_some_and(|kind| kind == "json") || serde_json::from_str::<Value>(&text).is_ok() {
         let json = serde_json::from_str(&text).map_err(|error| refused(format!("invalid JSON: {error}")))?;
         if !BTreeMap::is_empty(&variables) {
-            remarks.add(
+            notes.add(
                 Level::Dropped,
                 "--env",
                 "the JSON is already resolved, so this applies only to its secrets and configs",
@@ -66,59 +67,61 @@ pub(crate) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks)
         }
         return Ok(Resolved { json, variables, ..Resolved::default() });
     }
+
     let file = absolute(from)?;
-    let ways = [("docker", &["compose"][..]), ("docker-compose", &[])].into_iter();
-    let mut ways = ways.filter_map(|(name, verb)| {
-        Some(Compose { program: programs::find(name)?, verb, file: &file, variables: &variables })
+    let candidates = [("docker", &["compose"][..]), ("docker-compose", &[])].into_iter();
+    let mut candidates = candidates.filter_map(|(name, subcommand)| {
+        Some(Compose { program: programs::find(name)?, subcommand, file: &file, variables: &variables })
     });
     let missing = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has it; no \
          engine is needed). Or pass the output of `docker compose config --format json` to --from";
-    let compose = ways.find(Compose::is_usable).ok_or_else(|| refused(missing.to_owned()))?;
-    let other = file.extension().map(|kind| file.with_extension(format!("override.{}", kind.display())));
-    if let Some(other) = other.filter(|other| other.exists()) {
+    let compose = candidates.find(Compose::is_usable).ok_or_else(|| refused(missing.to_owned()))?;
+
+    let override_file = file.extension().map(|kind| file.with_extension(format!("override.{}", kind.display())));
+    if let Some(override_file) = override_file.filter(|override_file| override_file.exists()) {
         let text =
             "it was not read. To merge files, pass the output of `docker compose config --format json` to --from";
-        remarks.add(Level::Dropped, &other.file_name().unwrap_or_default().to_string_lossy(), text);
+        notes.add(Level::Dropped, &override_file.file_name().unwrap_or_default().to_string_lossy(), text);
     }
-    compose.resolve(remarks).map_err(refused)
+    compose.resolve(notes).map_err(refused)
 }
 
 impl Compose<'_> {
-    /// Whether it is there, and not version 1, which writes no JSON.
+    /// Whether this Compose works, and is newer than version 1, which writes no JSON.
     fn is_usable(&self) -> bool {
-        self.call(&["version", "--short"]).is_ok_and(|version| !version.out.trim_start_matches('v').starts_with("1."))
+        self.call(&["version", "--short"])
+            .is_ok_and(|version| !version.stdout.trim_start_matches('v').starts_with("1."))
     }
 
-    fn resolve(&self, remarks: &mut Remarks) -> Result<Resolved, String> {
-        let parsed = |output: &Output| serde_json::from_str::<Value>(&output.out);
+    fn resolve(&self, notes: &mut Notes) -> Result<Resolved, String> {
+        let parsed = |output: &Output| serde_json::from_str::<Value>(&output.stdout);
         let output = self.call_on_file(&AS_JSON).map_err(|why| {
-            let is_of_variable = why.contains("variable");
-            let hint = if is_of_variable { " Pass variables from your shell with --env NAME." } else { "" };
+            let is_about_variable = why.contains("variable");
+            let hint = if is_about_variable { " Pass variables from your shell with --env NAME." } else { "" };
             format!("Compose failed to read it: {}.{hint}", why.trim_end_matches('.'))
         })?;
         let active = parsed(&output).map_err(|error| format!("Compose did not produce valid JSON: {error}"))?;
         // A test is often behind a profile. The calls from here on only add detail, and older versions lack some.
-        let all = self.call_on_file(&[&["--profile", "*"][..], &AS_JSON].concat()).ok();
-        let json = all.and_then(|all| parsed(&all).ok()).unwrap_or_else(|| active.clone());
+        let all_profiles = self.call_on_file(&[&["--profile", "*"][..], &AS_JSON].concat()).ok();
+        let json = all_profiles.and_then(|all_profiles| parsed(&all_profiles).ok()).unwrap_or_else(|| active.clone());
         let inactive = keys(&json["services"]).filter(|name| active["services"].get(name).is_none()).collect();
-        let listing = self.call_on_file(&["config", "--environment"]).map(|output| output.out).unwrap_or_default();
+
+        let listing = self.call_on_file(&["config", "--environment"]).map(|output| output.stdout).unwrap_or_default();
         let listed = listing.lines().filter_map(|line| line.split_once('='));
         let mut variables = BTreeMap::from_iter(listed.map(|(name, value)| (name.to_owned(), value.to_owned())));
         variables.extend(self.variables.clone());
-        let unset = unset_in(&output.err);
+
+        let unset = unset_variables_in(&output.stderr);
         for name in &unset {
-            remarks.add(
-                Level::Open,
-                name,
-                "not set, so an empty string was used. Pass a value with --env NAME[=VALUE]",
-            );
+            notes.add(Level::ToDo, name, "not set, so an empty string was used. Pass a value with --env NAME[=VALUE]");
         }
+
         let used = self.call_on_file(&["config", "--variables", "--format", "json"]).ok();
         let used = used.and_then(|used| parsed(&used).ok()).unwrap_or_default();
         for name in keys(&used).chain(["COMPOSE_PROFILES".to_owned(), "COMPOSE_PROJECT_NAME".to_owned()]) {
-            let is_other = env::var(&name).is_ok_and(|value| variables.get(&name) != Some(&value));
-            if is_other && name != "PWD" && !unset.contains(&name) && !self.variables.contains_key(&name) {
-                remarks.add(Level::Dropped, &name, "the value in your shell was not used. Pass it with --env NAME");
+            let differs_from_shell = env::var(&name).is_ok_and(|value| variables.get(&name) != Some(&value));
+            if differs_from_shell && name != "PWD" && !unset.contains(&name) && !self.variables.contains_key(&name) {
+                notes.add(Level::Dropped, &name, "the value in your shell was not used. Pass it with --env NAME");
             }
         }
         Ok(Resolved { json, inactive, variables, unset })
@@ -131,25 +134,29 @@ impl Compose<'_> {
     fn call(&self, arguments: &[&str]) -> Result<Output, String> {
         let folder = self.file.parent().unwrap_or(Path::new("/"));
         let mut command = Command::new(&self.program);
-        command.args(self.verb).args(arguments).current_dir(folder).env_clear().env("PWD", folder);
-        // Docker looks for its plugins there.
+        command.args(self.subcommand).args(arguments).current_dir(folder).env_clear().env("PWD", folder);
+        // Docker looks for its plugins in `DOCKER_CONFIG`.
         let home = env::var_os("HOME").map(|home| Path::new(&home).join(".docker").into_os_string());
         command.envs(env::var_os("DOCKER_CONFIG").or(home).map(|path| ("DOCKER_CONFIG", path))).envs(self.variables);
-        let (is_success, output) = finished(command).map_err(|error| format!("{}: {error}", self.program.display()))?;
+        let (is_success, output) =
+            run_with_timeout(command).map_err(|error| format!("{}: {error}", self.program.display()))?;
         if is_success {
             return Ok(output);
         }
-        let errors = Vec::from_iter(output.err.lines().filter(|line| !line.contains("level=warning")));
-        let unset = Vec::from_iter(unset_in(&output.err)).join(", ");
+
+        let errors = Vec::from_iter(output.stderr.lines().filter(|line| !line.contains("level=warning")));
+        let unset = Vec::from_iter(unset_variables_in(&output.stderr)).join(", ");
         let unset = if unset.is_empty() { unset } else { format!(" (variables without a value: {unset})") };
         Err(abridged(errors.join(" ").trim(), 600) + &unset)
     }
 }
 
-/// Runs a command within the limit; the result says whether it succeeded.
-fn finished(mut command: Command) -> io::Result<(bool, Output)> {
-    let (mut out, mut err) = (tempfile::tempfile()?, tempfile::tempfile()?);
-    let mut child = command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(err.try_clone()?).spawn()?;
+/// Runs a command for at most [`CALL_LIMIT`]. Returns whether it succeeded, and its output.
+fn run_with_timeout(mut command: Command) -> io::Result<(bool, Output)> {
+    let mut stdout = tempfile::tempfile()?;
+    let mut stderr = tempfile::tempfile()?;
+    let mut child = command.stdin(Stdio::null()).stdout(stdout.try_clone()?).stderr(stderr.try_clone()?).spawn()?;
+
     let begin = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait()? {
@@ -161,8 +168,9 @@ fn finished(mut command: Command) -> io::Result<(bool, Output)> {
         }
         thread::sleep(Duration::from_millis(5));
     };
-    out.rewind().and_then(|()| err.rewind())?;
-    Ok((status.success(), Output { out: limited(out)?, err: limited(err)? }))
+
+    stdout.rewind().and_then(|()| stderr.rewind())?;
+    Ok((status.success(), Output { stdout: read_limited(stdout)?, stderr: read_limited(stderr)? }))
 }
 
 fn read(path: &Path) -> Result<String, String> {
@@ -170,10 +178,10 @@ fn read(path: &Path) -> Result<String, String> {
     if !fs::metadata(path).map_err(failed)?.is_file() {
         return Err("this is not a file; pass the Compose file itself".to_owned());
     }
-    File::open(path).and_then(limited).map_err(failed)
+    File::open(path).and_then(read_limited).map_err(failed)
 }
 
-fn limited(file: File) -> io::Result<String> {
+fn read_limited(file: File) -> io::Result<String> {
     let mut bytes = Vec::new();
     if file.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
         return Err(io::Error::other(format!("the input is larger than the limit of {} MB", BYTES_MAX >> 20)));
@@ -192,7 +200,7 @@ fn variable(given: &str) -> Result<(String, String), String> {
 }
 
 /// The names in Compose's warnings `The "NAME" variable is not set`.
-fn unset_in(warnings: &str) -> BTreeSet<String> {
+fn unset_variables_in(warnings: &str) -> BTreeSet<String> {
     let heads = warnings.lines().filter_map(|line| line.split_once(" variable is not set"));
     heads.filter_map(|(head, _)| Some(head.rsplit(' ').next()?.trim_matches(['"', '\\']).to_owned())).collect()
 }

@@ -1,23 +1,17 @@
-//! Groups the *daemons* (long-running services) of a Compose file into *roles*, the groups of like nodes by which a
-//! *description* (temblor's TOML file for a system) sets the start order and limits crashes.
+//! Groups the daemons of a Compose file into roles, by which a description sets the start order and limits crashes.
 //!
 //! Services share a role if they run the same software, and their names differ only in a number or in a word like
-//! `replica`. A *sidecar* is a daemon that shares another's network, and so runs on the same node. *Remarks* list for
-//! the user what was guessed or dropped.
-//!
-//! `grouped` is the entry point. A service's `needs` are its `depends_on`, and its `product()` is its image's name
-//! without registry and tag. `is_in` and `has_word` look up a word, or any word of a name, in a list that is separated
-//! by spaces. `sort_cold_by_key` sorts like `sort_by_key`.
+//! `replica`. A daemon that shares another's network is a sidecar, and runs on the same node.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::kinds::Kind;
-use super::mounts::Source;
-use super::project::{Condition, Project, Service};
-use super::remarks::{Level, Remarks};
-use super::texts::{Replacements, has_word, is_in, mentions};
+use super::notes::{Level, Notes};
+use super::project::Project;
+use super::service::{Condition, Service, ServiceKind, Source};
+use super::texts::{Replacements, has_listed_word, is_in_list};
 use crate::host::sort::SortCold;
+use crate::systems::mentions::mentions;
 
 /// The limits of a description. Tests need one more role.
 const ROLES_MAX: usize = 31;
@@ -38,7 +32,7 @@ pub(super) struct Role<'a> {
     /// The name of the role, and of its first process.
     pub name: String,
     pub nodes: Vec<Node<'a>>,
-    /// The positions of the roles that start before it.
+    /// The indices of the roles that start before this one.
     pub after: BTreeSet<usize>,
     /// The roles in `after` that must also be ready and set up before this one starts.
     pub awaited: BTreeSet<usize>,
@@ -46,7 +40,7 @@ pub(super) struct Role<'a> {
     pub starts_in_turn: bool,
 }
 
-/// One container of a service, with those that use its network.
+/// One replica of a service, with the sidecars that use its network.
 #[derive(Debug)]
 pub(super) struct Node<'a> {
     pub service: &'a Service,
@@ -67,7 +61,7 @@ impl<'a> Role<'a> {
     /// How many of the role's nodes may crash. Helpers, such as load balancers, are not under test and never do.
     pub fn faulty(&self) -> &'static str {
         match self.nodes.len() {
-            _ if self.services().all(|service| service.kind == Kind::Helper) => "none",
+            _ if self.services().all(|service| service.kind == ServiceKind::Helper) => "none",
             1 => "all",
             2 => "all-but-one",
             _ => "minority",
@@ -81,20 +75,20 @@ impl<'a> Node<'a> {
     }
 
     /// A host name that no other node has, if there is one.
-    pub fn own_host(&self, roles: &[Role]) -> &String {
+    pub fn unique_host(&self, roles: &[Role]) -> &String {
         let count =
             |host: &String| roles.iter().flat_map(|role| &role.nodes).filter(|node| node.hosts.contains(host)).count();
-        self.hosts.iter().find(|host| count(host) == 1 && !is_in(host, RESERVED)).unwrap_or(&self.hosts[0])
+        self.hosts.iter().find(|host| count(host) == 1 && !is_in_list(host, RESERVED)).unwrap_or(&self.hosts[0])
     }
 }
 
 /// Groups the daemons into named roles. Their `after` and `awaited` stay empty, for a later step to fill.
-pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result<Vec<Role<'a>>, String> {
-    let nodes = create_nodes(project, remarks);
+pub(super) fn group_daemons<'a>(project: &'a Project, notes: &mut Notes) -> Result<Vec<Role<'a>>, String> {
+    let nodes = create_nodes(project, notes);
     let all_hosts = Vec::from_iter(nodes.iter().flat_map(|node| node.hosts.clone()));
 
     let mut roles: Vec<Role> = Vec::new();
-    for (stem, nodes) in groups(nodes) {
+    for (base_name, nodes) in groups(nodes) {
         if nodes.len() > NODES_MAX {
             return Err(format!("services.{}: a role can have at most {NODES_MAX} nodes", nodes[0].service.name));
         }
@@ -105,8 +99,8 @@ pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result
             awaited: BTreeSet::new(),
             starts_in_turn: false,
         };
-        order_nodes(&mut role, remarks);
-        role.name = free_name(&stem, &role, &roles, &all_hosts);
+        order_nodes(&mut role, notes);
+        role.name = free_name(&base_name, &role, &roles, &all_hosts);
         roles.push(role);
     }
 
@@ -117,7 +111,7 @@ pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result
 }
 
 /// Creates a node for each replica of each daemon that is not a sidecar.
-fn create_nodes<'a>(project: &'a Project, remarks: &mut Remarks) -> Vec<Node<'a>> {
+fn create_nodes<'a>(project: &'a Project, notes: &mut Notes) -> Vec<Node<'a>> {
     let daemons = project.services.iter().filter(|service| service.kind.is_node());
     let mut nodes = Vec::new();
     for service in daemons.clone().filter(|service| network_owner(project, service).name == service.name) {
@@ -128,13 +122,13 @@ fn create_nodes<'a>(project: &'a Project, remarks: &mut Remarks) -> Vec<Node<'a>
         for sidecar in &sidecars {
             let text =
                 format!("runs as an extra process on the same node as {name}, so partitions can't separate the two");
-            remarks.add(Level::Guessed, &sidecar.name, text);
+            notes.add(Level::Guessed, &sidecar.name, text);
         }
 
         // One node over the limit is enough for the caller to reject the role.
         for number in 1..=service.replicas.min(NODES_MAX + 1) {
             let mut node = Node { service, sidecars: sidecars.clone(), hosts: Vec::new() };
-            node.hosts = hosts(project, &node, number, remarks);
+            node.hosts = hosts(project, &node, number, notes);
             nodes.push(node);
         }
     }
@@ -142,12 +136,12 @@ fn create_nodes<'a>(project: &'a Project, remarks: &mut Remarks) -> Vec<Node<'a>
 }
 
 /// Maps the file's fixed subnets to temblor's own, and its fixed addresses to placeholders like `{pg1.address}`.
-pub(super) fn addresses(project: &Project, roles: &[Role], remarks: &mut Remarks) -> Replacements {
+pub(super) fn addresses(project: &Project, roles: &[Role], notes: &mut Notes) -> Replacements {
     let mut replacements = Vec::from_iter(project.subnets.iter().map(|subnet| (subnet.clone(), SUBNET.to_owned())));
     for node in roles.iter().flat_map(|role| &role.nodes) {
         for address in &node.service.addresses {
-            replacements.push((address.clone(), format!("{{{}.address}}", node.own_host(roles))));
-            remarks.add(Level::Dropped, &node.service.name, "ipv4_address (replaced with {HOST.address})");
+            replacements.push((address.clone(), format!("{{{}.address}}", node.unique_host(roles))));
+            notes.add(Level::Dropped, &node.service.name, "ipv4_address (replaced with {HOST.address})");
         }
     }
     replacements.retain(|(old, _)| !old.is_empty());
@@ -155,21 +149,21 @@ pub(super) fn addresses(project: &Project, roles: &[Role], remarks: &mut Remarks
 }
 
 /// A name without its last number: `pg` of `pg-0`, `shard1` of `shard1-b`.
-pub(super) fn stem(name: &str) -> String {
+pub(super) fn without_number(name: &str) -> String {
     let is_digit = |c: char| c.is_ascii_digit();
-    if let Some((head, _)) = name.rsplit_once(['-', '_', '.']).filter(|(_, last)| is_in(last, COUNTERS)) {
-        return plain(head);
+    if let Some((head, _)) = name.rsplit_once(['-', '_', '.']).filter(|(_, last)| is_in_list(last, COUNTERS)) {
+        return slug(head);
     }
     match name.rfind(is_digit) {
         // One letter after the last digit is the counter: `shard1b` becomes `shard1`.
-        Some(at) if at + 2 == name.len() && is_in(&name[at + 1..], COUNTERS) => plain(&name[..=at]),
-        Some(at) => plain(&format!("{}{}", name[..at].trim_end_matches(is_digit), &name[at + 1..])),
-        None => plain(name),
+        Some(at) if at + 2 == name.len() && is_in_list(&name[at + 1..], COUNTERS) => slug(&name[..=at]),
+        Some(at) => slug(&format!("{}{}", name[..at].trim_end_matches(is_digit), &name[at + 1..])),
+        None => slug(name),
     }
 }
 
 /// A name of lower-case letters, digits and single hyphens, which begins with a letter or is empty.
-pub(super) fn plain(name: &str) -> String {
+pub(super) fn slug(name: &str) -> String {
     let parts = Vec::from_iter(name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|part| !part.is_empty()));
     let name = parts.join("-").to_ascii_lowercase();
     let name = name.trim_start_matches(|c: char| !c.is_ascii_alphabetic());
@@ -200,24 +194,27 @@ struct GroupKey {
 fn groups(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
     // A narrow key ignores the last number of a name, which keeps `shard1-a` and `shard2-a` apart. A wide key ignores
     // all digits.
-    let mut narrow = Vec::new();
-    let mut wide = Vec::new();
+    let mut narrow_keys = Vec::new();
+    let mut wide_keys = Vec::new();
     for node in &nodes {
         let without_digits = node.service.name.replace(|c: char| c.is_ascii_digit(), "");
-        narrow.push(GroupKey { name: family(&stem(&node.service.name)), software: software(node) });
-        wide.push(GroupKey { name: family(&plain(&without_digits)), software: software(node) });
+        narrow_keys.push(GroupKey {
+            name: without_leader_words(&without_number(&node.service.name)),
+            software: software(node),
+        });
+        wide_keys.push(GroupKey { name: without_leader_words(&slug(&without_digits)), software: software(node) });
     }
 
     // Each node uses the narrowest key that it shares with another. A node that shares neither keeps its full name.
     let is_shared = |keys: &[GroupKey], index: usize| keys.iter().filter(|key| **key == keys[index]).count() > 1;
     let mut groups: Vec<(GroupKey, Vec<Node>)> = Vec::new();
     for (index, node) in nodes.into_iter().enumerate() {
-        let key = if is_shared(&narrow, index) {
-            narrow[index].clone()
-        } else if is_shared(&wide, index) {
-            wide[index].clone()
+        let key = if is_shared(&narrow_keys, index) {
+            narrow_keys[index].clone()
+        } else if is_shared(&wide_keys, index) {
+            wide_keys[index].clone()
         } else {
-            GroupKey { name: plain(&node.service.name), software: narrow[index].software.clone() }
+            GroupKey { name: slug(&node.service.name), software: narrow_keys[index].software.clone() }
         };
         match groups.iter_mut().find(|(other, _)| *other == key) {
             Some((_, group)) => group.push(node),
@@ -227,9 +224,9 @@ fn groups(nodes: Vec<Node>) -> Vec<(String, Vec<Node>)> {
     groups.into_iter().map(|(key, nodes)| (key.name, nodes)).collect()
 }
 
-/// A plain name without the words that tell a primary from its replicas.
-fn family(name: &str) -> String {
-    Vec::from_iter(name.split('-').filter(|word| !is_in(word, LEADERS) && !is_in(word, FOLLOWERS))).join("-")
+/// A slug without the words that tell a primary from its replicas.
+fn without_leader_words(name: &str) -> String {
+    Vec::from_iter(name.split('-').filter(|word| !is_in_list(word, LEADERS) && !is_in_list(word, FOLLOWERS))).join("-")
 }
 
 /// A fingerprint of what the nodes of a role must have in common. A description can vary only the first process from
@@ -240,7 +237,7 @@ fn software(node: &Node) -> String {
     let origin = if service.build.is_some() && service.image.ends_with(&service.name) {
         "built".to_owned()
     } else {
-        service.product().replace(|c: char| c.is_ascii_digit(), "")
+        service.image_name().replace(|c: char| c.is_ascii_digit(), "")
     };
     let sidecars = String::from_iter(node.sidecars.iter().copied().map(sidecar_fingerprint));
     format!("{origin} {:?} {sidecars}", service.stop_signal)
@@ -257,7 +254,7 @@ fn sidecar_fingerprint(sidecar: &Service) -> String {
 }
 
 /// The names by which Docker's DNS would know the container with this number.
-fn hosts(project: &Project, node: &Node, number: usize, remarks: &mut Remarks) -> Vec<String> {
+fn hosts(project: &Project, node: &Node, number: usize, notes: &mut Notes) -> Vec<String> {
     let service = node.service;
     let numbered = ["-", "_"].map(|mark| format!("{}{mark}{}{mark}{number}", project.name, service.name));
 
@@ -276,13 +273,13 @@ fn hosts(project: &Project, node: &Node, number: usize, remarks: &mut Remarks) -
     let mut hosts = Vec::new();
     for name in names.chain(mentioned) {
         if !is_valid_host_name(name) {
-            remarks.add(Level::Dropped, &service.name, format!("the name \"{name}\" (it can't be a node's host name)"));
+            notes.add(Level::Dropped, &service.name, format!("the name \"{name}\" (it can't be a node's host name)"));
         } else if !hosts.contains(name) {
             hosts.push(name.clone());
         }
     }
     if hosts.is_empty() {
-        hosts.push(format!("{}-host-{number}", plain(&format!("a-{}", service.name))));
+        hosts.push(format!("{}-host-{number}", slug(&format!("a-{}", service.name))));
     }
     hosts
 }
@@ -295,31 +292,31 @@ fn is_valid_host_name(name: &str) -> bool {
 
 /// Whether `service` must not start until `other`, in the same role, is ready.
 fn must_wait_for(service: &Service, other: &Service) -> bool {
-    match service.needs.get(&other.name) {
+    match service.depends_on.get(&other.name) {
         Some(Condition::Healthy | Condition::Completed) => true,
         // A replica waits for its primary, unless that has a health check: the check may need the replicas, and
         // Compose does not wait for it here.
-        Some(Condition::Started) => has_word(&other.name, LEADERS) && other.health.is_none(),
+        Some(Condition::Started) => has_listed_word(&other.name, LEADERS) && other.health.is_none(),
         None => false,
     }
 }
 
 /// Puts a role's primary first. If one node must wait for another, all start in turn, in dependency order.
-fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
-    role.nodes.sort_cold_by_key(|node| !has_word(&node.service.name, LEADERS));
+fn order_nodes(role: &mut Role, notes: &mut Notes) {
+    role.nodes.sort_cold_by_key(|node| !has_listed_word(&node.service.name, LEADERS));
     let services = Vec::from_iter(role.nodes.iter().map(|node| node.service));
-    if services.iter().any(|service| stem(&service.name) != stem(&services[0].name)) {
+    if services.iter().any(|service| without_number(&service.name) != without_number(&services[0].name)) {
         let text = format!("in the same role as {}", services[0].name);
         for service in &services[1..] {
-            remarks.add(Level::Guessed, &service.name, &text);
+            notes.add(Level::Guessed, &service.name, &text);
         }
     }
 
     role.starts_in_turn = services.iter().any(|service| services.iter().any(|other| must_wait_for(service, other)));
     if !role.starts_in_turn {
         for service in &services {
-            if services.iter().any(|other| service.needs.contains_key(&other.name)) {
-                remarks.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start together)");
+            if services.iter().any(|other| service.depends_on.contains_key(&other.name)) {
+                notes.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start together)");
             }
         }
         return;
@@ -328,18 +325,19 @@ fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
     // Sort topologically. If only cycles are left, the first waiting node goes next.
     let mut waiting = std::mem::take(&mut role.nodes);
     while !waiting.is_empty() {
-        let is_free = |node: &Node| waiting.iter().all(|other| !node.service.needs.contains_key(&other.service.name));
+        let is_free =
+            |node: &Node| waiting.iter().all(|other| !node.service.depends_on.contains_key(&other.service.name));
         role.nodes.push(waiting.remove(waiting.iter().position(is_free).unwrap_or(0)));
     }
 }
 
-/// Chooses an unused name for a role, as close to `stem` as possible.
-fn free_name(stem: &str, role: &Role, others: &[Role], all_hosts: &[String]) -> String {
-    let is_vague = stem.is_empty() || is_in(stem, RESERVED);
-    let base = if is_vague { "server" } else { stem };
+/// Chooses an unused name for a role, as close to `wanted` as possible.
+fn free_name(wanted: &str, role: &Role, others: &[Role], all_hosts: &[String]) -> String {
+    let is_vague = wanted.is_empty() || is_in_list(wanted, RESERVED);
+    let base = if is_vague { "server" } else { wanted };
     let names =
         [base.to_owned(), format!("{base}-node")].into_iter().chain((2..).map(|count| format!("{base}-{count}-node")));
-    let mut unused = names.filter(|name| !is_in(name, RESERVED) && others.iter().all(|other| other.name != *name));
+    let mut unused = names.filter(|name| !is_in_list(name, RESERVED) && others.iter().all(|other| other.name != *name));
     unused.find(|name| are_node_names_free(name, role, all_hosts)).expect("there are more names than hosts")
 }
 

@@ -1,13 +1,12 @@
-//! Finds the programs that a Compose service runs, as evidence of whether it is a daemon or a one-time job.
+//! Finds the programs that a Compose service runs, as evidence of whether it is a daemon or a one-off task.
 //!
 //! This is not a shell parser. It splits the entrypoint and the command into statements just well enough to find the
 //! program of each.
 //!
-//! For example, the only program of `sh -c "sleep 5; /bin/init.sh && echo ok"` is `init`. `Service::words` yields the
-//! entrypoint's arguments followed by the command's. `is_in` looks a word up in a list that is separated by spaces.
+//! For example, the only program of `sh -c "sleep 5; /bin/init.sh && echo ok"` is `init`.
 
-use super::project::Service;
-use super::texts::is_in;
+use super::service::Service;
+use super::texts::is_in_list;
 
 /// The commands and keywords that surround a script's real work.
 const FILLERS: &str = "echo printf exit done fi esac sleep set true : cd export wait break test [ [[ for ) }";
@@ -16,23 +15,27 @@ const PREFIXES: &str = "sh bash ash dash env exec do then else if elif until whi
 
 /// The names of the programs that a service runs, in order, without [`FILLERS`].
 pub(super) fn programs(service: &Service) -> Vec<String> {
-    statements(service).into_iter().map(|words| words[0].clone()).filter(|program| !is_in(program, FILLERS)).collect()
+    statements(service)
+        .into_iter()
+        .map(|words| words[0].clone())
+        .filter(|program| !is_in_list(program, FILLERS))
+        .collect()
 }
 
 /// Whether a service's command consists only of [`FILLERS`] and waits.
 pub(super) fn only_idles(service: &Service) -> bool {
-    !has_options(service) && statements(service).iter().all(|words| is_in(&words[0], FILLERS) || is_wait(words))
+    !has_options(service) && statements(service).iter().all(|words| is_in_list(&words[0], FILLERS) || is_wait(words))
 }
 
 /// Whether a service's command begins with an option for the image's entrypoint.
 fn has_options(service: &Service) -> bool {
-    service.words().next().is_some_and(|word| word.starts_with('-'))
+    service.command_words().next().is_some_and(|word| word.starts_with('-'))
 }
 
 /// Whether a service's command has an endless loop, or a statement that only keeps the container alive.
-pub(super) fn waits_for_ever(service: &Service) -> bool {
+pub(super) fn never_exits(service: &Service) -> bool {
     let statements = statements(service);
-    let loops = service.words().any(|word| {
+    let loops = service.command_words().any(|word| {
         (word.contains("while true") || word.contains("while :")) && !word.contains("break") && !word.contains("exit")
     });
     loops || statements.iter().any(|words| is_wait(words))
@@ -53,7 +56,7 @@ fn is_wait(words: &[String]) -> bool {
 fn statements(service: &Service) -> Vec<Vec<String>> {
     let mut script = String::new();
     let mut is_script = false;
-    for word in service.words() {
+    for word in service.command_words() {
         // Only the argument of a shell has statements; another one may be JavaScript or SQL.
         script += &if is_script { unquoted(word) } else { word.replace([';', '\n', '|', '&'], " ") };
         script.push(' ');
@@ -70,13 +73,13 @@ fn statements(service: &Service) -> Vec<Vec<String>> {
 fn parse_statement(text: &str) -> Option<Vec<String>> {
     let words = text
         .split_whitespace()
-        .skip_while(|word| is_in(&program_name(word), PREFIXES) || word.starts_with('-') || word.contains('='));
+        .skip_while(|word| is_in_list(&program_name(word), PREFIXES) || word.starts_with('-') || word.contains('='));
     let mut words = Vec::from_iter(words.map(str::to_owned));
     let program = words.first_mut()?;
     *program = program_name(program);
 
-    // These have one binary for the server and its clients, so the subcommand counts as the program.
-    if is_in(&words[0], "cockroach consul vault clickhouse") && words.len() > 1 {
+    // These products have one binary for the server and its clients, so the subcommand counts as the program.
+    if is_in_list(&words[0], "cockroach consul vault clickhouse") && words.len() > 1 {
         words.remove(0);
     }
     if words[0].starts_with('#') { None } else { Some(words) }
@@ -91,7 +94,7 @@ fn program_name(path: &str) -> String {
 fn unquoted(script: &str) -> String {
     // The `&` of a redirection such as `2>&1` must not split a statement later.
     let script = script.replace("\\\n", " ").replace(">&", ">").replace("&>", ">");
-    let mut plain = String::new();
+    let mut stripped = String::new();
     let mut quote = None;
     // The line that ends the current here-document.
     let mut end = None;
@@ -107,7 +110,7 @@ fn unquoted(script: &str) -> String {
                 Some(open) if open == c => quote = None,
                 Some(_) => {}
                 None if "'\"".contains(c) => quote = Some(c),
-                None => plain.push(c),
+                None => stripped.push(c),
             }
         }
 
@@ -115,5 +118,5 @@ fn unquoted(script: &str) -> String {
         let marker = line.split_once("<<").and_then(|(_, rest)| rest.split_whitespace().next());
         end = marker.map(|word| word.trim_matches(['-', '\'', '"'])).filter(|word| !word.starts_with('<'));
     }
-    plain
+    stripped
 }

@@ -1,8 +1,8 @@
 //! The key `antithesis` of a description: runs a system that is instrumented for the Antithesis testing service.
 //!
-//! Processes get the variables that make the Antithesis SDK write its assertions to files. A folder of Antithesis test
-//! commands, called a *template*, becomes ordinary [`Test`]s. The prefix of a command's name decides when it runs, and the
-//! run's seed selects the template and the commands.
+//! Processes get the variables that make the Antithesis SDK write its assertions to files. Each folder of commands,
+//! which Antithesis calls a test template, becomes ordinary [`Test`]s. The prefix of a command's name decides when it
+//! runs, and the run's seed selects the template and the commands.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,10 +14,10 @@ use serde::{Deserialize, Deserializer};
 use temblor_workloads::chance::mix;
 use toml::Spanned;
 
-use super::Real;
+use super::RealSystem;
 use super::containers::{Placement, Within};
 use super::description::duration;
-use super::site::{Life, Site, Written};
+use super::node_context::{CommandSpec, NodeContext, Retention};
 use super::test_commands::{Manner, Test, When, usual_limit};
 use crate::host::text::quoted_path;
 use crate::testbed::images::Image;
@@ -39,12 +39,13 @@ const PREFIXES: [(&str, When, Manner); 7] = [
 /// The folder in which an image keeps its test commands.
 pub(crate) const IN_IMAGE: &str = "/opt/antithesis/test/v1";
 /// The name of the container that runs the test commands of `antithesis.image`.
-const COMPANION: &str = "antithesis";
+const TEST_CONTAINER: &str = "antithesis";
 /// The most parallel drivers at a time.
-const WIDTH_MAX: u64 = 4;
+const PARALLEL_DRIVERS_MAX: u64 = 4;
 
-/// A shell script that fills a working directory with the files of the template `$0`, and runs a command there. It links
-/// folders and programs, and copies the rest. It ignores errors, because a disk fault is not a failure of the command.
+/// A shell script that fills a working directory with the files of the template `$0`, and runs a command there. It
+/// links folders and programs, and copies the rest. It ignores errors, because a disk fault is not a failure of the
+/// command.
 pub(super) const ENTER_TEMPLATE: &str = r#"{ [ -d antithesis ] || mkdir antithesis; cd antithesis && for f in "$0"/* "$0"/.[!.]*; do
 [ -s "./${f##*/}" ] || if [ -x "$f" ]; then ln -sfn "$f" .; elif [ -f "$f" ]; then cp "$f" .; fi; done; } 2>/dev/null; exec "$@""#;
 
@@ -146,7 +147,7 @@ pub(crate) fn sdk_folder(logs: &Path, node: &str) -> PathBuf {
     logs.join(format!("{node}.sdk"))
 }
 
-impl Real {
+impl RealSystem {
     /// The variables that make a process write its assertions. Its machine gives each start a folder of its own.
     pub(super) fn sdk_environment(&self, logs: &Path, node: &str, process: &str) -> Vec<(String, String)> {
         if self.description.antithesis.is_none() {
@@ -161,47 +162,53 @@ impl Real {
     }
 
     /// The container in which the test commands run, if this node has it. As at Antithesis, its entrypoint runs first.
-    pub(super) fn companion(&self, site: &Site<'_>, names: &[String]) -> std::io::Result<Option<Program>> {
-        let Some(key) = self.description.antithesis.as_ref().filter(|key| key.image.is_some()) else { return Ok(None) };
-        let (role, which) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
+    pub(super) fn test_container(
+        &self,
+        context: &NodeContext<'_>,
+        names: &[String],
+    ) -> std::io::Result<Option<Program>> {
+        let Some(table) = self.description.antithesis.as_ref().filter(|table| table.image.is_some()) else {
+            return Ok(None);
+        };
+        let (role, subset) = self.description.target_of_test(table.on.as_ref()).expect("the description was checked");
         let mut nodes = self.description.nodes_of(role, names).into_iter().enumerate();
-        if !nodes.any(|(nth, node)| which.has(nth) && names[node] == site.node) {
+        if !nodes.any(|(nth, node)| subset.has(nth) && names[node] == context.node) {
             return Ok(None);
         }
-        let written = Written {
-            name: COMPANION,
-            command: &key.command,
-            environment: &key.environment,
-            placement: key.placement(),
-            life: Life::Companion,
+        let spec = CommandSpec {
+            name: TEST_CONTAINER,
+            command: &table.command,
+            environment: &table.environment,
+            placement: table.placement(),
+            retention: Retention::TestContainer,
         };
-        let environment = self.sdk_environment(site.logs, site.node, COMPANION).into_iter().collect();
-        site.program(&written, environment).map(Some)
+        let environment = self.sdk_environment(context.logs, context.node, TEST_CONTAINER).into_iter().collect();
+        context.program(&spec, environment).map(Some)
     }
 
     /// The image that holds the test commands: `antithesis.image`, or else the image of the daemon that `in` names.
-    fn image_of_tests(&self, key: &Antithesis) -> Result<Option<Arc<Image>>, String> {
-        let (role, _) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
+    fn image_of_tests(&self, table: &Antithesis) -> Result<Option<Arc<Image>>, String> {
+        let (role, _) = self.description.target_of_test(table.on.as_ref()).expect("the description was checked");
         let mut daemons = self.description.daemons_in_all_forms(&self.description.roles[role]).into_iter();
-        let daemon = key.within.as_ref().and_then(|name| daemons.find(|daemon| daemon.name == *name.get_ref()));
+        let daemon = table.within.as_ref().and_then(|name| daemons.find(|daemon| daemon.name == *name.get_ref()));
         let daemon_image = daemon.and_then(|daemon| daemon.image);
-        let Some(image) = key.image.as_ref().or(daemon_image.as_ref()) else { return Ok(None) };
+        let Some(image) = table.image.as_ref().or(daemon_image.as_ref()) else { return Ok(None) };
         self.image(image).map(Some).map_err(|error| format!("{error:#}"))
     }
 
     /// The test commands of the run with this seed. They all come from one template.
     pub(super) fn test_commands(&self, seed: u64) -> Result<Vec<Test>, String> {
-        let Some(key) = &self.description.antithesis else { return Ok(Vec::new()) };
-        let Some(folder) = &key.tests else { return Ok(Vec::new()) };
-        let image = self.image_of_tests(key)?;
-        let mut templates = templates(Path::new(&self.own_words().fill(folder)), image.as_deref())?;
+        let Some(table) = &self.description.antithesis else { return Ok(Vec::new()) };
+        let Some(folder) = &table.tests else { return Ok(Vec::new()) };
+        let image = self.image_of_tests(table)?;
+        let mut templates = templates(Path::new(&self.static_placeholders().fill(folder)), image.as_deref())?;
         let mut tests = templates.swap_remove(draw(seed, Choice::Template, templates.len()));
         select_commands(&mut tests, seed);
-        if key.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
+        if table.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
             return Err("has a relative path in antithesis.folder; use {here}/... or an absolute path".to_owned());
         }
         for test in &mut tests {
-            apply_settings(key, test, seed);
+            apply_settings(table, test, seed);
         }
         Ok(tests)
     }
@@ -249,18 +256,19 @@ fn select_commands(tests: &mut Vec<Test>, seed: u64) {
 }
 
 /// Gives a test command the settings of the table `[antithesis]`, and draws its number of copies.
-fn apply_settings(key: &Antithesis, test: &mut Test, seed: u64) {
-    test.unseen = key.unseen;
-    if key.folder.is_some() {
-        test.folder = key.folder.clone();
+fn apply_settings(table: &Antithesis, test: &mut Test, seed: u64) {
+    test.unseen = table.unseen;
+    if table.folder.is_some() {
+        test.folder = table.folder.clone();
         test.template = None;
     }
-    test.on = key.on.clone();
-    test.limit = key.limit;
-    test.environment = key.environment.clone();
-    test.within = if key.image.is_some() { Some(Spanned::new(0..0, COMPANION.to_owned())) } else { key.within.clone() };
+    test.on = table.on.clone();
+    test.limit = table.limit;
+    test.environment = table.environment.clone();
+    test.within =
+        if table.image.is_some() { Some(Spanned::new(0..0, TEST_CONTAINER.to_owned())) } else { table.within.clone() };
     test.copies = if test.manner == Manner::Parallel {
-        Some(1 + draw(seed, Choice::ParallelCopies, WIDTH_MAX as usize))
+        Some(1 + draw(seed, Choice::ParallelCopies, PARALLEL_DRIVERS_MAX as usize))
     } else {
         None
     };
@@ -271,14 +279,14 @@ fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, Str
     if !folder.is_absolute() {
         return Err(format!("has the relative path {} in antithesis.tests; write {{here}}/...", folder.display()));
     }
-    let own = commands(folder, image)?;
+    let top_level = commands(folder, image)?;
     let mut templates = Vec::new();
     for entry in entries(folder, image)? {
-        if own.is_empty() && on_host(&entry, image).is_dir() {
+        if top_level.is_empty() && on_host(&entry, image).is_dir() {
             templates.push((commands(&entry, image)?, entry));
         }
     }
-    templates.push((own, folder.to_owned()));
+    templates.push((top_level, folder.to_owned()));
     templates.retain(|(tests, _)| !tests.is_empty());
     if templates.is_empty() {
         let prefixes = PREFIXES.map(|(prefix, ..)| prefix).join(", ");

@@ -1,14 +1,10 @@
-//! Chooses a run's *background requests*: load whose replies nobody checks (`harness/docs/replicas.md`).
+//! Chooses a run's background requests (`harness/docs/replicas.md`).
 //!
-//! A *description* is the TOML file of a system under test. Each of its `[[test]]` commands that lists `kinds` of
-//! requests is a *background test*. A plan's [`Selection`] maps the test's name to a *choice*: a list of kinds such as
-//! `"get,scan"`, or `some`, `all` or `none`. A choice that the user made with `--variant` is *pinned*.
+//! They come from each `[[test]]` that lists `kinds` of requests ([`Test::is_background`]). A plan's [`Selection`] maps
+//! the test's name to a list of kinds such as `"get,scan"`, or to `some`, `all` or `none`.
 //!
-//! A *role* is a kind of node. One that only sends background requests is left out of the plan, so that no fault can
-//! be aimed at it. The run adds it when it begins.
-//!
-//! Parsing a description runs the checks, and then `set_background_roles_aside`. Each plan gets its choices from a
-//! `selection_of_*` method. Its run then calls `selected_background` and, if that finds any, `add_background_roles`.
+//! A role that only sends background requests is left out of the plan, so that no fault can be aimed at it. A run that
+//! has such requests adds the role when it begins.
 
 use std::collections::BTreeSet;
 
@@ -22,16 +18,17 @@ use super::test_commands::{Test, When};
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
-/// In place of a list of kinds: those that the seed draws, all of them, and none.
+/// The choices besides a list: the kinds that the seed draws, all kinds, and none.
 pub(super) const SOME: &str = "some";
 pub(super) const ALL: &str = "all";
 pub(super) const NONE: &str = "none";
 /// The most kinds of one test.
 const KINDS_MAX: usize = 200;
 /// A salt ("KINDS" in ASCII) that makes this draw independent of the others from the same seed.
-const PURPOSE: u64 = 0x4B_49_4E_44_53;
+const SALT: u64 = 0x4B_49_4E_44_53;
 
 impl Test {
+    /// Whether the test sends background requests.
     pub(crate) fn is_background(&self) -> bool {
         self.kinds.is_some()
     }
@@ -62,7 +59,7 @@ impl Test {
     }
 
     fn hash_kind(&self, kind: &str, seed: u64) -> u64 {
-        mix(seed, &[PURPOSE, of_bytes(self.name.get_ref().as_bytes()), of_bytes(kind.as_bytes())])
+        mix(seed, &[SALT, of_bytes(self.name.get_ref().as_bytes()), of_bytes(kind.as_bytes())])
     }
 
     /// Checks that a choice lists only kinds that this test has.
@@ -132,7 +129,6 @@ impl Description {
     }
 
     /// Whether only background requests use the system, so that a run without them would test nothing.
-    /// An adapter (the client for temblor's own workloads) or an ordinary test would be other load.
     fn has_only_background(&self) -> bool {
         self.adapters().next().is_none() && !self.has_tests()
     }
@@ -143,8 +139,8 @@ impl Description {
         self.with_listed_kinds(seed, |test| if test.opt_in { NONE } else { SOME })
     }
 
-    /// The selection for an *item*, one of the targeted plans that a search works through. It has background requests
-    /// only if they are pinned, or the only load.
+    /// The selection for an item of a search. It has background requests only if the user has pinned them, or if they
+    /// are the only load.
     pub(crate) fn selection_of_item(&self, seed: u64) -> Selection {
         self.with_listed_kinds(seed, |_| if self.has_only_background() { ALL } else { NONE })
     }
@@ -156,7 +152,7 @@ impl Description {
 
     /// The description's selection with each choice resolved to a list of kinds. `unpinned` supplies missing choices.
     fn with_listed_kinds(&self, seed: u64, unpinned: impl Fn(&Test) -> &'static str) -> Selection {
-        // The selection also has the values of drawn variants (settings that a search varies). Omit their defaults.
+        // The selection also has the values of drawn variants. Omit their defaults.
         let mut choices = self.selection.choices.clone();
         choices.retain(|name, value| self.drawn.get(name).is_some_and(|variant| !variant.is_default(value)));
 
@@ -187,8 +183,8 @@ impl Description {
     /// Moves the roles that only send background requests from `roles` to `background_roles`, out of reach of faults.
     pub(super) fn set_background_roles_aside(&mut self) {
         // The main role, at position 0, always stays.
-        let spared = Vec::from_iter((1..self.roles.len()).filter(|at| self.is_background_only(*at)));
-        for position in spared.into_iter().rev() {
+        let positions = Vec::from_iter((1..self.roles.len()).filter(|at| self.is_background_only(*at)));
+        for position in positions.into_iter().rev() {
             let role = self.roles.remove(position);
             self.background_roles.insert(0, Role { is_spared: true, ..role });
         }
@@ -202,11 +198,12 @@ impl Description {
         }
 
         // `on` is the key that places a test or a set-up step on a role.
-        let is_here = |on| self.place_of_test(on).is_ok_and(|(at, _)| at == position);
-        let has_background = self.background_tests().any(|test| is_here(test.on.as_ref()));
-        let has_other_tests = self.places_of_tests().any(is_here);
-        let is_in_setup = self.setup.iter().any(|step| step.on.iter().chain(&step.awaits).any(|on| is_here(Some(on))));
-        // These are an operator's actions, and the `[replicas]` command that prints a node's data.
+        let targets_role = |on| self.target_of_test(on).is_ok_and(|(at, _)| at == position);
+        let has_background = self.background_tests().any(|test| targets_role(test.on.as_ref()));
+        let has_other_tests = self.targets_of_tests().any(targets_role);
+        let is_in_setup =
+            self.setup.iter().any(|step| step.on.iter().chain(&step.awaits).any(|on| targets_role(Some(on))));
+
         let has_commands =
             self.action.iter().any(|action| action.role == role.name) || self.replicas_of(&role.name).is_some();
         let is_awaited =

@@ -1,7 +1,7 @@
-//! Finds a real system by its name or path, and loads it as a [`Real`].
+//! Finds a real system by its name or path, and loads it as a [`RealSystem`].
 //!
 //! The bundled systems are the files of `harness/systems`, compiled into the binary. Any other system is a `.toml` file
-//! of the user's. The other files of this module add the methods that run a [`Real`].
+//! of the user's. The other files of this module add the methods that run a [`RealSystem`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -88,7 +88,8 @@ pub fn bundled() -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES.iter().filter_map(|(file, text)| Some((file.strip_suffix(".toml")?, *text)))
 }
 
-/// The files that a bundled system needs beside its description: the files that it names, and those that they name or import.
+/// The files that a bundled system needs beside its description: the files that it names, and those that they name or
+/// import.
 pub(crate) fn files_of(system: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let mut needed =
         Vec::from_iter(FILES.iter().copied().filter(|(file, _)| file.strip_suffix(".toml") == Some(system)));
@@ -128,27 +129,30 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
 pub struct Real {
     /// The parsed description.
     pub description: Description,
-    /// The text of its description.
+    /// The TOML source of the description.
     pub(super) text: String,
-    /// The folder of its description; `None` for bundled systems.
+    /// The folder of the description; `None` for a bundled system.
     pub(super) folder: Option<PathBuf>,
     /// The files that replace entries of `programs`, if the user chose another version.
-    pub(super) chosen: BTreeMap<String, PathBuf>,
+    pub(super) replacements: BTreeMap<String, PathBuf>,
     /// The host's paths of the `programs` that come from an image, if the user chose an image as the version.
     pub(super) in_image: BTreeMap<String, PathBuf>,
     /// The images that the user chose, each with the process or role that it is for.
-    pub(super) chosen_images: Vec<(Option<String>, PathBuf)>,
+    pub(super) replacement_images: Vec<(Option<String>, PathBuf)>,
     /// The cached result of [`Self::identity`].
     pub(super) identity: OnceLock<Value>,
     /// The cached result of the search for a Python that has the description's `python-modules`.
     pub(super) python: OnceLock<Option<Python>>,
 }
 
-impl Real {
+/// The name that the code uses for [`Real`].
+pub(crate) use Real as RealSystem;
+
+impl RealSystem {
     /// The system with this name, or from a file; `None` if there is none.
     ///
     /// # Errors
-    /// Its description is wrong, or can't be read, or has no such variant.
+    /// The description is invalid, or can't be read, or has no such variant.
     pub fn find(name: &str, variant: Option<&str>) -> Result<Option<Self>> {
         if let Some((_, text)) = bundled().find(|(bundled, _)| *bundled == name) {
             let description = Description::parse(text, variant).map_err(|mistake| usage(mistake.show(name, text)))?;
@@ -169,23 +173,24 @@ impl Real {
             description,
             text,
             folder,
-            chosen: BTreeMap::new(),
+            replacements: BTreeMap::new(),
             in_image: BTreeMap::new(),
-            chosen_images: Vec::new(),
+            replacement_images: Vec::new(),
             identity: OnceLock::new(),
             python: OnceLock::new(),
         }
     }
 
-    /// The same version of the system with this name, under other choices and for this workload.
+    /// Parses the description again, under the selection `over` and for this workload. Replaced programs and images
+    /// stay. `name` is for error messages.
     pub(crate) fn selecting(&self, name: &str, over: Option<&str>, workload: &str) -> Result<Self> {
         let mut description =
             Description::parse(&self.text, over).map_err(|mistake| usage(mistake.show(name, &self.text)))?;
         if !description.workload.is_empty() {
-            description.tell_reads(workload);
+            description.declare_reads(workload);
         }
-        let mut real = Self { description, chosen_images: Vec::new(), ..self.clone() };
-        for (name, image) in &self.chosen_images {
+        let mut real = Self { description, replacement_images: Vec::new(), ..self.clone() };
+        for (name, image) in &self.replacement_images {
             real = real.with_image("--bin", name.as_deref(), image)?;
         }
         // No choice changes the programs, and asking one for its version can take seconds.
@@ -193,27 +198,32 @@ impl Real {
         Ok(real)
     }
 
-    /// How often the text of its description has this placeholder.
+    /// How often the description's text has this placeholder.
     pub(crate) fn uses_of_placeholder(&self, name: &str) -> usize {
         self.text.matches(&format!("{{{name}}}")).count()
     }
 
-    /// Whether its description is the user's own file.
+    /// Whether the description is the user's own file.
     pub fn is_own(&self) -> bool {
         self.folder.is_some()
     }
 
-    /// The text of its description, if that is the user's own file.
-    pub fn own_text(&self) -> Option<&str> {
-        if self.is_own() { Some(&self.text) } else { None }
+    /// Whether the description is compiled into temblor.
+    pub(crate) fn is_bundled(&self) -> bool {
+        self.folder.is_none()
     }
 
-    /// The remark ` (line N)` for the first use of a word in the user's own description; empty for a bundled system.
+    /// The text of the description, if that is the user's own file.
+    pub fn own_text(&self) -> Option<&str> {
+        if self.is_bundled() { None } else { Some(&self.text) }
+    }
+
+    /// The suffix ` (line N)` for the first use of a word in the user's description; empty for a bundled system.
     pub(crate) fn line_of(&self, word: &str) -> String {
         self.own_text().map(|text| super::mistakes::line_of(text, word)).unwrap_or_default()
     }
 
-    /// The commands that its description starts.
+    /// The commands that the description starts.
     pub fn commands(&self) -> impl Iterator<Item = &[String]> {
         let commands = self.description.commands().map(Vec::as_slice).chain(self.description.checks());
         commands.filter(|command| !command.is_empty())

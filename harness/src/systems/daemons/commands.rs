@@ -1,5 +1,5 @@
-//! Lists the commands of a description, and checks them for the mistakes that their text alone shows: an empty command, a
-//! relative path, or several arguments in one string. The checks run when the description is parsed.
+//! Lists the commands of a description, and checks them for the mistakes that their text alone shows: an empty command,
+//! a relative path, or several arguments in one string. The checks run when the description is parsed.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use regex_lite::escape;
 
 use super::Description;
 use super::description::Process;
-use super::mistakes::near;
+use super::mistakes::mistake_near;
 use super::roles::Role;
 use crate::config::diagnostic::Mistake;
 use crate::host::text::and_listed;
@@ -15,7 +15,7 @@ use crate::host::text::and_listed;
 /// A command, and where it runs.
 struct PlacedCommand<'a> {
     command: &'a Vec<String>,
-    /// Whether it runs among the host's files, not in a container.
+    /// Whether the command runs among the host's files, not in a container.
     is_on_host: bool,
 }
 
@@ -61,7 +61,8 @@ impl Description {
         self.placed_commands_of_clients().into_iter().filter(|placed| placed.is_on_host).map(|placed| placed.command)
     }
 
-    /// The client commands: actions, adapters, set-up steps, readiness checks, probes, and those of membership, replicas and upgrades.
+    /// The client commands: actions, adapters, set-up steps, readiness checks, probes, and those of membership,
+    /// replicas and upgrades.
     fn placed_commands_of_clients(&self) -> Vec<PlacedCommand<'_>> {
         let mut commands = Vec::new();
         for action in &self.action {
@@ -93,12 +94,12 @@ impl Description {
         commands
     }
 
-    /// Whether this word occurs in a client command or a test that runs in a container.
-    pub(super) fn has_commands_within(&self, word: &str) -> bool {
+    /// Whether this text occurs in a client command or a test that runs in a container.
+    pub(super) fn is_used_in_containers(&self, text: &str) -> bool {
         let tests = self.test.iter().map(|test| placed(&test.command, test.within.is_none()));
         let commands = self.placed_commands_of_clients().into_iter().chain(tests);
         let in_containers = commands.filter(|placed| !placed.is_on_host);
-        in_containers.flat_map(|placed| placed.command).any(|argument| argument.contains(word))
+        in_containers.flat_map(|placed| placed.command).any(|argument| argument.contains(text))
     }
 
     /// Checks all commands. `text` is the source of the description, in which a mistake is located.
@@ -108,10 +109,14 @@ impl Description {
         self.check_commands_are_given(&host_daemons, text)?;
         let mut memberships = self.roles.iter().filter_map(|role| role.membership.as_ref());
         if memberships.any(|membership| membership.min_members == 0) {
-            return Err(near(text, "min-members", "min-members must be at least 1".to_owned()));
+            return Err(mistake_near(text, "min-members", "min-members must be at least 1".to_owned()));
         }
         if self.version.is_empty() && self.process.iter().any(|daemon| !daemon.environment_since.is_empty()) {
-            return Err(near(text, "environment-since", "environment-since needs a `version` command".to_owned()));
+            return Err(mistake_near(
+                text,
+                "environment-since",
+                "environment-since needs a `version` command".to_owned(),
+            ));
         }
         self.check_paths_are_absolute(&host_daemons, text)?;
         self.check_first_words(text)?;
@@ -123,7 +128,7 @@ impl Description {
         if let Some(daemon) = host_daemons.iter().find(|daemon| daemon.command.is_empty()) {
             let pattern = format!(r#"command\s*=\s*\[\s*\]|name\s*=\s*["']{}["']"#, escape(&daemon.name));
             let message = format!("a command is empty: {} needs a `command` or an `image`", daemon.name);
-            return Err(near(text, &pattern, message));
+            return Err(mistake_near(text, &pattern, message));
         }
         let actions = self.action.iter().map(|action| &action.command);
         let adapters = self.adapters().map(|adapter| &adapter.command);
@@ -131,7 +136,11 @@ impl Description {
         let removals =
             self.roles.iter().filter_map(|role| role.membership.as_ref()).map(|membership| &membership.remove);
         if actions.chain(adapters).chain(steps).chain(removals).any(Vec::is_empty) {
-            return Err(near(text, r"(command|remove)\s*=\s*\[\s*\]|\bsetup\b", "a command is empty".to_owned()));
+            return Err(mistake_near(
+                text,
+                r"(command|remove)\s*=\s*\[\s*\]|\bsetup\b",
+                "a command is empty".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -145,7 +154,7 @@ impl Description {
         let relative_venv = venvs.find(|venv| !venv.starts_with(['/', '{']));
         if let Some(path) = relative_program.or(relative_venv) {
             let message = format!("{path} is a relative path; use {{here}}/... or an absolute path");
-            return Err(near(text, &escape(path), message));
+            return Err(mistake_near(text, &escape(path), message));
         }
         Ok(())
     }
@@ -156,11 +165,11 @@ impl Description {
         for program in on_host.filter_map(|placed| placed.command.first()) {
             if program.starts_with('-') {
                 let message = format!("{program} is not a program; {}", self.hint_about_variants());
-                return Err(near(text, &escape(program), message));
+                return Err(mistake_near(text, &escape(program), message));
             }
             if program.split_once(' ').is_some_and(|(first, _)| !first.contains(['/', '{'])) {
                 let message = "write each argument as a separate string: [\"program\", \"argument\"]";
-                return Err(near(text, &escape(program), message.to_owned()));
+                return Err(mistake_near(text, &escape(program), message.to_owned()));
             }
         }
         Ok(())
@@ -175,7 +184,7 @@ impl Description {
         for Process { role, name, .. } in &self.process {
             if !seen.insert((role, name)) {
                 let message = format!("{role} has two processes named {name}; give each one a unique `name`");
-                return Err(near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(name)), message));
+                return Err(mistake_near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(name)), message));
             }
         }
         Ok(())

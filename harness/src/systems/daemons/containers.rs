@@ -1,15 +1,15 @@
 //! The keys of a description that run a command in a container (`harness/docs/images.md`).
 //!
-//! A command runs on the host, in a new container (`image`), or in the container of a daemon (`in`). Daemons, preparations,
-//! set-up steps and tests each have some of these keys. [`Placement`] gives them one form, which this file checks when the
-//! description is parsed.
+//! A command runs on the host, in a new container (`image`), or in the container of a daemon (`in`). Daemons,
+//! preparations, set-up steps and tests each have some of these keys. [`Placement`] gives them one form, which this
+//! file checks when the description is parsed.
 
 use regex_lite::escape;
 use toml::Spanned;
 
 use super::Description;
 use super::description::{File, Prepare, Process};
-use super::mistakes::near;
+use super::mistakes::mistake_near;
 use super::roles::{Role, SetupStep};
 use super::test_commands::Test;
 use super::volumes::SharedVolume;
@@ -106,9 +106,9 @@ impl Prepare {
         if !self.all.is_empty() || (self.image.is_some() && has_no_command) {
             commands.push(&self.all);
         }
-        let own = if is_first { &self.first } else { &self.others };
-        if !own.is_empty() {
-            commands.push(own);
+        let first_or_others = if is_first { &self.first } else { &self.others };
+        if !first_or_others.is_empty() {
+            commands.push(first_or_others);
         }
         commands.into_iter()
     }
@@ -165,10 +165,10 @@ impl Description {
             for placement in self.placements_besides_daemons(position) {
                 self.check_placement(&placement, role, text)?;
             }
-            // The name of such a daemon becomes the name of a folder.
+            // The name of a daemon with an image becomes the name of a folder.
             if let Some(daemon) = daemons.iter().find(|daemon| daemon.image.is_some() && !is_plain_name(&daemon.name)) {
                 let why = "the name of a daemon with an image can contain only letters, digits, - and _".to_owned();
-                return Err(near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(&daemon.name)), why));
+                return Err(mistake_near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(&daemon.name)), why));
             }
         }
         for file in &self.file {
@@ -180,17 +180,17 @@ impl Description {
     /// The placements of all commands other than daemons that run on the role at this position.
     fn placements_besides_daemons(&self, position: usize) -> Vec<Placement<'_>> {
         let role = &self.roles[position];
-        let step_runs_here = |step: &SetupStep| self.place_of(step).is_ok_and(|(at, _)| at == position);
-        let test_runs_here = |on: Option<&Spanned<String>>| self.place_of_test(on).is_ok_and(|(at, _)| at == position);
+        let step_runs_here = |step: &SetupStep| self.target_of_step(step).is_ok_and(|(at, _)| at == position);
+        let test_runs_here = |on: Option<&Spanned<String>>| self.target_of_test(on).is_ok_and(|(at, _)| at == position);
 
         let mut placements = Vec::new();
         placements.extend(self.prepare.iter().filter(|prepare| prepare.role == role.name).map(Prepare::placement));
         placements.extend(self.setup.iter().filter(|step| step_runs_here(step)).map(SetupStep::placement));
         placements.extend(self.test.iter().filter(|test| test_runs_here(test.on.as_ref())).map(Test::placement));
-        if let Some(key) = &self.antithesis
-            && test_runs_here(key.on.as_ref())
+        if let Some(antithesis) = &self.antithesis
+            && test_runs_here(antithesis.on.as_ref())
         {
-            placements.push(key.placement());
+            placements.push(antithesis.placement());
         }
         let actions = self.action.iter().filter(|action| action.role == role.name);
         placements.extend(actions.map(|action| Placement::within(&action.within)));
@@ -216,7 +216,7 @@ impl Description {
             && let Some(key) = placement.key_requiring_image()
         {
             let message = format!("`{key}` requires `image` in the same table");
-            return Err(near(text, &format!(r"\b{key}\s*(=|\]\])"), message));
+            return Err(mistake_near(text, &format!(r"\b{key}\s*(=|\]\])"), message));
         }
         for volume in placement.volumes {
             self.check_volume(volume, placement)?;
@@ -224,7 +224,7 @@ impl Description {
         check_paths(placement, text)?;
         if let Some(signal) = placement.stop_signal.filter(|signal| stop_signal(signal).is_none()) {
             let message = format!("{signal:?} is not a signal; use a name such as \"SIGINT\"");
-            return Err(near(text, &escape(signal), message));
+            return Err(mistake_near(text, &escape(signal), message));
         }
         for file in placement.files {
             file.check(text)?;
@@ -255,16 +255,16 @@ fn check_paths(placement: &Placement<'_>, text: &str) -> Result<(), Mistake> {
     if let Some(path) = placement.tmpfs.iter().find(|path| placement.data.contains(path) || path.contains(':')) {
         let message =
             format!("{path:?} can't be a tmpfs; use a path that has no mount options and is not listed in `data`");
-        return Err(near(text, &escape(path), message));
+        return Err(mistake_near(text, &escape(path), message));
     }
     let mut paths = placement.data.iter().chain(placement.tmpfs).chain(placement.files.iter().map(|file| &file.path));
     if let Some(path) = paths.find(|path| !is_plain(path)) {
         let message = format!("{path:?} is not a valid path in an image; use an absolute path, such as /var/lib/store");
-        return Err(near(text, &escape(path), message));
+        return Err(mistake_near(text, &escape(path), message));
     }
     if let Some(folder) = placement.folder.filter(|folder| !folder.starts_with(['/', '{'])) {
         let message = format!("{folder:?} is a relative directory; use an absolute path");
-        return Err(near(text, &escape(folder), message));
+        return Err(mistake_near(text, &escape(folder), message));
     }
     Ok(())
 }
@@ -275,11 +275,11 @@ impl File {
         let Some(source) = &self.source else { return Ok(()) };
         if !self.text.is_empty() || !self.others.is_empty() {
             let message = "a file can have a `source` or inline text, but not both".to_owned();
-            return Err(near(text, &escape(source), message));
+            return Err(mistake_near(text, &escape(source), message));
         }
         if !is_path(source) {
             let message = format!("{source} is a relative path; use {{here}}/... or an absolute path");
-            return Err(near(text, &escape(source), message));
+            return Err(mistake_near(text, &escape(source), message));
         }
         Ok(())
     }

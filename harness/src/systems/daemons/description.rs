@@ -1,9 +1,7 @@
-//! The description, `NAME.toml`, of a *real* system (third-party servers): how its nodes start, and what it promises.
+//! The description of a real system, `NAME.toml`: how its nodes start, and what it promises.
 //!
 //! This file has the TOML keys and the entry point, [`Description::parse`]. `harness/docs/descriptions.md` explains
-//! each key. Each node runs *daemons*, the system's own processes, on a *machine* (a set of Linux namespaces). Its
-//! *adapter* is the client, as in Jepsen. A *promise* is a property to check, a *role* is a kind of node, and a
-//! *variant* is a named set of changes to the description.
+//! each key.
 
 mod checks;
 
@@ -24,7 +22,7 @@ use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Leadership, Lock, Majority};
 use super::launcher::Launcher;
 use super::localhost::Localhost;
-use super::mistakes::of_reader;
+use super::mistakes::from_toml_error;
 use super::nodes::ListedNode;
 pub use super::process::Process;
 use super::ready::Ready;
@@ -368,21 +366,21 @@ impl Description {
     /// # Errors
     /// The text is not a valid description, or it has no such variant.
     pub fn parse(text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
-        let plain = Self::read(text)?;
+        let base = Self::read(text)?;
         // Reject user-defined workloads that no adapter supports, and misspelt placeholders such as `{adress}`.
-        plain.check_asked()?;
-        plain.check_words(text)?;
+        base.check_asked()?;
+        base.check_placeholders(text)?;
 
         // This merges the variant into the TOML text, and calls `read` again on the result.
-        let mut description = plain.selected(text, variant)?;
-        // Roles that only send unchecked load stay out of plans, so that no fault is aimed at them.
+        let mut description = base.selected(text, variant)?;
+        // Roles that only send background requests stay out of plans, so that no fault is aimed at them.
         description.set_background_roles_aside();
         Ok(description)
     }
 
     /// Reads and checks a text, without applying a variant.
     pub(super) fn read(text: &str) -> Result<Self, Mistake> {
-        let mut description: Self = toml::from_str(text).map_err(|error| of_reader(&error, text))?;
+        let mut description: Self = toml::from_str(text).map_err(|error| from_toml_error(&error, text))?;
         let format = *description.format.get_ref();
         if format != FORMAT {
             let message = format!("unknown format {format}; this temblor reads format {FORMAT}");
@@ -404,7 +402,7 @@ impl Description {
         let entries = self.promises.iter().filter(move |(name, _)| name.get_ref() == workload);
         entries
             .flat_map(|(_, properties)| properties.iter().map(|property| property.get_ref().as_str()))
-            .chain(self.own_property(workload))
+            .chain(self.custom_property(workload))
     }
 }
 
@@ -422,7 +420,7 @@ fn yes() -> bool {
     true
 }
 
-/// The stand-in for a missing `[adapter]`.
+/// The empty value for a missing `[adapter]`.
 fn no_adapter() -> Adapter {
     Adapter {
         command: Vec::new(),

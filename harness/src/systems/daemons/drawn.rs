@@ -1,16 +1,11 @@
-//! Reads and draws *drawn variants*: the settings of a system that a search varies (`harness/docs/replicas.md`).
+//! Reads the drawn variants of a description, and draws their values for a search (`harness/docs/replicas.md`).
 //!
-//! A *variant* is a named set of changes to a *description*, the system's TOML file. With `drawn = true`, it has
-//! several values (`off` and `on`, unless it lists others), and rules for which other variants go with it.
-//!
-//! A run's [`Selection`] has at most one ordinary variant, its `base`, and the `choices` of values. A choice that the
-//! user made is *pinned*. Choices also select the `kinds` of requests for each *background test*, a command that sends
-//! load whose replies nobody checks. A *role* is a kind of node, and `is_sized` always means that the user has chosen
-//! the number of nodes.
+//! A variant with `drawn = true` has several values (`off` and `on`, unless it lists others), and rules for which other
+//! variants go with it. A run's [`Selection`] has at most one ordinary variant, and a value for any of the drawn ones.
+//! A search never changes a value that the user has pinned with `--variant`.
 //!
 //! For example, `[variant.batch-limit]` with `drawn = true` and `values = [100, 1]` fills the placeholder
-//! `{batch-limit}` with 100, or with 1 under `--variant batch-limit=1`. Parsing calls `gather_drawn`. A *search*, which
-//! runs many plans to find a failure, then uses `single_values` and `draw_variants`. The *main role* is `roles[0]`.
+//! `{batch-limit}` with 100, or with 1 under `--variant batch-limit=1`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +17,7 @@ use super::Description;
 use super::background::SOME;
 use super::features::check_name;
 use super::mistakes::within_variant;
-use super::placeholders::is_known;
+use super::placeholders::is_built_in;
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
@@ -31,8 +26,8 @@ const OFF: &str = "off";
 pub(super) const ON: &str = "on";
 /// The keys of a variant that say how it is drawn.
 pub(super) const DRAW_KEYS: [&str; 5] = ["drawn", "values", "needs", "not-with", "retired"];
-/// What a drawn variant may change, at the top level or in a role. The other keys decide which faults and verdicts are
-/// fair.
+/// The keys that a drawn variant may change, at the top level or in a role. The other keys decide which faults and
+/// verdicts are fair.
 const CHANGEABLE: [&str; 9] = ["about", "nodes", "each", "file", "prepare", "process", "node", "ready", "setup"];
 const CHANGEABLE_IN_ADAPTER: [&str; 2] = ["command", "environment"];
 /// The most drawn variants, and the most values of one.
@@ -41,7 +36,7 @@ const VALUES_MAX: usize = 32;
 /// A variant gets a value other than its default in one out of this many random plans.
 const ODDS: u64 = 5;
 /// A salt ("VARIANT" in ASCII) that makes these draws independent of the others from the same seed.
-const PURPOSE: u64 = 0x56_41_52_49_41_4E_54;
+const SALT: u64 = 0x56_41_52_49_41_4E_54;
 
 /// The values of drawn variants and the kinds of background tests, by their names.
 pub(crate) type Choices = BTreeMap<String, String>;
@@ -189,7 +184,7 @@ impl Description {
     /// Whether `{name}` already has a meaning: it is built in, a list from `[each]`, or filled in for tests.
     fn is_placeholder_taken(&self, name: &str) -> bool {
         let is_list = self.each.contains_key(name) || self.roles.iter().any(|role| role.each.contains_key(name));
-        is_known(name) || is_list || ["kinds", "seed", "junit"].contains(&name)
+        is_built_in(name) || is_list || ["kinds", "seed", "junit"].contains(&name)
     }
 
     /// Checks an entry of `needs` or `not-with`.
@@ -255,21 +250,21 @@ impl Description {
     }
 
     /// The variants that a search may draw: not pinned, not retired, and not setting a size that is already chosen.
-    fn drawable_variants(&self, is_sized: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
+    fn drawable_variants(&self, has_fixed_size: bool) -> impl Iterator<Item = (&String, &DrawnVariant)> {
         // `self.selection` is what has already been applied to this description, so its choices are the pinned ones.
         let Selection { base, choices, .. } = &self.selection;
-        let is_sized = is_sized || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
+        let has_fixed_size = has_fixed_size || base.iter().chain(choices.keys()).any(|name| self.sets_size(name));
         let active = self.drawn.iter().filter(|(_, variant)| !variant.is_retired);
-        active.filter(move |(name, _)| !(choices.contains_key(*name) || is_sized && self.sets_size(name)))
+        active.filter(move |(name, _)| !(choices.contains_key(*name) || has_fixed_size && self.sets_size(name)))
     }
 
     /// Returns `choices` with one more, and with all that it needs, transitively; `None` if they don't go together.
-    fn with_choice(&self, choices: &Choices, (name, value): (&str, &str), is_sized: bool) -> Option<Choices> {
+    fn with_choice(&self, choices: &Choices, (name, value): (&str, &str), has_fixed_size: bool) -> Option<Choices> {
         let mut choices = choices.clone();
         let mut missing = vec![(name, value)];
         while let Some((name, value)) = missing.pop() {
             // Give up if the variant may not be drawn, or already has a value.
-            let (_, variant) = self.drawable_variants(is_sized).find(|(open, _)| *open == name)?;
+            let (_, variant) = self.drawable_variants(has_fixed_size).find(|(drawable, _)| *drawable == name)?;
             if choices.insert(name.to_owned(), value.to_owned()).is_some() {
                 return None;
             }
@@ -292,30 +287,36 @@ impl Description {
     }
 
     /// For each value that a search can draw, the choices that try it alone.
-    pub(crate) fn single_values(&self, is_sized: bool) -> Vec<Choices> {
-        let mut all = Vec::new();
-        for (name, variant) in self.drawable_variants(is_sized) {
+    pub(crate) fn single_values(&self, has_fixed_size: bool) -> Vec<Choices> {
+        let mut choices = Vec::new();
+        for (name, variant) in self.drawable_variants(has_fixed_size) {
             for value in &variant.values[1..] {
-                all.extend(self.with_choice(&self.selection.choices, (name, value), is_sized));
+                choices.extend(self.with_choice(&self.selection.choices, (name, value), has_fixed_size));
             }
         }
-        all
+        choices
     }
 
     /// Draws the variants of a random plan in a search. No result is one that `is_avoided` rejects.
-    pub(crate) fn draw_variants(&self, seed: u64, is_sized: bool, is_avoided: impl Fn(&Choices) -> bool) -> Choices {
-        // Each variant has three independent hashes: whether it is drawn (0), its turn (1), and its value (2).
-        let chance = |name: &str, purpose: u64| mix(seed, &[PURPOSE, of_bytes(name.as_bytes()), purpose]);
-        let mut drawn =
-            Vec::from_iter(self.drawable_variants(is_sized).filter(|(name, _)| chance(name, 0).is_multiple_of(ODDS)));
+    pub(crate) fn draw_variants(
+        &self,
+        seed: u64,
+        has_fixed_size: bool,
+        is_avoided: impl Fn(&Choices) -> bool,
+    ) -> Choices {
+        // Each variant has three independent hashes: whether it is drawn (0), its order (1), and its value (2).
+        let hash = |name: &str, index: u64| mix(seed, &[SALT, of_bytes(name.as_bytes()), index]);
+        let mut drawn = Vec::from_iter(
+            self.drawable_variants(has_fixed_size).filter(|(name, _)| hash(name, 0).is_multiple_of(ODDS)),
+        );
         // Shuffle them, so that either of two variants that exclude each other may win.
-        drawn.sort_by_key(|(name, _)| chance(name, 1));
+        drawn.sort_by_key(|(name, _)| hash(name, 1));
 
         let mut choices = self.selection.choices.clone();
         for (name, variant) in drawn {
             let others = &variant.values[1..];
-            let value = &others[(chance(name, 2) % others.len() as u64) as usize];
-            if let Some(extended) = self.with_choice(&choices, (name, value), is_sized)
+            let value = &others[(hash(name, 2) % others.len() as u64) as usize];
+            if let Some(extended) = self.with_choice(&choices, (name, value), has_fixed_size)
                 && !is_avoided(&extended)
             {
                 choices = extended;
@@ -351,13 +352,13 @@ impl Description {
 
 #[cfg(test)]
 mod tests {
-    use crate::systems::daemons::Real;
+    use crate::systems::daemons::RealSystem;
 
     #[test]
     fn a_retired_variant_can_be_selected_but_is_never_drawn() {
-        Real::find("zookeeper", Some("short-commit-log+size=5")).unwrap();
+        RealSystem::find("zookeeper", Some("short-commit-log+size=5")).unwrap();
 
-        let description = Real::find("zookeeper", None).unwrap().unwrap().description;
+        let description = RealSystem::find("zookeeper", None).unwrap().unwrap().description;
         let mut draws = description.single_values(false);
         draws.extend((0..100).map(|seed| description.draw_variants(seed, false, |_| false)));
         let is_drawn = |name: &str| draws.iter().any(|choices| choices.contains_key(name));

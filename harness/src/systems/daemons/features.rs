@@ -1,5 +1,5 @@
-//! The optional keys of a description that shape its plans: the request rate, the adapter's abilities, actions, events and
-//! disks. This file checks these keys, and sums them up for the planner as [`Features`].
+//! The optional keys of a description that shape its plans: the request rate, the adapter's abilities, actions, events
+//! and disks. This file checks these keys, and sums them up for the planner as [`Features`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use temblor_workloads::workloads;
 use toml::{Spanned, Value};
 
 use super::Description;
-use super::mistakes::near;
+use super::mistakes::mistake_near;
 use super::upgrades::Downgrade;
 use crate::config::diagnostic::Mistake;
 use crate::config::options::deserialize_profile;
@@ -76,20 +76,22 @@ const SLOW_RATE: u32 = 5;
 impl Description {
     /// The default rate of a workload, if it has one.
     pub(crate) fn rate_of(&self, workload: &str) -> Option<u32> {
-        let given = self.rate.as_ref().and_then(|rate| match rate.get_ref() {
+        let stated = self.rate.as_ref().and_then(|rate| match rate.get_ref() {
             Rate::All(rate) => Some(*rate),
             Rate::ByWorkload(rates) => rates.get(workload).copied(),
         });
-        if given.is_none() && self.is_slow(workload) {
+        if stated.is_none() && self.is_slow(workload) {
             return Some(SLOW_RATE);
         }
-        given
+        stated
     }
 
-    /// The optional abilities of the system that plans may use. An adapter's ability counts only if all adapters have it.
+    /// The optional abilities of the system that plans may use. An adapter's ability counts only if all adapters have
+    /// it.
     pub(crate) fn features(&self) -> Features {
         let supports = |ability| self.adapters().all(|adapter| adapter.supports.contains(&ability));
         let events: BTreeSet<String> = self.roles.iter().flat_map(|role| self.events_of(role)).collect();
+
         let mut features = Features::default();
         features.deletes = supports(Support::Delete);
         features.large_values = supports(Support::LargeValues);
@@ -103,11 +105,14 @@ impl Description {
                 features.actions.push(action);
             }
         }
+
         features.events = events.into_iter().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
         // temblor can't shut down the server of a suite without the suite's knowledge.
-        features.unavailable.extend(find("shutdown").filter(|_| self.has_suite()).map(|fault| fault.class.to_owned()));
+        if self.has_suite() {
+            features.unavailable.extend(find("shutdown").map(|fault| fault.class.to_owned()));
+        }
         features.fixed_primary = self.fixed_primary;
         features.lease_ms = self.lock.map(|lock| lock.lease);
         features
@@ -142,7 +147,7 @@ impl Description {
     }
 
     /// Checks that each entry of `survives` is a disk or clock fault, or a class of them.
-    fn check_claims(&self) -> Result<(), Mistake> {
+    fn check_survives(&self) -> Result<(), Mistake> {
         let faults = FAULTS.iter().filter(|fault| fault.is_of_machines());
         let known: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         let Some(claim) = self.survives.iter().find(|claim| !known.contains(claim.get_ref().as_str())) else {
@@ -157,7 +162,7 @@ impl Description {
     /// Checks the optional keys. `text` is the source of the description, in which a mistake is located.
     pub(super) fn check_features(&self, text: &str) -> Result<(), Mistake> {
         self.check_peer_placeholders(text)?;
-        self.check_claims()?;
+        self.check_survives()?;
         self.check_action_names_and_targets()?;
         self.check_event_names_and_texts()?;
         self.check_workloads_in_rate()
@@ -170,11 +175,11 @@ impl Description {
         let adapters = self.adapters().flat_map(|adapter| &adapter.command);
         let steps = self.setup.iter().flat_map(|step| &step.command);
         let upgrades = self.upgrade.commands().flatten();
-        let mut words = daemons.chain(files).chain(adapters).chain(steps).chain(upgrades);
-        let Some(word) = words.find(|word| word.contains(PEER)) else { return Ok(()) };
+        let mut templates = daemons.chain(files).chain(adapters).chain(steps).chain(upgrades);
+        let Some(template) = templates.find(|template| template.contains(PEER)) else { return Ok(()) };
         let message = "only actions and membership commands have a peer; use [each] for lists of nodes".to_owned();
-        let line = word.lines().find(|line| line.contains(PEER) && text.contains(line)).unwrap_or(PEER);
-        Err(near(text, &regex_lite::escape(line), message))
+        let line = template.lines().find(|line| line.contains(PEER) && text.contains(line)).unwrap_or(PEER);
+        Err(mistake_near(text, &regex_lite::escape(line), message))
     }
 
     /// Checks that each action has a free name, and that the leader is known if the action's `on` depends on it.

@@ -4,18 +4,18 @@
 
 use std::cmp::Reverse;
 
-use super::versions::numbers;
+use super::versions::Version;
 use crate::host::wildcard::Wildcard;
 
 /// The folders that an entry matches, the newest version first. An entry without a wildcard need not exist.
-pub(super) fn expanded(entry: &str) -> Vec<String> {
+pub(super) fn expand_path_entry(entry: &str) -> Vec<String> {
     let entry = with_home(entry);
     let Some(first_wildcard) = entry.find(['*', '?']) else { return vec![entry] };
     let paths = Wildcard::new(&entry).paths().into_iter();
     let mut folders = Vec::from_iter(paths.filter_map(|path| path.into_os_string().into_string().ok()));
     // Digits before the first wildcard are not part of the version.
     let prefix = entry[..first_wildcard].rsplit('/').next().unwrap_or_default();
-    let version = |name: &str| (numbers(name.strip_prefix(prefix).unwrap_or(name)), name.to_owned());
+    let version = |name: &str| (Version::find_in(name.strip_prefix(prefix).unwrap_or(name)), name.to_owned());
     folders.sort_by_cached_key(|folder| Reverse(Vec::from_iter(folder.split('/').map(version))));
     folders
 }
@@ -39,8 +39,8 @@ mod tests {
             std::fs::create_dir_all(folder.path().join(name).join("bin")).unwrap();
         }
         let within = |name: &str| format!("{}/{name}/bin", folder.path().display());
-        assert_eq!(super::expanded(&within("db-*")), ["db-18", "db-15", "db-9.6"].map(within));
-        assert_eq!(super::expanded(&within("[v]/*/*")), ["[v]/10/11", "[v]/10/2", "[v]/9/30"].map(within));
-        assert_eq!(super::expanded(&within("db-7")), [within("db-7")]);
+        assert_eq!(super::expand_path_entry(&within("db-*")), ["db-18", "db-15", "db-9.6"].map(within));
+        assert_eq!(super::expand_path_entry(&within("[v]/*/*")), ["[v]/10/11", "[v]/10/2", "[v]/9/30"].map(within));
+        assert_eq!(super::expand_path_entry(&within("db-7")), [within("db-7")]);
     }
 }

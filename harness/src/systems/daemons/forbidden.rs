@@ -1,27 +1,28 @@
 //! Matches log lines against the keys `forbidden` and `allowed` of a daemon or an adapter.
 //!
-//! The log watcher passes each new line to [`Forbidden::hit`], and each stack trace to [`Forbidden::hit_in_trace`]. The
-//! usual crash messages of runtimes always match, but count as forbidden only if `forbidden` lists `<crashes>`.
+//! The log reader passes each new line to [`Forbidden::match_line`], and each stack trace to
+//! [`Forbidden::match_trace`]. The usual crash messages of runtimes always match, but count as forbidden only if
+//! `forbidden` lists `<crashes>`.
 
 use toml::Spanned;
 
 use super::memory_errors::{self, MemoryReport};
-use super::placeholders::Words;
+use super::placeholders::Placeholders;
 use crate::config::diagnostic::Mistake;
 use crate::store::crash_texts::{CRASH_TEXTS, Meaning, Runtime, found_in};
 use crate::store::logged_errors::LoggedError;
 use crate::store::stack_traces::{Diagnosis, EXCERPT_LINES, Heading, Trace, is_socket_error};
 
 /// The placeholder in `forbidden` that stands for the crashes in [`CRASH_TEXTS`].
-const WORD: &str = "<crashes>";
+const CRASHES_PLACEHOLDER: &str = "<crashes>";
 /// How many characters of each line go to the history.
 const WIDTH: usize = 300;
 
-/// What one program must not log.
+/// The rules for the log of one program: its `forbidden` and `allowed` texts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forbidden {
     process: String,
-    /// The description's own texts. They come before those of crashes.
+    /// The texts that the description forbids. They take precedence over those of crashes.
     texts: Vec<String>,
     forbids_crashes: bool,
     /// Texts that exempt a line from the rules.
@@ -35,7 +36,7 @@ pub(crate) struct Hit {
     pub process: String,
     /// The text that was found in the line.
     pub text: String,
-    /// What that text means, if it is one that runtimes log.
+    /// The meaning of that text, if it is one that runtimes log.
     pub meaning: Option<Meaning>,
     /// Whether the program's `forbidden` has `<crashes>`.
     pub forbids_crashes: bool,
@@ -45,7 +46,7 @@ pub(crate) struct Hit {
     pub is_forbidden: bool,
     /// Why the death of a thread is not a crash.
     pub excuse: Option<Excuse>,
-    /// What the line says about a memory error.
+    /// The memory error that the line reports, if any.
     pub memory: Option<MemoryReport>,
 }
 
@@ -53,7 +54,7 @@ pub(crate) struct Hit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excuse {
     LostConnection,
-    /// Its trace is cut short, garbled or in a logger's own form, so it may be about a connection.
+    /// The stack trace is cut short, garbled or in a logger's own form, so it may be about a connection.
     UnreadableTrace,
 }
 
@@ -72,7 +73,7 @@ impl Hit {
         matches!(self.meaning, Some(Meaning::DeadThread(_)))
     }
 
-    /// Whether its text is one of `<crashes>`.
+    /// Whether the matched text is one of `<crashes>`.
     pub fn is_crash(&self) -> bool {
         matches!(self.meaning, Some(Meaning::Crash | Meaning::DeadThread(_)))
     }
@@ -84,13 +85,13 @@ impl Forbidden {
         process: &str,
         forbidden: &[Spanned<String>],
         allowed: &[Spanned<String>],
-        values: &Words,
+        values: &Placeholders,
     ) -> Self {
-        let own = forbidden.iter().map(Spanned::get_ref).filter(|text| *text != WORD);
+        let listed = forbidden.iter().map(Spanned::get_ref).filter(|text| *text != CRASHES_PLACEHOLDER);
         Self {
             process: process.to_owned(),
-            texts: own.map(|text| values.fill(text)).collect(),
-            forbids_crashes: forbidden.iter().any(|text| text.get_ref() == WORD),
+            texts: listed.map(|text| values.fill(text)).collect(),
+            forbids_crashes: forbidden.iter().any(|text| text.get_ref() == CRASHES_PLACEHOLDER),
             allowed: allowed.iter().map(|text| values.fill(text.get_ref())).collect(),
         }
     }
@@ -107,27 +108,32 @@ impl Forbidden {
             }
             let placeholder = text.strip_prefix('<').and_then(|rest| rest.strip_suffix('>')).unwrap_or_default();
             let is_about_crashes = ["crash", "panic"].iter().any(|word| placeholder.to_lowercase().starts_with(word));
-            if is_about_crashes && text != WORD {
-                return Err(Mistake::at(entry, format!("unknown placeholder {text}; did you mean {WORD}?")));
+            if is_about_crashes && text != CRASHES_PLACEHOLDER {
+                return Err(Mistake::at(
+                    entry,
+                    format!("unknown placeholder {text}; did you mean {CRASHES_PLACEHOLDER}?"),
+                ));
             }
         }
         Ok(())
     }
 
-    /// Whether some line of this text may be a hit. If not, its lines need no separate search.
+    /// Whether some line of this text may match. If not, its lines need no separate search.
     pub(super) fn may_match(&self, text: &str) -> bool {
-        self.texts.iter().chain(CRASH_TEXTS.iter().map(|known| &known.text)).any(|wanted| text.contains(wanted))
+        self.texts.iter().chain(CRASH_TEXTS.iter().map(|crash| &crash.text)).any(|wanted| text.contains(wanted))
     }
 
-    /// The hit in the first of these lines, if there is one. The other lines are the rest of the log.
-    pub(super) fn hit(&self, lines: &[&str]) -> Option<Hit> {
+    /// Matches the first of these lines. The other lines are the rest of the log.
+    pub(super) fn match_line(&self, lines: &[&str]) -> Option<Hit> {
         let line = *lines.first()?;
-        let own = self.own_text_in(line);
-        let known = match own {
-            Some(own) => CRASH_TEXTS.iter().find(|known| known.text == *own && known.matches(line)),
-            None => Some(found_in(line).find(|known| !matches!(known.meaning, Meaning::DeadThread(_)))?),
+        let forbidden_text = self.forbidden_text_in(line);
+        let crash_text = match forbidden_text {
+            Some(forbidden_text) => {
+                CRASH_TEXTS.iter().find(|crash_text| crash_text.text == *forbidden_text && crash_text.matches(line))
+            }
+            None => Some(found_in(line).find(|crash_text| !matches!(crash_text.meaning, Meaning::DeadThread(_)))?),
         };
-        let meaning = known.map(|known| known.meaning);
+        let meaning = crash_text.map(|crash_text| crash_text.meaning);
 
         // A line that ends with a colon, as in a Rust panic, has its message in the next line.
         let excerpt = Vec::from_iter(lines.iter().take(EXCERPT_LINES).map(|line| (*line).to_owned()));
@@ -137,41 +143,42 @@ impl Forbidden {
             return None;
         }
 
-        let is_panic = own.is_none() && known.is_some_and(|known| known.is_panic);
+        let is_panic = forbidden_text.is_none() && crash_text.is_some_and(|crash_text| crash_text.is_panic);
         let parts = [&excerpt[message_start..], &excerpt];
         Some(Hit {
             memory: parts.into_iter().find_map(|lines| memory_errors::report(lines, false)),
             process: self.process.clone(),
-            text: own.or(known.map(|known| &known.text))?.clone(),
+            text: forbidden_text.or(crash_text.map(|crash_text| &crash_text.text))?.clone(),
             meaning,
             lines: excerpt.iter().map(|line| printable(line)).collect(),
-            is_forbidden: own.is_some() || self.forbids_crashes && meaning == Some(Meaning::Crash),
+            is_forbidden: forbidden_text.is_some() || self.forbids_crashes && meaning == Some(Meaning::Crash),
             forbids_crashes: self.forbids_crashes,
             excuse: (is_panic && is_socket_error(&message.join(" "))).then_some(Excuse::LostConnection),
         })
     }
 
-    /// The crash that a stack trace shows, unless one of its lines was a hit by itself.
-    pub(super) fn hit_in_trace(&self, trace: &Trace) -> Option<Hit> {
+    /// The crash that a stack trace shows, unless one of its lines has matched by itself.
+    pub(super) fn match_trace(&self, trace: &Trace) -> Option<Hit> {
         match &trace.heading {
             Some(heading) => self.dead_thread(heading, trace),
             // Behind a launcher's prefix, only the stack shows where Go's message begins.
-            None if trace.runtime == Runtime::Go && !self.is_decided(&trace.excerpt[0]) => {
-                self.hit(&[trace.exception()?]).filter(Hit::is_crash)
+            None if trace.runtime == Runtime::Go && !self.is_forbidden_or_crash(&trace.excerpt[0]) => {
+                self.match_line(&[trace.exception()?]).filter(Hit::is_crash)
             }
             None => None,
         }
     }
 
-    /// The programming error in a stack trace about which no rule decides.
+    /// The programming error in a stack trace that is neither forbidden, allowed nor a crash.
     pub(super) fn logged_error(&self, trace: &Trace) -> Option<LoggedError> {
         let Diagnosis::ProgrammingError { exception, sign } = trace.diagnosis()? else { return None };
         let lines = [&trace.excerpt[0], &exception.text];
-        if trace.heading.is_some() || lines.iter().any(|line| self.is_allowed(line) || self.is_decided(line)) {
+        if trace.heading.is_some() || lines.iter().any(|line| self.is_allowed(line) || self.is_forbidden_or_crash(line))
+        {
             return None;
         }
         // The description may already follow the advice.
-        if self.own_text_in(sign).is_some() {
+        if self.forbidden_text_in(sign).is_some() {
             return None;
         }
 
@@ -205,7 +212,7 @@ impl Forbidden {
             excerpt[0] = format!("{}: {exception}", heading.line.trim_end_matches(':'));
         }
         let message_lines = if heading.line.ends_with(':') { 2 } else { 1 };
-        if self.own_text_in(&heading.line).is_some()
+        if self.forbidden_text_in(&heading.line).is_some()
             || excerpt.iter().take(message_lines).any(|line| self.is_allowed(line))
         {
             return None;
@@ -224,11 +231,11 @@ impl Forbidden {
     }
 
     /// Whether a line has a forbidden text, or that of a crash.
-    fn is_decided(&self, line: &str) -> bool {
-        self.own_text_in(line).is_some() || found_in(line).any(|known| known.meaning == Meaning::Crash)
+    fn is_forbidden_or_crash(&self, line: &str) -> bool {
+        self.forbidden_text_in(line).is_some() || found_in(line).any(|crash| crash.meaning == Meaning::Crash)
     }
 
-    fn own_text_in(&self, line: &str) -> Option<&String> {
+    fn forbidden_text_in(&self, line: &str) -> Option<&String> {
         self.texts.iter().find(|text| line.contains(*text))
     }
 

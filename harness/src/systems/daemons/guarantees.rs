@@ -1,4 +1,5 @@
-//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `[leadership]`, `survives`, `recovers-from` and `memory-safe`.
+//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `[leadership]`, `survives`,
+//! `recovers-from` and `memory-safe`.
 //!
 //! This file checks that the promises have the keys that they need, and builds the [`Guarantees`] that the judge gets.
 
@@ -10,7 +11,7 @@ use temblor_workloads::workloads::LEASES_MS;
 
 use super::description::duration;
 use super::forbidden::Forbidden;
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::texts::Key;
 
@@ -119,11 +120,11 @@ impl Description {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// The guarantees for a run of this plan. They also list, for each kind of log pattern, the nodes that have one.
     pub(crate) fn guarantees_in(&self, plan: &Plan) -> Guarantees {
         let mut guarantees = self.description.guarantees();
-        let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_text_on(node, key)).cloned());
+        let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_pattern_on(node, key)).cloned());
         guarantees.logs = Key::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
         guarantees.logs.retain(|_, nodes| !nodes.is_empty());
         guarantees.watches_logs = self.description.reads_logs_to_the_end();

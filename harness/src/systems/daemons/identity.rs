@@ -1,34 +1,29 @@
-//! Identifies the system under test for `run.json`: the version that it prints, and a hash of each file that takes part.
+//! Identifies the system under test for `run.json`: the version that it prints, and a hash of each file that takes
+//! part.
 
-use std::io::Read;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::Real;
+use super::RealSystem;
+use super::host_commands::output_of;
 use super::placeholders::longest_plain_part;
 use super::programs::file_name;
 use crate::host::info;
 
-/// How long a program may take to print its version before it is killed.
-const PATIENCE: Duration = Duration::from_secs(15);
 /// How many characters of the version command's output are kept. Java's version takes three lines.
 const VERSION_MAX: usize = 300;
-/// The most that is read of any output, in bytes.
-const OUTPUT_MAX: u64 = 16 << 10;
 /// These programs print the installed version, which is wrong if the user chose another one.
 const PACKAGE_MANAGERS: [&str; 9] = ["dpkg", "dpkg-query", "apt", "apt-cache", "rpm", "dnf", "apk", "pacman", "brew"];
 
-impl Real {
+impl RealSystem {
     /// The version, and a hash of description, adapter and programs.
     pub fn identity(&self) -> Value {
         self.identity.get_or_init(|| self.identify()).clone()
     }
 
-    /// The version that it prints. Without one, a hash of its programs, images and adapter tells builds apart.
+    /// The version that the system prints. Without one, a hash of its programs, images and adapter tells builds apart.
     pub(crate) fn build_in_words(&self) -> String {
         let identity = self.identity();
         match identity["version"].as_str() {
@@ -42,7 +37,7 @@ impl Real {
         }
     }
 
-    /// One hash of the whole identity, wherever its programs are installed.
+    /// One hash of the whole identity, which does not depend on where the programs are installed.
     pub(crate) fn build(&self) -> String {
         let mut identity = self.identity();
         identity["programs"].as_array_mut().into_iter().flatten().for_each(|program| program["path"] = ().into());
@@ -78,10 +73,10 @@ impl Real {
             for name in &named_files(&process.command) {
                 // An image has a digest of its own, and its paths mean nothing on the host.
                 let is_in_image = process.image.is_some() && !name.starts_with("{here}/");
-                let is_known =
+                let is_listed =
                     scripts.contains_key(name) || self.description.programs.iter().any(|known| known == name);
                 if !is_in_image
-                    && !is_known
+                    && !is_listed
                     && let Some(hash) = self.hash_of_script(name)
                 {
                     scripts.insert(name.to_owned(), hash);
@@ -99,7 +94,7 @@ impl Real {
         }
 
         // A relative path is below the node's data directory.
-        let path = self.located(name).unwrap_or_else(|| self.own_words().fill(name).into());
+        let path = self.located(name).unwrap_or_else(|| self.static_placeholders().fill(name).into());
         if path.is_absolute() { info::hash_of_code(&path).map(Value::from) } else { None }
     }
 
@@ -117,7 +112,7 @@ impl Real {
     /// Runs the description's `version` command, and returns its output as one line.
     fn version(&self) -> Option<String> {
         let command = self.version_command()?;
-        let (stdout, stderr) = output_of(self.prepared(command))?;
+        let (stdout, stderr) = output_of(self.environment_changes().apply(command))?;
         // Java prints its version to stderr.
         let output: String = stdout.chars().chain(stderr.chars()).take(VERSION_MAX).collect();
         let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -127,11 +122,12 @@ impl Real {
     /// The `version` command, unless there is none or it would print the version of something that is not under test.
     fn version_command(&self) -> Option<Command> {
         let (program, arguments) = self.description.version.split_first()?;
-        if !self.chosen.is_empty() && PACKAGE_MANAGERS.contains(&file_name(program)) {
+        if !self.replacements.is_empty() && PACKAGE_MANAGERS.contains(&file_name(program)) {
             return None;
         }
         if let Some(words) = self.in_main_image(&self.description.version) {
-            // If the programs come from a chosen image, a script of the description would still report on the host.
+            // If the programs come from a replacement image, a script of the description would still report on the
+            // host.
             let is_on_host =
                 !self.in_image.is_empty() && !self.in_image.keys().any(|name| file_name(name) == file_name(program));
             // A container is started by this executable, which therefore has to be temblor itself.
@@ -143,18 +139,8 @@ impl Real {
             return Some(command);
         }
         let mut command = Command::new(self.located(program)?);
-        command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words())));
+        command.args(arguments.iter().map(|word| self.fill_with_replacements(word, &self.static_placeholders())));
         Some(command)
-    }
-
-    /// Gives a command the environment that the system's programs get.
-    pub(super) fn prepared(&self, mut command: Command) -> Command {
-        let own = Vec::from_iter(command.get_envs().map(|(name, _)| name.to_owned()));
-        for name in self.unset().iter().filter(|name| !own.contains(name)) {
-            command.env_remove(name);
-        }
-        command.envs(self.environment());
-        command
     }
 
     /// The hashes of the adapter's files: the files that client commands name, and the modules that adapters share.
@@ -212,31 +198,6 @@ fn named_files(command: &[String]) -> Vec<String> {
         }
     }
     names
-}
-
-/// Runs a program, and returns its stdout and stderr; `None` if it does not start.
-pub(super) fn output_of(mut command: Command) -> Option<(String, String)> {
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
-    await_end(&mut child);
-    let text = |output: &mut dyn Read| {
-        let mut bytes = Vec::new();
-        let _ = output.take(OUTPUT_MAX).read_to_end(&mut bytes);
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
-    Some((text(&mut child.stdout.take()?), text(&mut child.stderr.take()?)))
-}
-
-/// Waits until a process has ended, and kills it if that takes too long.
-fn await_end(child: &mut Child) {
-    let begun = Instant::now();
-    while let Ok(None) = child.try_wait() {
-        if begun.elapsed() > PATIENCE {
-            // Errors are ignored, because the process may just have ended by itself.
-            let _ = child.kill().and_then(|()| child.wait());
-            return;
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The container images of a real system: opens and checks the images that its description names, and swaps in another image
-//! when `--bin` or `--upgrade-to` names one.
+//! The container images of a real system: opens and checks the images that its description names, and swaps in another
+//! image when `--bin` or `--upgrade-to` names one.
 //!
-//! If the description has images, the new image replaces some of them. If it has none, the commands that start one of its
-//! `programs` are rewritten to run in the new image.
+//! If the description has images, the new image replaces some of them. If it has none, the commands that start one of
+//! its `programs` are rewritten to run in the new image.
 
 use std::collections::BTreeMap;
 use std::path::{Path, absolute};
@@ -15,22 +15,22 @@ use toml::Spanned;
 use super::containers::{Placement, Within, is_path};
 use super::description::Process;
 use super::programs::file_name;
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::node_command::has_tag;
 use crate::host::exit::usage;
 use crate::testbed::images::{Image, is_image_file, is_reference, without_tag};
 
-impl Real {
+impl RealSystem {
     /// Opens an image, given as the description writes it.
-    pub(super) fn image(&self, written: &Spanned<String>) -> Result<Arc<Image>> {
-        let name = self.own_words().fill(written.get_ref());
-        if is_path(written.get_ref()) {
+    pub(super) fn image(&self, reference: &Spanned<String>) -> Result<Arc<Image>> {
+        let name = self.static_placeholders().fill(reference.get_ref());
+        if is_path(reference.get_ref()) {
             if !without_tag(Path::new(&name)).0.exists() {
                 anyhow::bail!("the image {name} does not exist; build it first");
             }
-        } else if let Some(here) = &self.folder
-            && here.join(&name).exists()
-            && is_image_file(&here.join(&name))
+        } else if let Some(folder) = &self.folder
+            && folder.join(&name).exists()
+            && is_image_file(&folder.join(&name))
         {
             anyhow::bail!(
                 "the image {name} would be pulled from a registry; to use the local file, write {{here}}/{name}"
@@ -46,8 +46,8 @@ impl Real {
 
     fn check_images_and_sources(&self) -> Result<()> {
         let description = &self.description;
-        for written in description.images() {
-            self.image(written)?;
+        for reference in description.images() {
+            self.image(reference)?;
         }
         let daemons = Vec::from_iter(description.all_daemons());
         let mut files = Vec::from_iter(&description.file);
@@ -56,13 +56,13 @@ impl Real {
             for volume in placement.volumes {
                 self.root_of_volume(volume)?;
             }
-            if let Some(written) = placement.image {
-                let image = self.image(written)?;
+            if let Some(reference) = placement.image {
+                let image = self.image(reference)?;
                 self.check_start(&image, &placement, command)?;
             }
         }
         for source in files.into_iter().filter_map(|file| file.source.as_ref()) {
-            let source = self.own_words().fill(source);
+            let source = self.static_placeholders().fill(source);
             // Placeholders other than `{here}` get their values only in a run.
             if !source.contains('{') {
                 std::fs::metadata(&source).with_context(|| format!("the source {source}"))?;
@@ -74,7 +74,7 @@ impl Real {
     /// The identity of each image, by its name in the description. An image that can't be opened is left out.
     pub(crate) fn image_identities(&self) -> BTreeMap<String, Value> {
         let identity =
-            |written: &Spanned<String>| Some((written.get_ref().clone(), self.image(written).ok()?.identity()));
+            |reference: &Spanned<String>| Some((reference.get_ref().clone(), self.image(reference).ok()?.identity()));
         self.description.images().filter_map(identity).collect()
     }
 
@@ -93,13 +93,13 @@ impl Real {
         !value.exists() && has_tag(value) && value.to_str().is_some_and(is_reference)
     }
 
-    /// A copy of this system with the image `value`. It goes to the daemons or the role called `name`; without a name, it
-    /// replaces the main image. `option` is the command-line option, for messages.
+    /// A copy of this system with the image `value`. It goes to the daemons or the role called `name`; without a name,
+    /// it replaces the main image. `option` is the command-line option, for messages.
     pub(crate) fn with_image(&self, option: &str, name: Option<&str>, value: &Path) -> Result<Self> {
         let path = if is_image_file(value) { absolute(value)? } else { value.to_owned() };
         let new = Spanned::new(0..0, path.to_string_lossy().into_owned());
         let mut real = Self { identity: OnceLock::new(), ..self.clone() };
-        real.chosen_images.push((name.map(str::to_owned), path));
+        real.replacement_images.push((name.map(str::to_owned), path));
         let daemons = Vec::from_iter(self.description.all_daemons().filter(|daemon| daemon.image.is_some()));
         let Some(main) = daemons.first() else {
             real.run_programs_from(&new)?;
@@ -147,17 +147,17 @@ impl Real {
         Ok(real)
     }
 
-    /// Rewrites a description without images so that its `programs` start from this image, each with its usual command and
-    /// without the image's entrypoint.
-    fn run_programs_from(&mut self, written: &Spanned<String>) -> Result<()> {
-        let image = self.image(written).map_err(|error| usage(format!("{error:#}")))?;
+    /// Rewrites a description without images so that its `programs` start from this image, each with its usual command
+    /// and without the image's entrypoint.
+    fn run_programs_from(&mut self, reference: &Spanned<String>) -> Result<()> {
+        let image = self.image(reference).map_err(|error| usage(format!("{error:#}")))?;
         let mut paths = BTreeMap::new();
         for program in &self.description.programs {
             if let Some(path) = image.program(file_name(program)) {
                 paths.insert(program.clone(), path);
             }
         }
-        let programs = ImagePrograms { image: written, paths };
+        let programs = ImagePrograms { image: reference, paths };
         programs.move_daemons(&mut self.description)?;
         programs.move_other_commands(&mut self.description);
         let paths = programs.paths.into_iter();
@@ -165,7 +165,8 @@ impl Real {
         Ok(())
     }
 
-    /// The roles in which some daemon has a different image in the `other` version. Empty if the description has no roles.
+    /// The roles in which some daemon has a different image in the `other` version. Empty if the description has no
+    /// roles.
     pub(crate) fn roles_with_other_images(&self, other: &Self) -> Vec<&str> {
         if !self.description.has_roles() {
             return Vec::new();
@@ -174,7 +175,7 @@ impl Real {
             Vec::from_iter(real.description.daemons_in_all_forms(role).into_iter().map(|daemon| daemon.image))
         };
         let pairs = self.description.roles.iter().zip(&other.description.roles);
-        let changed = pairs.filter(|(ours, theirs)| images(self, ours) != images(other, theirs));
+        let changed = pairs.filter(|(role, other_role)| images(self, role) != images(other, other_role));
         changed.map(|(role, _)| &*role.name).collect()
     }
 }
@@ -189,27 +190,29 @@ struct ImagePrograms<'a> {
 impl ImagePrograms<'_> {
     /// Moves the daemons that start one of the programs into the image. At least one daemon has to move.
     fn move_daemons(&self, description: &mut Description) -> Result<()> {
-        let written = self.image;
+        let reference = self.image;
         for daemon in &mut description.process {
             let first = daemon.command.first().map_or("", |first| file_name(first)).to_owned();
             if self.redirect(&mut daemon.command) {
                 self.set_container_keys(&mut daemon.image, &mut daemon.entrypoint, &mut daemon.folder);
             } else if description.programs.iter().any(|program| file_name(program) == first && !program.contains('{')) {
-                return Err(usage(format!("the image {written} has no {first} in its PATH or next to its entrypoint")));
+                return Err(usage(format!(
+                    "the image {reference} has no {first} in its PATH or next to its entrypoint"
+                )));
             }
         }
         if description.roles.iter().all(|role| daemon_with_image(&description.process, &role.name).is_none()) {
             let remedy = "give its [[process]] an `image`";
             return Err(usage(format!(
-                "no daemon's command starts with one of the description's `programs`, so {written} would not run; \
+                "no daemon's command starts with one of the description's `programs`, so {reference} would not run; \
                  {remedy}"
             )));
         }
         Ok(())
     }
 
-    /// Moves the other commands that start one of the programs. Preparations and set-up steps get containers of their own;
-    /// actions and readiness checks run in the container of their role's daemon.
+    /// Moves the other commands that start one of the programs. Preparations and set-up steps get containers of their
+    /// own; actions and readiness checks run in the container of their role's daemon.
     fn move_other_commands(&self, description: &mut Description) {
         for prepare in &mut description.prepare {
             let mut is_moved = false;
@@ -250,8 +253,8 @@ impl ImagePrograms<'_> {
     /// Replaces a command's program with its path in the image. Returns whether the image has that program.
     fn redirect(&self, command: &mut [String]) -> bool {
         let Some(program) = command.first_mut() else { return false };
-        let found = self.paths.iter().find(|(name, _)| file_name(name) == file_name(program));
-        let Some((_, path)) = found else { return false };
+        let entry = self.paths.iter().find(|(name, _)| file_name(name) == file_name(program));
+        let Some((_, path)) = entry else { return false };
         program.clone_from(path);
         true
     }

@@ -1,6 +1,7 @@
-//! The keys `launcher` and `started-as` of a description (`harness/docs/launchers.md`), and the programs that they lead to.
+//! Builds the programs for the keys `launcher` and `started-as` of a description (`harness/docs/launchers.md`).
 //!
-//! A *launched* process has no command of its own. The launcher starts it, and a run remembers that as a [`LaunchedServer`].
+//! A process with `started-as` has no command of its own. The launcher starts it, and a run records that start as a
+//! [`LaunchedServer`].
 
 mod keys;
 
@@ -12,9 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
+use super::node_context::NodeContext;
 use super::process::Process;
-use super::site::Site;
-use super::{Real, line_buffering};
+use super::{RealSystem, line_buffering};
 use crate::systems::sources::is_private;
 use crate::testbed::launcher::files::{Choice, NodeFiles};
 use crate::testbed::launcher::{
@@ -42,15 +43,15 @@ pub(crate) struct LaunchedServer {
 #[derive(Clone, Debug)]
 pub(crate) struct ServerPattern {
     pub text: String,
-    /// The name of its process.
+    /// The name of the `[[process]]` that has the pattern.
     pub process: String,
-    /// The nodes that can take such a server, in the order of their numbers.
+    /// The nodes that can take a matching server, in the order of their numbers.
     pub nodes: Vec<usize>,
-    /// Their entries in `ports`, if it has any.
+    /// The entries of these nodes in the process's `ports`, if it has any.
     pub ports: Vec<u16>,
 }
 
-impl Real {
+impl RealSystem {
     pub(crate) fn has_launcher(&self) -> bool {
         self.description.launcher.is_some()
     }
@@ -66,8 +67,8 @@ impl Real {
 
     /// The folder in which the launcher starts.
     pub(crate) fn launcher_folder(&self) -> Result<PathBuf> {
-        let here = self.folder.clone().unwrap_or_default();
-        let folder = here.join(self.own_words().fill(&self.launcher().folder));
+        let description_folder = self.folder.clone().unwrap_or_default();
+        let folder = description_folder.join(self.static_placeholders().fill(&self.launcher().folder));
         folder.canonicalize().with_context(|| format!("the launcher's folder {} does not exist", folder.display()))
     }
 
@@ -111,21 +112,22 @@ impl Real {
     /// The machine of the launcher.
     pub(crate) fn launcher_spec(&self, names: &[String], logs: &Path, roots: &Roots) -> Result<MachineSpec> {
         let environment = self.client_environment(&self.description.roles[0], logs)?;
-        let Launcher { command, environment: own, .. } = self.launcher();
-        let program = self.program("launcher", command, environment, own, &self.own_words());
-        let job = LauncherJob {
+        let Launcher { command, environment: overrides, .. } = self.launcher();
+        let program = self.program("launcher", command, environment, overrides, &self.static_placeholders());
+        let launch = LauncherJob {
             command: program.command,
             folder: self.launcher_folder()?,
             patterns: self.server_patterns(names).into_iter().map(|pattern| pattern.text).collect(),
             view: self.view(logs, roots, None),
         };
-        Ok(job.machine_spec(program.environment)?)
+        Ok(launch.machine_spec(program.environment)?)
     }
 
     /// Chooses the files for a server that the launcher has just started for this node.
     pub(crate) fn launched(&self, node: &str, command: ServerCommand, workspace: &Workspace) -> Result<LaunchedServer> {
         let folder = self.launcher_folder()?;
-        let data = self.launched_on(node).data.iter().map(|path| folder.join(self.own_words().fill(path))).collect();
+        let data =
+            self.launched_on(node).data.iter().map(|path| folder.join(self.static_placeholders().fill(path))).collect();
         let files = Choice { workspace, command: &command, data, is_secret: is_private }.files()?;
         Ok(LaunchedServer { command, files, roots: workspace.roots.clone(), has_run: false })
     }
@@ -140,8 +142,9 @@ impl Real {
     pub(crate) fn unmatched_removal(&self, servers: &[(&str, &LaunchedServer)]) -> Option<&String> {
         for process in self.description.process.iter().filter(|process| process.is_launched()) {
             let removed = &process.on_restart.remove;
-            let own = servers.iter().filter(|(node, _)| self.role(node).name == process.role);
-            let matches = Vec::from_iter(own.map(|(_, server)| edited(&server.command.arguments[1..], removed, &[]).1));
+            let role_servers = servers.iter().filter(|(node, _)| self.role(node).name == process.role);
+            let matches =
+                Vec::from_iter(role_servers.map(|(_, server)| edited(&server.command.arguments[1..], removed, &[]).1));
             if let Some(unmatched) = (0..removed.len()).find(|at| !matches.iter().any(|matched| matched[*at])) {
                 return Some(&removed[unmatched]);
             }
@@ -152,25 +155,29 @@ impl Real {
     /// The daemon for a launched process. Its [`SERVER_VARIABLE`] must not be written to a file.
     pub(super) fn server_program(
         &self,
-        site: &Site<'_>,
+        context: &NodeContext<'_>,
         process: &Process,
         server: &LaunchedServer,
     ) -> io::Result<Program> {
         // The description may add arguments and variables, and `--bin` may replace the program.
         let mut command = server.command.clone();
-        let fill_all = |words: &[String]| site.words.fill_all(words);
+        let fill_all = |words: &[String]| context.placeholders.fill_all(words);
         let name = super::programs::file_name(&command.program);
-        if let Some((_, file)) = self.chosen.iter().find(|(program, _)| super::programs::file_name(program) == name) {
+        if let Some((_, file)) =
+            self.replacements.iter().find(|(program, _)| super::programs::file_name(program) == name)
+        {
             command.program = file.display().to_string();
         }
         command.arguments.extend(fill_all(&process.command));
-        let own = self.environment_for_version(process);
-        command.environment.extend(own.iter().map(|(name, value)| (name.clone(), site.words.fill(value))));
-        command.environment.extend(self.sdk_environment(site.logs, site.node, &process.name));
+        let variables = self.environment_for_version(process);
+        command
+            .environment
+            .extend(variables.iter().map(|(name, value)| (name.clone(), context.placeholders.fill(value))));
+        command.environment.extend(self.sdk_environment(context.logs, context.node, &process.name));
 
         let path = command.folder.join(&command.program).display().to_string();
         let mut buffered = Program { name: String::new(), command: vec![path], environment: command.environment };
-        line_buffering::enable(site, process, &mut buffered)?;
+        line_buffering::enable(context, process, &mut buffered)?;
         command.environment = buffered.environment;
 
         // These variables are for the machine.
@@ -184,12 +191,12 @@ impl Real {
 
         let OnRestart { remove, add } = &process.on_restart;
         let (restart_arguments, _) = edited(&command.arguments[1..], remove, &fill_all(add));
-        let background_marker = (!server.has_run).then(|| Workspace::background_marker(site.logs, site.node));
+        let background_marker = (!server.has_run).then(|| Workspace::background_marker(context.logs, context.node));
         let start = ServerStart { command, restart_arguments, background_marker };
         environment.insert(SERVER_VARIABLE.to_owned(), serde_json::to_string(&start)?);
 
-        let copy = NodeCopy { data: site.data.to_owned(), mounts: server.files.mounts() };
-        let command = ServerStart::daemon_command(&self.view(site.logs, &server.roots, Some(copy)))?;
+        let copy = NodeCopy { data: context.data.to_owned(), mounts: server.files.mounts() };
+        let command = ServerStart::daemon_command(&self.view(context.logs, &server.roots, Some(copy)))?;
         Ok(Program { name: process.name.clone(), command, environment })
     }
 
@@ -203,12 +210,14 @@ impl Real {
 
     /// The paths of the host that have to stay visible, even in a temporary folder.
     pub(super) fn kept_paths(&self) -> Vec<PathBuf> {
-        self.folder.iter().chain(self.chosen_files()).cloned().collect()
+        self.folder.iter().chain(self.replacement_files()).cloned().collect()
     }
 
     fn paths_of_launcher(&self) -> String {
         let Launcher { command, environment, .. } = self.launcher();
-        let words = Vec::from_iter(command.iter().chain(environment.values()).map(|word| self.own_words().fill(word)));
+        let words = Vec::from_iter(
+            command.iter().chain(environment.values()).map(|word| self.static_placeholders().fill(word)),
+        );
         words.join(" ")
     }
 }

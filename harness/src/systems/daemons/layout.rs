@@ -1,7 +1,7 @@
 //! The cluster of one run: which node has which role, what starts when, and which nodes are members.
 //!
 //! A description speaks of roles and names. This file resolves them for the nodes of one run: into a [`Layout`] for the
-//! conductor, which drives the run, and into [`RoleSetting`]s for the planner, which chooses its faults.
+//! conductor, and into [`RoleSetting`]s for the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,21 +14,22 @@ use super::test_commands::{Test, TestLayout};
 use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
 use crate::host::sort::SortCold;
 
-/// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
+/// The cluster of one run, as the conductor sees it. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     /// The roles. The main role comes first.
     pub roles: Vec<RoleLayout>,
     /// The set-up steps, in their order.
     pub setup: Vec<StepLayout>,
-    /// Whether the old version can't take over from the new one. The run sets this, because it has to ask both programs.
+    /// Whether the old version can't take over from the new one. The run sets this, because it has to ask both
+    /// programs.
     pub refuses_downgrades: bool,
     /// The commands around an upgrade.
     pub upgrade: Upgrade,
     pub tests: Vec<TestLayout>,
     /// The tests that send background requests in this run.
     pub background: Vec<TestLayout>,
-    /// Whether the description has several such tests, so that the name of a kind is not enough.
+    /// Whether the description has several background tests, so that the name of a kind is not enough.
     pub has_several_background_tests: bool,
     /// Whether a drawn variant has left its default.
     pub has_drawn_values: bool,
@@ -40,8 +41,9 @@ pub(crate) struct Layout {
     pub has_event_logs: bool,
     /// Whether a launcher has started the servers before the run begins.
     pub has_launcher: bool,
-    /// Whether the test starts the servers, and whether its kills become power failures.
+    /// Whether the test starts the servers.
     pub has_suite: bool,
+    /// Whether the suite's kills become power failures.
     pub converts_kills: bool,
     /// Whether all machines have one localhost.
     pub shares_localhost: bool,
@@ -192,11 +194,13 @@ impl Description {
         setting.serves = role.adapter.is_some() || (position == 0 && !self.adapter.is_given);
         setting.leader = self.knows_leader(role);
         setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
+
         let actions = self.action.iter().filter(|action| action.role == role.name);
         setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
         setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
         setting.events = self.events_of(role).into_iter().collect();
         setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
+
         setting.is_client = !servers[position];
         setting.is_of_suite = self.has_suite();
         setting.is_checked = self.reports_events(role);
@@ -229,7 +233,10 @@ impl Description {
     }
 
     fn background_layouts(&self, plan: &Plan) -> Vec<TestLayout> {
-        let selected = self.selected_background(plan.seed).into_iter().filter(|_| !plan.surroundings.closed_loop);
+        if plan.surroundings.closed_loop {
+            return Vec::new();
+        }
+        let selected = self.selected_background(plan.seed).into_iter();
         let owned = |kinds: Vec<&str>| kinds.into_iter().map(str::to_owned).collect();
         selected.map(|(test, kinds)| TestLayout { kinds: owned(kinds), ..self.test_layout(test) }).collect()
     }
@@ -241,7 +248,7 @@ impl Description {
         RoleLayout {
             name: role.name.clone(),
             nodes: self.nodes_of(position, &plan.nodes),
-            serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
+            serves: role.adapter.is_some() && !self.is_test_workload(&plan.workload),
             has_one_daemon: self.processes_of(role).count() == 1,
             has_daemons: self.processes_of(role).next().is_some(),
             is_spared: role.is_spared,
@@ -261,20 +268,21 @@ impl Description {
 
     /// One entry for each set-up step and each node on which it runs. Spares take no part in the set-up.
     fn setup_layouts(&self, names: &[String], spares: &[String]) -> Vec<StepLayout> {
-        let selected_nodes = |role: usize, which: Which| -> Vec<usize> {
+        let selected_nodes = |role: usize, subset: Which| -> Vec<usize> {
             let nodes = self.nodes_of(role, names).into_iter().filter(|node| !spares.contains(&names[*node]));
-            nodes.enumerate().filter(|(nth, _)| which.has(*nth)).map(|(_, node)| node).collect()
+            nodes.enumerate().filter(|(nth, _)| subset.has(*nth)).map(|(_, node)| node).collect()
         };
         let mut layouts = Vec::new();
-        for (step, written) in self.setup.iter().enumerate() {
-            let (role, which) = self.place(written.on.as_ref()).expect("the description was checked");
+        for (step, table) in self.setup.iter().enumerate() {
+            let (role, subset) = self.resolve_target(table.on.as_ref()).expect("the description was checked");
             let mut awaits = Vec::new();
-            for awaited in &written.awaits {
-                let (awaited_role, awaited_nodes) = self.place(Some(awaited)).expect("the description was checked");
+            for awaited in &table.awaits {
+                let (awaited_role, awaited_nodes) =
+                    self.resolve_target(Some(awaited)).expect("the description was checked");
                 awaits.extend(selected_nodes(awaited_role, awaited_nodes));
             }
-            for node in selected_nodes(role, which) {
-                layouts.push(StepLayout { step, role, node, awaits: awaits.clone(), limit_us: written.limit });
+            for node in selected_nodes(role, subset) {
+                layouts.push(StepLayout { step, role, node, awaits: awaits.clone(), limit_us: table.limit });
             }
         }
         layouts

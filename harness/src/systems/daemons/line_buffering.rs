@@ -1,7 +1,7 @@
-//! Makes a daemon's stdout line-buffered, so that a kill does not take the lines of its events.
+//! Makes a daemon's stdout line-buffered, so that a kill does not lose the lines of its events.
 //!
-//! C's stdio and Python fill a buffer if stdout is a file. Most other runtimes don't. A description keeps its own choice
-//! by setting `LD_PRELOAD` or `PYTHONUNBUFFERED`, even to nothing.
+//! C's stdio and Python fill a buffer if stdout is a file. Most other runtimes don't. A description keeps its own
+//! choice by setting `LD_PRELOAD` or `PYTHONUNBUFFERED`, even to nothing.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -10,8 +10,8 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::{env, fs, io};
 
+use super::node_context::NodeContext;
 use super::process::Process;
-use super::site::Site;
 use crate::host::files::open_regular;
 use crate::testbed::machines::{Program, seen_inside};
 
@@ -32,21 +32,21 @@ static STDBUF_LIBRARY: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
     library.is_file().then_some(library)
 });
 
-/// Sets the variables that do so, if the daemon is a user's program on the host and has patterns.
-pub(super) fn enable(site: &Site<'_>, daemon: &Process, program: &mut Program) -> io::Result<()> {
-    if site.real.folder.is_none() || daemon.image.is_some() || daemon.texts().is_empty() {
+/// Sets the variables that make stdout line-buffered, if the daemon is a user's program on the host and has patterns.
+pub(super) fn enable(context: &NodeContext<'_>, daemon: &Process, program: &mut Program) -> io::Result<()> {
+    if context.real.is_bundled() || daemon.image.is_some() || daemon.texts().is_empty() {
         return Ok(());
     }
     let environment = &mut program.environment;
 
     if !environment.contains_key("PYTHONUNBUFFERED") {
-        let folder = site.logs.join(PYTHON_FOLDER);
+        let folder = context.logs.join(PYTHON_FOLDER);
         let module = folder.join("sitecustomize.py");
         if !module.exists() {
             fs::create_dir_all(&folder)?;
             fs::write(module, SITE_CUSTOMIZE)?;
         }
-        prepend(environment, "PYTHONPATH", &seen_inside(site.logs, &folder).to_string_lossy());
+        prepend(environment, "PYTHONPATH", &seen_inside(context.logs, &folder).to_string_lossy());
     }
 
     if let Some(library) = &*STDBUF_LIBRARY

@@ -1,7 +1,7 @@
 //! The key `localhost` of a description (`harness/docs/networks.md`).
 //!
-//! It is "shared", or a list whose entries each forward a port on the localhost of every client machine to a server. This file
-//! reads and checks the key, and turns it into the [`NetworkServices`] of a run.
+//! It is "shared", or a list whose entries each forward a port on the localhost of every client machine to a server.
+//! This file reads and checks the key, and turns it into the [`NetworkServices`] of a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use serde::de::{Error, MapAccess, SeqAccess, Unexpected, Visitor, value};
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::testbed::machines::{NetworkServices, Protocol, PublishedPort, SharedLocalhost, Zone, address};
 
@@ -88,8 +88,9 @@ impl Description {
     }
 }
 
-impl Real {
-    /// The host names and forwarded ports of a run with these nodes. A port stays closed if its server is not in the run.
+impl RealSystem {
+    /// The host names and forwarded ports of a run with these nodes. A port stays closed if its server is not in the
+    /// run.
     pub(crate) fn network_services(&self, names: &[String]) -> NetworkServices {
         let description = &self.description;
         let published = |entry: &Spanned<LocalPort>| {

@@ -1,7 +1,8 @@
-//! Follows the log of a daemon or an adapter during a run, and finds leaders, messages, named events and forbidden texts.
+//! Follows the log of a daemon or an adapter during a run, and finds leaders, messages, named events and forbidden
+//! texts.
 //!
-//! temblor learns the leader from logs because a status request would be answered late, and some daemons return an older
-//! term. The executor polls each [`Claims`] and acts on the [`Sign`]s in the new lines.
+//! temblor learns the leader from logs because a status request would be answered late, and some daemons return an
+//! older term. The executor polls each [`LogReader`], and acts on the [`Sign`]s in the new lines.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +12,7 @@ use std::time::Instant;
 use toml::Spanned;
 
 use super::forbidden::{Forbidden, Hit};
-use super::placeholders::Words;
+use super::placeholders::Placeholders;
 use super::process::Process;
 use super::tail::Tail;
 use super::write_counter::WriteCounter;
@@ -27,7 +28,7 @@ const LINE_MAX: usize = 2_000;
 /// The size of a read, in bytes.
 const PIECE: u64 = 1 << 20;
 
-/// A watcher of one log. It reports the program's claims to lead, and whatever else the description looks for.
+/// Follows one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
 pub struct Claims {
     tail: Tail,
@@ -37,7 +38,7 @@ pub struct Claims {
     events: Vec<(String, LineReader)>,
     forbidden: Option<Forbidden>,
     /// The search for forbidden texts ends at the first line with this text.
-    last: Option<&'static str>,
+    end_marker: Option<&'static str>,
     /// Whether the log is stderr alone, which runtimes don't buffer.
     is_unbuffered: bool,
     /// Whether the previous poll found new lines.
@@ -49,10 +50,13 @@ pub struct Claims {
     traces: TraceReader,
 }
 
+/// The name that the code uses for [`Claims`].
+pub(crate) use Claims as LogReader;
+
 /// A claim to lead, with the term if known.
 pub type Claim = Option<u64>;
 
-/// What a line of a log shows.
+/// Something that a [`LogReader`] has found in a log.
 #[derive(Debug)]
 pub(crate) enum Sign {
     /// The line matches a pattern of the description.
@@ -84,26 +88,26 @@ pub(crate) struct Match {
 /// How much of a log to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// One read. A possible hit whose message or stack trace is still to come is left for a later call.
+    /// One read. A possibly forbidden line whose message or stack trace is still to come is left for a later call.
     Piece,
     /// All complete lines.
     Lines,
-    /// Everything, because nobody writes any more. An unfinished last line may be cut short: `term 1` may be the beginning
-    /// of `term 12`.
+    /// Everything, because nobody writes any more. An unfinished last line may be cut short: `term 1` may be the
+    /// beginning of `term 12`.
     All,
     /// Everything, of a program that has exited cleanly. Its last line counts even without a newline.
     Finished,
 }
 
-impl Claims {
+impl LogReader {
     /// Watches a log for these `leader` patterns, from its current end.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
         Self {
             tail: Tail::new(path),
-            reader: like_leader(&patterns, &Words::default()),
+            reader: pattern_reader(&patterns, &Placeholders::default()),
             events: Vec::new(),
             forbidden: None,
-            last: None,
+            end_marker: None,
             is_unbuffered: false,
             was_growing: false,
             write_counter: None,
@@ -112,18 +116,23 @@ impl Claims {
         }
     }
 
-    /// Watches a log for all texts of a daemon, from its current end. `words` fills in their placeholders.
-    pub(super) fn of_daemon(path: PathBuf, daemon: &Process, words: &Words) -> Self {
+    /// Watches a log for all texts of a daemon, from its current end. `placeholders` fills in their placeholders.
+    pub(super) fn of_daemon(path: PathBuf, daemon: &Process, placeholders: &Placeholders) -> Self {
         Self {
-            reader: LineReader::new(&daemon.texts(), |text| words.fill(text)),
-            forbidden: Some(Forbidden::new(&daemon.name, &daemon.forbidden, &daemon.allowed, words)),
-            ..Self::new(path, Vec::new()).with_events(&daemon.events, words)
+            reader: LineReader::new(&daemon.texts(), |text| placeholders.fill(text)),
+            forbidden: Some(Forbidden::new(&daemon.name, &daemon.forbidden, &daemon.allowed, placeholders)),
+            ..Self::new(path, Vec::new()).with_events(&daemon.events, placeholders)
         }
     }
 
     /// Also looks for these named events.
-    pub(super) fn with_events(self, events: &BTreeMap<Spanned<String>, Vec<String>>, words: &Words) -> Self {
-        let events = events.iter().map(|(name, texts)| (name.get_ref().clone(), like_leader(texts, words))).collect();
+    pub(super) fn with_events(
+        self,
+        events: &BTreeMap<Spanned<String>, Vec<String>>,
+        placeholders: &Placeholders,
+    ) -> Self {
+        let events =
+            events.iter().map(|(name, texts)| (name.get_ref().clone(), pattern_reader(texts, placeholders))).collect();
         Self { events, ..self }
     }
 
@@ -144,8 +153,8 @@ impl Claims {
     }
 
     /// Stops looking for forbidden texts at the first line that contains `last`.
-    pub(super) fn until(self, last: &'static str) -> Self {
-        Self { last: Some(last), ..self }
+    pub(super) fn until(self, end_marker: &'static str) -> Self {
+        Self { end_marker: Some(end_marker), ..self }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -164,8 +173,8 @@ impl Claims {
 
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
-        let term = |sign| match sign {
-            Sign::Fact(found) if found.fact.key == Key::Leader => Some(found.fact.number),
+        let term = |event| match event {
+            Sign::Fact(matched) if matched.fact.key == Key::Leader => Some(matched.fact.number),
             _ => None,
         };
         self.signs(Extent::Piece, None).into_iter().filter_map(term).collect()
@@ -173,14 +182,14 @@ impl Claims {
 
     /// Reads the new lines, and returns what they show.
     pub(crate) fn signs(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<Sign> {
-        self.signs_at(extent, disk, Instant::now())
+        self.read_events_at(extent, disk, Instant::now())
     }
 
     /// Like [`Self::signs`], with the time by which the waits for stack traces are measured.
-    pub(super) fn signs_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<Sign> {
-        let mut signs = Vec::new();
+    pub(super) fn read_events_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<Sign> {
+        let mut log_events = Vec::new();
         if self.tail.follow_replacement(disk) {
-            signs.push(Sign::Rotated);
+            log_events.push(Sign::Rotated);
         }
         if self.tail.at == 0 {
             self.lines = 0;
@@ -193,8 +202,8 @@ impl Claims {
         while self.tail.at < length
             && let Some(text) = self.next_piece(extent, disk)
         {
-            let first = signs.len();
-            self.search(&text, extent, now, &mut signs);
+            let first = log_events.len();
+            self.search(&text, extent, now, &mut log_events);
             let piece = Piece {
                 bytes: text.len(),
                 writes: self.write_counter.iter_mut().flatten().map(WriteCounter::take).sum(),
@@ -202,7 +211,7 @@ impl Claims {
                 is_of_stderr: self.is_unbuffered,
                 continues_stream: self.was_growing && self.tail.at >= length,
             };
-            if mark_batches(&mut signs[first..], piece) {
+            if mark_batches(&mut log_events[first..], piece) {
                 self.write_counter.get_or_insert_with(|| WriteCounter::new(&self.tail.path));
             }
             if extent == Extent::Piece {
@@ -213,17 +222,17 @@ impl Claims {
         self.was_growing = is_growing && self.tail.at >= length;
 
         let traces = if extent == Extent::Piece { self.traces.take_finished(now) } else { self.traces.take_all() };
-        signs.extend(self.signs_of_traces(&traces));
-        signs
+        log_events.extend(self.events_of_traces(&traces));
+        log_events
     }
 
-    fn signs_of_traces(&self, traces: &[Trace]) -> Vec<Sign> {
+    fn events_of_traces(&self, traces: &[Trace]) -> Vec<Sign> {
         let Some(forbidden) = &self.forbidden else { return Vec::new() };
-        let sign = |trace| match forbidden.hit_in_trace(trace) {
-            Some(hit) => Some(Sign::Hit(hit)),
+        let event_of = |trace| match forbidden.match_trace(trace) {
+            Some(matched) => Some(Sign::Hit(matched)),
             None => forbidden.logged_error(trace).map(Sign::Error),
         };
-        traces.iter().filter_map(sign).collect()
+        traces.iter().filter_map(event_of).collect()
     }
 
     /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
@@ -248,20 +257,20 @@ impl Claims {
         Some(decoded(&bytes[..end]).into_owned())
     }
 
-    /// Where the last of these lines starts, if it may be a hit whose message is in the next line. Such a line ends with a
-    /// colon, and has to be searched together with its message.
+    /// Where the last of these lines starts, if it may be a forbidden line whose message is in the next line. Such a
+    /// line ends with a colon, and has to be searched together with its message.
     fn line_awaiting_message(&self, bytes: &[u8]) -> Option<usize> {
         let forbidden = self.forbidden.as_ref()?;
         let start = after_last_newline(bytes.strip_suffix(b":\n")?);
         if forbidden.may_match(&String::from_utf8_lossy(&bytes[start..])) { Some(start) } else { None }
     }
 
-    /// Adds the signs in a piece of the log to `signs`.
-    fn search(&mut self, text: &str, extent: Extent, now: Instant, signs: &mut Vec<Sign>) {
+    /// Appends the events in a piece of the log to `log_events`.
+    fn search(&mut self, text: &str, extent: Extent, now: Instant, log_events: &mut Vec<Sign>) {
         let raw_lines = Vec::from_iter(text.lines());
         let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
-        let may_have_hit = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
+        let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
         let is_last_line_cut = extent != Extent::Finished && !text.ends_with('\n');
         let complete_lines = raw_lines.len() - usize::from(is_last_line_cut);
         for (at, line) in lines.iter().enumerate() {
@@ -271,50 +280,50 @@ impl Claims {
             for fact in facts.filter(|fact| at < complete_lines || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
                 let number = self.lines + at as u64 + 1;
-                signs.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), batch: None })));
+                log_events.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), batch: None })));
             }
             for (name, reader) in &mut self.events {
                 if !reader.read(line).is_empty() {
-                    signs.push(Sign::Event(name.clone()));
+                    log_events.push(Sign::Event(name.clone()));
                 }
             }
-            if self.last.is_some_and(|last| line.contains(last)) {
+            if self.end_marker.is_some_and(|end_marker| line.contains(end_marker)) {
                 let traces = self.traces.take_all();
-                signs.extend(self.signs_of_traces(&traces));
+                log_events.extend(self.events_of_traces(&traces));
                 self.forbidden = None;
             }
             if self.forbidden.is_some() {
                 self.traces.read(line, now);
             }
-            if may_have_hit
+            if may_match
                 && let Some(forbidden) = &self.forbidden
-                && let Some(hit) = forbidden.hit(&lines[at..])
+                && let Some(matched) = forbidden.match_line(&lines[at..])
             {
-                signs.push(Sign::Hit(hit));
+                log_events.push(Sign::Hit(matched));
             }
             if !is_message {
-                signs.push(Sign::Line(shortened(raw_lines[at])));
+                log_events.push(Sign::Line(shortened(raw_lines[at])));
             }
         }
         self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
     }
 }
 
-/// Notes how the lines of each key arrived, in the first match with that key among the signs of one piece. Returns
+/// Notes how the lines of each key arrived, in the first match with that key among the events of one piece. Returns
 /// whether some came in a burst.
-fn mark_batches(signs: &mut [Sign], piece: Piece) -> bool {
+fn mark_batches(log_events: &mut [Sign], piece: Piece) -> bool {
     let mut firsts: BTreeMap<Key, (&mut Match, usize)> = BTreeMap::new();
-    for sign in signs {
-        if let Sign::Fact(found) = sign {
-            firsts.entry(found.fact.key).or_insert((found, 0)).1 += 1;
+    for event in log_events {
+        if let Sign::Fact(matched) = event {
+            firsts.entry(matched.fact.key).or_insert((matched, 0)).1 += 1;
         }
     }
 
     let mut has_burst = false;
-    for (key, (found, lines)) in firsts {
+    for (key, (matched, lines)) in firsts {
         let batch = piece.batch(key, lines);
         has_burst |= matches!(batch, Batch::Burst { .. } | Batch::Block { .. });
-        found.batch = Some(batch);
+        matched.batch = Some(batch);
     }
     has_burst
 }
@@ -329,15 +338,15 @@ fn shortened(line: &str) -> String {
 }
 
 /// A reader for patterns that may use the same placeholders as `leader`.
-fn like_leader(texts: &[String], words: &Words) -> LineReader {
-    LineReader::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| words.fill(text))
+fn pattern_reader(texts: &[String], placeholders: &Placeholders) -> LineReader {
+    LineReader::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| placeholders.fill(text))
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::Write;
 
-    use super::{Claims, Words, like_leader};
+    use super::{LogReader, Placeholders, pattern_reader};
 
     #[test]
     fn term_and_group_are_what_stands_in_their_places() {
@@ -353,8 +362,8 @@ mod tests {
             ("the leader is {name}", "the leader is n10", "null"),
             ("{name} leads <term>", "standby-of-an1 leads 3", "null"),
         ] {
-            let words = Words::default().with("name", "n1");
-            let claim = like_leader(&[text.to_owned()], &words).read(line).first().map(|fact| fact.claim());
+            let placeholders = Placeholders::default().with("name", "n1");
+            let claim = pattern_reader(&[text.to_owned()], &placeholders).read(line).first().map(|fact| fact.claim());
             assert_eq!(serde_json::to_string(&claim).unwrap(), expected);
         }
     }
@@ -364,7 +373,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("d.log");
         std::fs::write(&path, "leads 1\n").unwrap();
-        let mut claims = Claims::new(path.clone(), vec!["leads <term>".to_owned()]);
+        let mut claims = LogReader::new(path.clone(), vec!["leads <term>".to_owned()]);
         let mut file = std::fs::File::options().append(true).open(&path).unwrap();
         file.write_all(b"leads 2\nlea").unwrap();
         assert_eq!(claims.read(), [Some(2)]);

@@ -1,51 +1,35 @@
-//! Turns a *description*, the TOML file of a real system, into the *machine* (set of namespaces) of one node.
+//! Builds the machine of one node of a real system.
 //!
-//! The result is a [`MachineSpec`], which the testbed starts: the node's preparations, its *daemons* (the system's
-//! processes) and its *adapter* (the client). This file also builds the commands of an operator, the environment of the
-//! programs, and the watchers of the node's logs ([`Claims`]).
-//!
-//! [`Real`] is the loaded description, and a *role* is a kind of node in it. A command as the user wrote it
-//! ([`Written`]) has placeholders such as `{name}`, whose values are [`Words`]. A [`Site`] has one node's values and
-//! folders, and turns such a command into a [`Program`]. [`seen_inside`] maps a host's path to the machine's.
-//!
-//! A `MemberView` lists the nodes that are absent, have `joined` the running cluster, or were `wiped` of their files. A
-//! `Placement` says whether a command runs on the host's files or in a container, and a `Life` which of that
-//! container's files are kept. *Chosen* programs are those that the user has replaced with `--bin`.
+//! The result is a [`MachineSpec`], which the testbed starts: the node's preparations, its daemons and its adapter.
+//! This file also builds the admin commands, and the [`LogReader`]s of the node's
+//! logs. A [`NodeContext`] turns each command of the description into a [`Program`].
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::LazyLock;
-use std::{env, io};
 
 use super::containers::Placement;
 use super::description::Process;
-use super::folders::expanded;
+use super::environment::prepend_to_path;
 use super::forbidden::Forbidden;
-use super::placeholders::Words;
-use super::python::without_shim;
+use super::node_context::{CommandSpec, NodeContext, Retention};
+use super::placeholders::Placeholders;
 use super::ready::Ready;
 use super::roles::Role;
-use super::site::{Life, Site, Written};
-use super::{Claims, MemberView, Real, line_buffering};
-use crate::host::wildcard::Wildcard;
+use super::{LogReader, MemberView, RealSystem, line_buffering};
 use crate::testbed::launcher::files::NodeFiles;
 use crate::testbed::machines::control::{STDOUT_LOG, STDOUT_VARIABLE};
 use crate::testbed::machines::{EXITED, MachineSpec, Program, address, seen_inside};
 
-/// The folders of daemons that are not in the usual `PATH`.
-pub(crate) const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
-/// The variables that name a proxy, in either case.
-const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
-
-/// The variable with the folder of the description.
-const HERE: &str = "TEMBLOR_HERE";
+/// The variable with the folder of the description, for `{here}`.
+const HERE_VARIABLE: &str = "TEMBLOR_HERE";
 /// The variable with the paths that tests name, so that their machine sees them.
-const PATHS: &str = "TEMBLOR_PATHS";
+const PATHS_VARIABLE: &str = "TEMBLOR_PATHS";
 /// The variable with a path in the image cache, so that the machine sees the cache.
-const IMAGES: &str = "TEMBLOR_IMAGES";
+const IMAGES_VARIABLE: &str = "TEMBLOR_IMAGES";
 /// A command that succeeds.
-static ALWAYS: LazyLock<Vec<String>> = LazyLock::new(|| vec!["true".to_owned()]);
+static ALWAYS_SUCCEEDS: LazyLock<Vec<String>> = LazyLock::new(|| vec!["true".to_owned()]);
 
 /// One node of a cluster.
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +79,7 @@ impl AdminCommand {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// Builds the machine of a node. At the node's first start, this also writes its files.
     ///
     /// # Errors
@@ -115,11 +99,20 @@ impl Real {
         let Membership { names, node, is_new } = cluster;
         let role = self.role(&names[node]);
         // `{here}` is the folder with the description's own files.
-        let here = self.unpack(&logs)?;
+        let description_folder = self.unpack(&logs)?;
         // The first of a role's current members founds the cluster. A node that joins sees itself last.
         let is_first = self.members(role, names, view, node).first() == Some(&node);
-        let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
-        let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
+        let placeholders =
+            self.placeholders(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &description_folder));
+        let context = NodeContext {
+            real: self,
+            node: &names[node],
+            data: &data,
+            logs: &logs,
+            placeholders: &placeholders,
+            is_first,
+            is_new,
+        };
 
         let launched = view.launched.get(&node);
         if is_new {
@@ -127,14 +120,14 @@ impl Real {
                 server.files.copy(&logs, &data, &NodeFiles::default())?;
             }
             // temblor writes the files from outside the machine, so their paths need the host's folders.
-            let host_words = self.words(cluster, view, &data, &here);
+            let host_placeholders = self.placeholders(cluster, view, &data, &description_folder);
             for file in self.files_on(names, node) {
                 // Daemons start in the data directory, so that is what a relative path means.
-                site.write(file, &data.join(host_words.fill(&file.path)))?;
+                context.write(file, &data.join(host_placeholders.fill(&file.path)))?;
             }
         }
 
-        // This folder has links to the chosen programs that `PATH` would not lead to.
+        // This folder has links to the replacement programs that `PATH` would not lead to.
         let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
         let environment = || prepend_to_path(self.environment(), renamed.as_deref());
 
@@ -143,25 +136,26 @@ impl Real {
         for process in &processes {
             if process.is_launched() {
                 let server = launched.ok_or_else(|| io::Error::other("the launcher has not started its server"))?;
-                daemons.push(self.server_program(&site, process, server)?);
+                daemons.push(self.server_program(&context, process, server)?);
                 continue;
             }
             let joined: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
-            daemons.push(self.daemon_program(&site, process, joined, environment())?);
+            daemons.push(self.daemon_program(&context, process, joined, environment())?);
         }
         // One more container runs the test commands written for Antithesis, if this node has them.
-        daemons.extend(self.companion(&site, names)?);
+        daemons.extend(self.test_container(&context, names)?);
 
         // A first node that has lost its data is prepared as a joining member, with the placeholders of one.
         let first_daemon = processes.first().map_or("", |process| &process.name);
-        let joining_words = self
-            .view_for_rejoining(cluster, view)
-            .map(|view| self.words(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &here)));
-        let joining_site = joining_words.as_ref().map(|words| Site { words, is_first: false, ..site });
-        let preparations = self.preparations(&site, joining_site.as_ref(), first_daemon, &environment())?;
+        let joining_placeholders = self.view_for_rejoining(cluster, view).map(|view| {
+            self.placeholders(cluster, &view, &seen_inside(&logs, &data), &seen_inside(&logs, &description_folder))
+        });
+        let joining_context =
+            joining_placeholders.as_ref().map(|placeholders| NodeContext { placeholders, is_first: false, ..context });
+        let preparations = self.preparations(&context, joining_context.as_ref(), first_daemon, &environment())?;
 
         let adapter =
-            self.adapter_program(&site, cluster, prepend_to_path(self.environment_of(role), renamed.as_deref()))?;
+            self.adapter_program(&context, cluster, prepend_to_path(self.environment_of(role), renamed.as_deref()))?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
         Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
     }
@@ -190,56 +184,58 @@ impl Real {
     /// The program of one daemon. `joined` has the extra arguments of a node that joins a running cluster.
     fn daemon_program(
         &self,
-        site: &Site<'_>,
+        context: &NodeContext<'_>,
         process: &Process,
         joined: &[String],
         mut environment: BTreeMap<String, String>,
     ) -> io::Result<Program> {
         // These variables make the Antithesis SDK log its assertions, if the system uses it.
-        environment.extend(self.sdk_environment(site.logs, site.node, &process.name));
+        environment.extend(self.sdk_environment(context.logs, context.node, &process.name));
         // If the order of log lines is checked, ask the machine to log stdout apart from stderr.
         if process.has_ordered_events() {
             environment.insert(STDOUT_VARIABLE.to_owned(), "1".to_owned());
         }
         let command = [&process.command[..], joined].concat();
-        let written = Written {
+        let spec = CommandSpec {
             name: &process.name,
             command: &command,
             environment: &self.environment_for_version(process),
             placement: process.placement(),
-            life: Life::Daemon,
+            retention: Retention::Daemon,
         };
-        let mut program = site.program(&written, environment)?;
-        line_buffering::enable(site, process, &mut program)?;
+        let mut program = context.program(&spec, environment)?;
+        line_buffering::enable(context, process, &mut program)?;
         // The machine reads the daemon's restart policy from this variable.
         program.environment.extend(process.restart_variable());
         Ok(program)
     }
 
-    /// The adapter of a node. If its role has none, the node's readiness check stands in for it.
+    /// The adapter of a node. If its role has none, the node's readiness check takes the adapter's place.
     fn adapter_program(
         &self,
-        site: &Site<'_>,
+        context: &NodeContext<'_>,
         cluster: Membership<'_>,
         mut environment: BTreeMap<String, String>,
     ) -> io::Result<Program> {
-        // A machine sees only the folders of /tmp that its programs name. `HERE`, `PATHS` and `IMAGES` name those that
-        // actions, tests and containers may need later.
-        let mut program = match &self.role(site.node).adapter {
-            Some(adapter) => self.program("adapter", &adapter.command, environment, &adapter.environment, site.words),
+        // A machine sees only the folders of /tmp that its programs name. `HERE_VARIABLE`, `PATHS_VARIABLE` and
+        // `IMAGES_VARIABLE` name those that actions, tests and containers may need later.
+        let mut program = match &self.role(context.node).adapter {
+            Some(adapter) => {
+                self.program("adapter", &adapter.command, environment, &adapter.environment, context.placeholders)
+            }
             None => {
-                environment.insert(HERE.to_owned(), site.words.fill("{here}"));
-                self.check_of(cluster.names, cluster.node).stand_in(site, environment)?
+                environment.insert(HERE_VARIABLE.to_owned(), context.placeholders.fill("{here}"));
+                self.ready_check_of(cluster.names, cluster.node).adapter_substitute(context, environment)?
             }
         };
 
         if let Some(paths) = self.paths_of_tests() {
-            program.environment.insert(PATHS.to_owned(), site.words.fill(&paths));
+            program.environment.insert(PATHS_VARIABLE.to_owned(), context.placeholders.fill(&paths));
         }
-        // Any one image will do, since `IMAGES` only has to point into the cache.
-        let images = self.description.images().filter_map(|written| self.image(written).ok());
+        // Any one image will do, since `IMAGES_VARIABLE` only has to point into the cache.
+        let images = self.description.images().filter_map(|reference| self.image(reference).ok());
         if let Some(image) = images.last() {
-            program.environment.insert(IMAGES.to_owned(), image.root().display().to_string());
+            program.environment.insert(IMAGES_VARIABLE.to_owned(), image.root().display().to_string());
         }
         Ok(program)
     }
@@ -249,32 +245,32 @@ impl Real {
     /// the node runs `others` with those placeholders.
     fn preparations(
         &self,
-        site: &Site<'_>,
-        joining: Option<&Site<'_>>,
+        context: &NodeContext<'_>,
+        joining: Option<&NodeContext<'_>>,
         daemon: &str,
         base: &BTreeMap<String, String>,
     ) -> io::Result<Vec<Program>> {
-        let role = self.role(site.node);
-        if !site.is_new {
+        let role = self.role(context.node);
+        if !context.is_new {
             return Ok(Vec::new());
         }
         let preparations = self.description.prepare.iter().filter(|prepare| prepare.role == role.name);
         let mut programs = Vec::new();
         for (at, prepare) in preparations.enumerate() {
             let name = format!("prepare-{}", at + 1);
-            for command in prepare.commands(joining.unwrap_or(site).is_first) {
-                let site = match joining {
+            for command in prepare.commands(joining.unwrap_or(context).is_first) {
+                let context = match joining {
                     Some(joining) if *command == prepare.others => joining,
-                    _ => site,
+                    _ => context,
                 };
-                let written = Written {
+                let spec = CommandSpec {
                     name: &name,
                     command,
                     environment: &prepare.environment,
                     placement: prepare.placement(),
-                    life: Life::Preparation(daemon),
+                    retention: Retention::Preparation(daemon),
                 };
-                programs.push(site.program(&written, base.clone())?);
+                programs.push(context.program(&spec, base.clone())?);
             }
         }
         Ok(programs)
@@ -284,63 +280,72 @@ impl Real {
     /// On the host, the command gets the adapter's environment.
     pub(crate) fn admin_command(
         &self,
-        which: &AdminCommand,
+        kind: &AdminCommand,
         (cluster, view): (Membership<'_>, &MemberView),
         peer: usize,
         data: &Path,
     ) -> io::Result<Program> {
         let node = &cluster.names[cluster.node];
         let role = self.role(node);
-        let ready = self.check_of(cluster.names, cluster.node);
-        let name = which.log_name();
-        let Some((command, placement)) = self.find_admin_command(which, role, &ready) else {
+        let ready = self.ready_check_of(cluster.names, cluster.node);
+        let name = kind.log_name();
+        let Some((command, placement)) = self.find_admin_command(kind, role, &ready) else {
             return Err(io::Error::other(format!("the description has no command for {name}")));
         };
 
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
-        let mut words = self
-            .words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &self.unpack(logs)?))
+        let mut placeholders = self
+            .placeholders(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &self.unpack(logs)?))
             .with("peer.name", &cluster.names[peer])
             .with("peer.number", self.number(cluster.names, peer).to_string())
             .with("peer.address", address(peer).to_string());
         if role.membership.is_some() {
-            words = words.with("peer.generation", view.generation(peer).to_string());
+            placeholders = placeholders.with("peer.generation", view.generation(peer).to_string());
         }
 
-        // The description's variables (`own`) override those that temblor provides (`base`).
+        // The description's variables override those that temblor provides in `base`.
         let mut base = self.client_environment(role, logs)?;
-        let mut own = match &role.adapter {
+        let mut overrides = match &role.adapter {
             Some(adapter) if placement.is_on_host() => adapter.environment.clone(),
             _ => BTreeMap::new(),
         };
-        if let AdminCommand::Setup(at) = which {
+        if let AdminCommand::Setup(at) = kind {
             base.extend(self.sdk_environment(logs, node, &name));
-            own.extend(self.description.setup[*at].environment.clone());
+            overrides.extend(self.description.setup[*at].environment.clone());
         }
-        if *which == AdminCommand::PrintCopy
+        if *kind == AdminCommand::PrintCopy
             && let Some(table) = self.description.replicas_of(&role.name)
         {
-            own.extend(table.environment.clone());
+            overrides.extend(table.environment.clone());
         }
 
         // With `is_first`, any files of the command are written without their extra text for the other nodes.
-        let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
-        let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
+        let context = NodeContext {
+            real: self,
+            node,
+            data: &data,
+            logs,
+            placeholders: &placeholders,
+            is_first: true,
+            is_new: false,
+        };
+        let program = context
+            .program(&CommandSpec { environment: &overrides, ..CommandSpec::once(&name, command, placement) }, base)?;
         // `limited` wraps the check so that it ends at its timeout.
-        if *which == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
+        if *kind == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
     }
 
     /// Looks up an operator's command, and where it runs, for a node with this role and this readiness check.
     fn find_admin_command<'a>(
         &'a self,
-        which: &AdminCommand,
+        kind: &AdminCommand,
         role: &'a Role,
         ready: &'a Ready,
     ) -> Option<(&'a Vec<String>, Placement<'a>)> {
         let description = &self.description;
         let membership = role.membership.as_ref();
-        match which {
+        match kind {
             AdminCommand::Action(name) => {
                 let mut actions = description.action.iter();
                 let action = actions.find(|action| action.name.get_ref() == name && action.role == role.name)?;
@@ -351,7 +356,7 @@ impl Real {
                 Some((description.upgrade.command(key)?, Placement::within(&description.upgrade.within)))
             }
             // This node may have no check, although other nodes of its role have one. Its image may have no `true`.
-            AdminCommand::Ready if ready.command.is_empty() => Some((&ALWAYS, Placement::default())),
+            AdminCommand::Ready if ready.command.is_empty() => Some((&ALWAYS_SUCCEEDS, Placement::default())),
             AdminCommand::Ready => Some((&ready.command, Placement::within(&ready.within))),
             AdminCommand::PrintCopy => description
                 .replicas_of(&role.name)
@@ -362,145 +367,92 @@ impl Real {
         }
     }
 
-    /// The environment of an operator or a test on a node of this role.
-    pub(super) fn client_environment(&self, role: &Role, logs: &Path) -> io::Result<BTreeMap<String, String>> {
-        let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
-        Ok(prepend_to_path(self.environment_of(role), renamed.as_deref()))
-    }
-
-    /// Builds a program that runs among the host's files. The description's variables, `own`, override `environment`.
+    /// Builds a program that runs among the host's files. The description's variables, `overrides`, override
+    /// `environment`.
     pub(super) fn program(
         &self,
         name: &str,
         command: &[String],
         mut environment: BTreeMap<String, String>,
-        own: &BTreeMap<String, String>,
-        words: &Words,
+        overrides: &BTreeMap<String, String>,
+        placeholders: &Placeholders,
     ) -> Program {
-        // `with_chosen` and `command` fill in the placeholders and the chosen programs.
-        environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, words))));
-        let mut filled = self.command(command, words);
+        environment.extend(
+            overrides.iter().map(|(name, value)| (name.clone(), self.fill_with_replacements(value, placeholders))),
+        );
+        let mut filled = self.command(command, placeholders);
         // If the command is a Python script, this may put an interpreter in front.
         self.use_python(command, &mut filled, &mut environment);
         Program { name: name.to_owned(), command: filled, environment }
     }
 
-    /// The base environment of all programs: a `PATH` in which the programs that the user chose come first.
-    pub(super) fn environment(&self) -> BTreeMap<String, String> {
-        let chosen = self.description.programs.iter().filter_map(|name| self.chosen.get(name)?.parent());
-        let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
-        folders.dedup();
-        // `without_shim` puts the real `python3` ahead of a version manager's slow wrapper.
-        folders.extend(env::var("PATH").map(|path| without_shim(&path, SYSTEM_PATH)));
-        folders.extend(self.own_path());
-        folders.push(SYSTEM_PATH.to_owned());
-        BTreeMap::from([("PATH".to_owned(), folders.join(":"))])
-    }
-
-    /// The folders of the description's `path`.
-    pub(super) fn own_path(&self) -> Vec<String> {
-        self.own_words().fill_all(&self.description.path).iter().flat_map(|entry| expanded(entry)).collect()
-    }
-
-    /// The base environment, within the Python virtual environment of the main role, if it has one.
-    pub(super) fn adapter_environment(&self) -> BTreeMap<String, String> {
-        self.environment_of(&self.description.roles[0])
-    }
-
-    /// The base environment, within the Python virtual environment of this role, if it has one.
-    pub(super) fn environment_of(&self, role: &Role) -> BTreeMap<String, String> {
-        let Some(venv) = self.venv(role) else { return self.environment() };
-        let mut environment = prepend_to_path(self.environment(), Some(&venv.join("bin")));
-        environment.insert("VIRTUAL_ENV".to_owned(), venv.display().to_string());
-        environment
-    }
-
-    /// The Python virtual environment of a role's adapter. A role without an adapter uses that of the first adapter.
-    pub(super) fn venv(&self, role: &Role) -> Option<PathBuf> {
-        let adapter = role.adapter.as_ref().unwrap_or(&self.description.adapter);
-        let venv = adapter.venv.as_ref()?;
-        Some(self.own_words().fill(venv).into())
-    }
-
     /// The placeholders that are known before a run: only `{here}`, and only for the user's own description.
-    pub(super) fn own_words(&self) -> Words {
+    pub(super) fn static_placeholders(&self) -> Placeholders {
         match &self.folder {
-            Some(here) => Words::default().with("here", here.to_string_lossy()),
-            None => Words::default(),
+            Some(description_folder) => Placeholders::default().with("here", description_folder.to_string_lossy()),
+            None => Placeholders::default(),
         }
     }
 
-    /// The user's variables that must not reach the programs: those in `unset`, and proxies, which no machine can
-    /// reach.
-    pub(crate) fn unset(&self) -> Vec<OsString> {
-        env::vars_os().map(|(name, _)| name).filter(|name| self.must_unset(&name.to_string_lossy())).collect()
-    }
-
-    fn must_unset(&self, variable: &str) -> bool {
-        PROXIES.contains(&&*variable.to_lowercase())
-            || self.description.unset.iter().any(|pattern| Wildcard::new(pattern).matches(variable))
-    }
-
-    /// Watchers of the logs of a node's daemons, from now on. Of the placeholders in patterns, only `{name}` is filled
+    /// Readers for the logs of a node's daemons, from now on. Of the placeholders in patterns, only `{name}` is filled
     /// in.
-    pub fn claims(&self, logs: &Path, node: &str) -> Vec<Claims> {
-        let words = Words::default().with("name", node);
-        let mut watchers = Vec::new();
+    pub fn claims(&self, logs: &Path, node: &str) -> Vec<LogReader> {
+        let placeholders = Placeholders::default().with("name", node);
+        let mut readers = Vec::new();
         for (_, daemon) in self.description.processes_of(self.role(node)) {
-            watchers.push(Claims::of_daemon(logs.join(format!("{node}.{}.log", daemon.name)), daemon, &words));
+            readers.push(LogReader::of_daemon(logs.join(format!("{node}.{}.log", daemon.name)), daemon, &placeholders));
         }
-        watchers
+        readers
     }
 
-    /// Watchers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's
+    /// Readers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's
     /// position in the description. If the node has an adapter, its `stderr` comes last, without a position.
     pub(crate) fn logs_of(
         &self,
         (cluster, view): (Membership<'_>, &MemberView),
         data: &Path,
         stderr: PathBuf,
-    ) -> Vec<(Option<usize>, Claims)> {
+    ) -> Vec<(Option<usize>, LogReader)> {
         let node = &cluster.names[cluster.node];
         let data = absolute(data).unwrap_or_else(|_| data.to_owned());
         let logs = data.parent().unwrap_or(Path::new("/"));
-        let here = self.folder.clone().unwrap_or_default();
-        let words = self.words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &here));
+        let description_folder = self.folder.clone().unwrap_or_default();
+        let placeholders =
+            self.placeholders(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &description_folder));
 
-        let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
-            let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &words);
+        let adapter_reader = self.role(node).adapter.as_ref().map(|adapter| {
+            let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &placeholders);
             // The empty list means no patterns for leader claims. After `EXITED`, its report that a daemon exited, the
             // machine quotes that daemon's log, which is not the adapter's output.
-            Claims::new(stderr, Vec::new()).with_events(&adapter.events, &words).forbidding(forbidden).until(EXITED)
+            LogReader::new(stderr, Vec::new())
+                .with_events(&adapter.events, &placeholders)
+                .forbidding(forbidden)
+                .until(EXITED)
         });
 
-        let mut watchers = Vec::new();
+        let mut readers = Vec::new();
         for (at, daemon) in self.description.processes_of(self.role(node)) {
             let log = logs.join(format!("{node}.{}.log", daemon.name));
-            for watcher in daemon_log_watchers(daemon, log, &data, &words) {
-                watchers.push((Some(at), watcher));
+            for reader in daemon_log_readers(daemon, log, &data, &placeholders) {
+                readers.push((Some(at), reader));
             }
         }
-        if let Some(watcher) = adapter_watcher {
-            watchers.push((None, watcher));
+        if let Some(reader) = adapter_reader {
+            readers.push((None, reader));
         }
-        watchers
+        readers
     }
 }
 
-/// The watchers of a daemon's main `log` and, if it has them, of its separate stdout and its own log file in `data`.
-fn daemon_log_watchers(daemon: &Process, log: PathBuf, data: &Path, words: &Words) -> Vec<Claims> {
-    let stdout = daemon.has_ordered_events().then(|| Claims::of_daemon(log.with_extension(STDOUT_LOG), daemon, words));
+/// The readers of a daemon's main `log` and, if it has them, of its separate stdout and its own log file in `data`.
+fn daemon_log_readers(daemon: &Process, log: PathBuf, data: &Path, placeholders: &Placeholders) -> Vec<LogReader> {
+    let stdout =
+        daemon.has_ordered_events().then(|| LogReader::of_daemon(log.with_extension(STDOUT_LOG), daemon, placeholders));
     // `on_disk` marks a log that the daemon writes itself, at this path in its data directory.
-    let own_file = daemon.log_path(words).map(|path| Claims::of_daemon(data.join(&path), daemon, words).on_disk(path));
+    let log_file = daemon
+        .log_path(placeholders)
+        .map(|path| LogReader::of_daemon(data.join(&path), daemon, placeholders).on_disk(path));
     // If stdout has a log of its own, the main log is stderr alone, whose lines arrive at once.
-    let main = Claims::of_daemon(log, daemon, words).unbuffered(stdout.is_some());
-    [Some(main), stdout, own_file].into_iter().flatten().collect()
-}
-
-/// Puts a folder first in the `PATH` of an environment.
-fn prepend_to_path(mut environment: BTreeMap<String, String>, folder: Option<&Path>) -> BTreeMap<String, String> {
-    if let Some((folder, path)) = folder.zip(environment.get_mut("PATH")) {
-        *path = format!("{}:{path}", folder.display());
-    }
-    environment
+    let main = LogReader::of_daemon(log, daemon, placeholders).unbuffered(stdout.is_some());
+    [Some(main), stdout, log_file].into_iter().flatten().collect()
 }

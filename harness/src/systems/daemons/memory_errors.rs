@@ -1,21 +1,23 @@
-//! Recognises reports of memory errors in logs: segmentation faults, invalid uses of the heap, and dereferences of nil or null.
+//! Recognises reports of memory errors in logs: segmentation faults, invalid uses of the heap, and dereferences of nil
+//! or null.
 
 use crate::store::crash_texts::{Meaning, found_in};
 
 /// Go names the signal behind a panic within so many lines.
 const SIGNAL_WITHIN: usize = 4;
 
-/// What a line of a log says about a memory error.
+/// A log line's evidence of a memory error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemoryReport {
     Error,
-    /// It is one if the program ends now.
+    /// The line shows a memory error only if the program ends now.
     ErrorIfFatal,
-    /// The panic before it was none.
+    /// The signal was a bus error, so the panic before this line was not a memory error.
     BusError,
 }
 
-/// What the first of these lines reports. `has_ended_thread` says that it is about an exception that nobody caught.
+/// The memory error that the first of these lines reports. `has_ended_thread` means that the line is about an uncaught
+/// exception.
 pub(super) fn report(lines: &[String], has_ended_thread: bool) -> Option<MemoryReport> {
     let line = lines.first()?;
     if lines.iter().take(SIGNAL_WITHIN).flat_map(|line| found_in(line)).any(|text| text.meaning == Meaning::BusError) {

@@ -29,9 +29,9 @@ const SYNONYMS: [(&str, &str); 17] = [
     ("description", "about"),
 ];
 
-/// Turns an error of the TOML reader into a mistake. For an unknown key or value, a suggestion replaces the reader's list
-/// of all known ones.
-pub(super) fn of_reader(error: &toml::de::Error, text: &str) -> Mistake {
+/// Turns an error of the TOML reader into a mistake. For an unknown key or value, a suggestion replaces the reader's
+/// list of all known ones.
+pub(super) fn from_toml_error(error: &toml::de::Error, text: &str) -> Mistake {
     let message = error.message().trim();
     if let Some(meant) = suggestion(error, text)
         && let Some((complaint, _)) = message.split_once(", expected")
@@ -57,15 +57,15 @@ fn suggestion<'a>(error: &'a toml::de::Error, text: &str) -> Option<&'a str> {
     // `node` is a table, and nearly the same word as `nodes`, so it is suggested only for a table header.
     let is_header = error.span().and_then(|span| text.get(span.end..)).is_some_and(|rest| rest.starts_with(']'));
     let known: Vec<&str> = quoted.filter(|name| is_header || *name != "node").collect();
-    for (foreign, ours) in SYNONYMS {
-        if foreign == unknown && known.contains(&ours) {
-            return Some(ours);
+    for (foreign, key) in SYNONYMS {
+        if foreign == unknown && known.contains(&key) {
+            return Some(key);
         }
     }
     nearest(unknown, known.into_iter())
 }
 
-/// What to write in place of a value of the wrong type, or of a key in the wrong table.
+/// Advice for a value of the wrong type, or for a key in the wrong table.
 fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
     let message = error.message().trim();
     let span = error.span()?;
@@ -94,35 +94,35 @@ fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
     })
 }
 
-/// The remark ` (line N)` for the first use of a word in a text, preferring a quoted use; empty if there is none.
+/// The suffix ` (line N)` for the first use of a word in a text, preferring a quoted use; empty if there is none.
 pub(super) fn line_of(text: &str, word: &str) -> String {
-    let place = find(text, 0, &format!(r#"["']{}["']"#, escape(word))).or_else(|| find(text, 0, &escape(word)));
-    let Some(place) = place else { return String::new() };
-    format!(" (line {})", text[..place.start].matches('\n').count() + 1)
+    let span = find(text, 0, &format!(r#"["']{}["']"#, escape(word))).or_else(|| find(text, 0, &escape(word)));
+    let Some(span) = span else { return String::new() };
+    format!(" (line {})", text[..span.start].matches('\n').count() + 1)
 }
 
 /// A mistake at the first place that matches a pattern, outside of comments.
-pub(super) fn near(text: &str, pattern: &str, message: String) -> Mistake {
+pub(super) fn mistake_near(text: &str, pattern: &str, message: String) -> Mistake {
     Mistake { message, span: find(text, 0, pattern) }
 }
 
-/// Moves a mistake from `varied`, the text that the variant `name` produced, to the description's own `text`. It lands on
-/// the same word after the variant's header, or else on that header.
+/// Moves a mistake from `varied`, the text that the variant `name` produced, to the description's own `text`. It lands
+/// on the same word after the variant's header, or else on that header.
 pub(super) fn within_variant(mistake: &Mistake, varied: &str, name: &str, text: &str) -> Mistake {
     let header = find(text, 0, &format!(r#"variant\.["']?{}["']?[\].\s=]"#, escape(name)));
     let written = mistake.span.clone().and_then(|span| varied.get(span)).map(|word| word.trim_matches(['"', '\'']));
-    let place_of_word = match (&header, written) {
+    let word_span = match (&header, written) {
         (Some(header), Some(word)) if !word.is_empty() => find(text, header.end, &escape(word)),
         _ => None,
     };
-    Mistake { message: format!("variant {name}: {}", mistake.message), span: place_of_word.or(header) }
+    Mistake { message: format!("variant {name}: {}", mistake.message), span: word_span.or(header) }
 }
 
 /// The first match of a regular expression from the byte `from` on, outside of comment lines.
 fn find(text: &str, from: usize, pattern: &str) -> Option<std::ops::Range<usize>> {
     let pattern = Regex::new(pattern).ok()?;
-    let mut places = pattern.find_iter(&text[from..]).map(|found| from + found.start()..from + found.end());
-    places.find(|place| !is_comment(text, place.start))
+    let mut spans = pattern.find_iter(&text[from..]).map(|matched| from + matched.start()..from + matched.end());
+    spans.find(|span| !is_comment(text, span.start))
 }
 
 /// Whether this position is in a line that is a comment.

@@ -1,9 +1,9 @@
 //! Real systems: unmodified daemons, with a separate machine for each node ([`crate::testbed::machines`]).
 //!
-//! A system is a description, which says how its nodes start and what it promises, and an adapter, which turns requests into
-//! calls (`harness/docs/systems.md`). Some systems are bundled with temblor; the others come from the user's files.
+//! A real system consists of a description and an adapter (`harness/docs/systems.md`). Some are bundled with temblor,
+//! and the others come from the user's files. The main role is the one whose size `--nodes` sets.
 //!
-//! Start with `description`, which parses and checks the file. `catalogue` finds a system and wraps it in a [`Real`].
+//! Start with `description`, which parses and checks the file. `catalogue` finds a system and loads it as a [`Real`].
 //! For a run, `layout` plans the cluster, `machine` builds each node's machine, and `log_watch` follows the logs.
 
 mod antithesis;
@@ -13,10 +13,12 @@ mod commands;
 mod containers;
 mod description;
 mod drawn;
+mod environment;
 mod features;
 mod folders;
 mod forbidden;
 mod guarantees;
+mod host_commands;
 mod identity;
 mod images;
 mod launcher;
@@ -28,6 +30,7 @@ mod machine;
 mod memory_errors;
 mod messaging;
 mod mistakes;
+mod node_context;
 mod nodes;
 mod placeholders;
 mod probes;
@@ -40,7 +43,6 @@ mod replicas;
 mod restart;
 mod roles;
 mod servers;
-mod site;
 mod start_hints;
 mod suite;
 mod tail;
@@ -54,17 +56,18 @@ mod workload;
 mod write_counter;
 
 pub(crate) use antithesis::{ASSERTIONS_HOLD, IN_IMAGE as ANTITHESIS_TESTS, sdk_folder};
-pub(crate) use catalogue::files_of;
 pub use catalogue::{Real, bundled};
+pub(crate) use catalogue::{RealSystem, files_of};
 pub use description::{Description, Model};
 pub(crate) use drawn::Choices;
+pub(crate) use environment::SYSTEM_PATH;
 pub(crate) use forbidden::{Excuse, Hit};
 pub(crate) use launcher::{LaunchedServer, ServerPattern, Wait};
 pub(crate) use layout::{Layout, MemberView};
 pub use log_watch::Claims;
-pub(crate) use log_watch::{Extent, Match, Sign};
+pub(crate) use log_watch::{Extent, LogReader, Match, Sign};
+pub(crate) use machine::AdminCommand;
 pub use machine::Membership;
-pub(crate) use machine::{AdminCommand, SYSTEM_PATH};
 pub(crate) use memory_errors::MemoryReport;
 pub(crate) use process::Process;
 pub(crate) use replicas::ReplicaLayout;

@@ -12,7 +12,7 @@ use super::description::{File, Process};
 use super::ready::Ready;
 use super::restart::Restart;
 use super::roles::Role;
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
@@ -43,23 +43,23 @@ pub(crate) struct ListedNode {
 }
 
 impl ListedNode {
-    /// Returns the role's first daemon, `usual`, with this node's settings applied.
-    fn applied(&self, usual: &Process) -> Process {
-        let own = self.clone();
-        let mut daemon = usual.clone();
-        daemon.restart = own.restart.or(daemon.restart);
-        daemon.image = own.image.or(daemon.image);
-        daemon.entrypoint = own.entrypoint.or(daemon.entrypoint);
-        daemon.command = own.command.unwrap_or(daemon.command);
-        daemon.user = own.user.or(daemon.user);
-        daemon.folder = own.folder.or(daemon.folder);
-        daemon.environment.extend(own.environment);
-        daemon.data.extend(own.data);
-        daemon.tmpfs.extend(own.tmpfs);
-        daemon.init = own.init.unwrap_or(daemon.init);
+    /// Returns the role's first daemon, `shared`, with this node's settings applied.
+    fn applied(&self, shared: &Process) -> Process {
+        let entry = self.clone();
+        let mut daemon = shared.clone();
+        daemon.restart = entry.restart.or(daemon.restart);
+        daemon.image = entry.image.or(daemon.image);
+        daemon.entrypoint = entry.entrypoint.or(daemon.entrypoint);
+        daemon.command = entry.command.unwrap_or(daemon.command);
+        daemon.user = entry.user.or(daemon.user);
+        daemon.folder = entry.folder.or(daemon.folder);
+        daemon.environment.extend(entry.environment);
+        daemon.data.extend(entry.data);
+        daemon.tmpfs.extend(entry.tmpfs);
+        daemon.init = entry.init.unwrap_or(daemon.init);
         if daemon.image.is_some() {
-            daemon.file.retain(|file| own.file.iter().all(|own_file| own_file.path != file.path));
-            daemon.file.extend(own.file);
+            daemon.file.retain(|file| entry.file.iter().all(|entry_file| entry_file.path != file.path));
+            daemon.file.extend(entry.file);
         }
         daemon
     }
@@ -128,7 +128,7 @@ impl Description {
             daemons.extend(self.daemons_on(role, Some(node)));
         }
         let can_have_unlisted_nodes =
-            role.listed.is_empty() || role.max_nodes.is_none_or(|most| usize::from(most) > role.listed.len());
+            role.listed.is_empty() || role.max_nodes.is_none_or(|max_nodes| usize::from(max_nodes) > role.listed.len());
         if can_have_unlisted_nodes {
             daemons.extend(self.daemons_on(role, None));
         }
@@ -143,7 +143,7 @@ impl Description {
     /// Validates the `[[node]]` entries. `text` is the description's source, in which mistakes are located.
     pub(super) fn check_nodes(&self, text: &str) -> Result<(), Mistake> {
         for role in self.roles.iter().filter(|role| !role.listed.is_empty()) {
-            let refused = |why: String| Err(super::mistakes::near(text, r"\bnode\s*(=|\]\])", why));
+            let refused = |why: String| Err(super::mistakes::mistake_near(text, r"\bnode\s*(=|\]\])", why));
             if self.processes_of(role).next().is_none() {
                 return refused(format!("the nodes of {} run no process", role.name));
             }
@@ -170,22 +170,22 @@ impl Description {
     }
 }
 
-/// Checks that `host` is a valid host name of at most `most` characters.
-fn check_host(host: &Spanned<String>, most: usize) -> Result<(), Mistake> {
+/// Checks that `host` is a valid host name of at most `length_max` characters.
+fn check_host(host: &Spanned<String>, length_max: usize) -> Result<(), Mistake> {
     let name = host.get_ref();
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    if !is_plain || name.len() > most || name == "localhost" || name.parse::<std::net::Ipv4Addr>().is_ok() {
+    if !is_plain || name.len() > length_max || name == "localhost" || name.parse::<std::net::Ipv4Addr>().is_ok() {
         return Err(Mistake::at(
             host,
-            format!("{name:?} is not a valid hostname: use at most {most} letters, digits, -, _ and dots"),
+            format!("{name:?} is not a valid hostname: use at most {length_max} letters, digits, -, _ and dots"),
         ));
     }
     Ok(())
 }
 
 // In these methods, `names` lists all nodes of the run, and `node` is a position in that list.
-impl Real {
+impl RealSystem {
     /// The `[[node]]` entry of a node, if it has one.
     fn listed(&self, names: &[String], node: usize) -> Option<&ListedNode> {
         let role = self.role(&names[node]);
@@ -202,19 +202,19 @@ impl Real {
 
     /// The `ready` check of a node as written: the one in its entry, or else its role's.
     pub(super) fn ready_of(&self, names: &[String], node: usize) -> &Ready {
-        let own = self.listed(names, node).and_then(|entry| entry.ready.as_ref());
-        own.unwrap_or(&self.role(&names[node]).ready)
+        let listed_check = self.listed(names, node).and_then(|entry| entry.ready.as_ref());
+        listed_check.unwrap_or(&self.role(&names[node]).ready)
     }
 
     /// The files of a node that belong to no image.
     pub(super) fn files_on(&self, names: &[String], node: usize) -> impl Iterator<Item = &File> {
         let role = &self.role(&names[node]).name;
         let role_files = self.description.file.iter().filter(move |file| file.role == *role);
-        let own_files: &[File] = match self.listed(names, node) {
+        let node_files: &[File] = match self.listed(names, node) {
             Some(entry) if self.daemons_on(names, node)[0].image.is_none() => &entry.file,
             _ => &[],
         };
-        role_files.chain(own_files)
+        role_files.chain(node_files)
     }
 
     /// The host names that a node's entry gives it, if any.

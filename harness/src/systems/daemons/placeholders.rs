@@ -1,8 +1,8 @@
 //! Placeholders such as `{address}` in the commands and files of a description (`harness/docs/descriptions.md`).
 //!
-//! [`Words`] replaces placeholders with their values, which `values.rs` computes for each node. Any other text in braces
-//! is left as it is, because it may be JSON or shell code. A misspelt placeholder would therefore reach the daemon
-//! unchanged, so this file also looks for likely typos when a description is read.
+//! [`Placeholders`] replaces placeholders with their values, which `values.rs` computes for each node. Any other text
+//! in braces is left as it is, because it may be JSON or shell code. A misspelt placeholder would therefore reach the
+//! daemon unchanged, so this file also looks for likely typos when a description is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::roles::{Role, TOP};
 use crate::config::diagnostic::Mistake;
 
 /// The built-in placeholders of every description. Each key of `[each]` defines one more, which is called a list.
-const KNOWN: [&str; 13] = [
+const BUILT_IN: [&str; 13] = [
     "name",
     "number",
     "address",
@@ -38,7 +38,7 @@ const SPREAD: &str = "...";
 pub(super) const OTHERS: &str = "others";
 
 /// The placeholders of a role that other roles can use too, besides its lists: `{db.majority}`.
-const OF_ROLES: [&str; 3] = ["first.address", "first.name", "majority"];
+const ROLE_PLACEHOLDERS: [&str; 3] = ["first.address", "first.name", "majority"];
 
 /// A key of `[each]`, with the role that defines it.
 struct List<'a> {
@@ -48,7 +48,7 @@ struct List<'a> {
 
 impl Description {
     /// Rejects a placeholder that is misspelt, such as `{adress}`, or that names a list of another role.
-    pub(super) fn check_words(&self, text: &str) -> Result<(), Mistake> {
+    pub(super) fn check_placeholders(&self, text: &str) -> Result<(), Mistake> {
         let roles = self.placeholder_roles();
         let known = self.known_placeholders(text, &roles);
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
@@ -98,7 +98,7 @@ impl Description {
 
     /// Every placeholder that has a value somewhere in the description or in a variant, in no particular order.
     fn known_placeholders(&self, text: &str, roles: &BTreeSet<&str>) -> Vec<String> {
-        let mut known = Vec::from(KNOWN.map(str::to_owned));
+        let mut known = Vec::from(BUILT_IN.map(str::to_owned));
         let with_spread_form = |list: String| [format!("{list}{SPREAD}"), list];
         for List { role, key } in self.defined_lists() {
             known.extend(with_spread_form(key.to_owned()));
@@ -108,7 +108,7 @@ impl Description {
             }
         }
         for role in roles {
-            known.extend(OF_ROLES.map(|name| format!("{role}.{name}")));
+            known.extend(ROLE_PLACEHOLDERS.map(|name| format!("{role}.{name}")));
         }
         for node in self.roles.iter().flat_map(|role| &role.listed) {
             known.extend(node.hosts().map(|host| format!("{host}.address")));
@@ -145,18 +145,18 @@ impl Description {
 
     /// Finds the first place where `role` uses another role's list without that role's name as a prefix.
     fn find_foreign_list(&self, role: &Role, text: &str) -> Option<Mistake> {
-        for written in self.templates_of_role(role) {
-            for (at, name) in in_braces(written) {
-                let is_shell_variable = written[..at].ends_with('$');
+        for template in self.templates_of_role(role) {
+            for (at, name) in in_braces(template) {
+                let is_shell_variable = template[..at].ends_with('$');
                 let key = name.trim_end_matches(SPREAD);
-                let is_own = role.each.contains_key(key) || self.each.contains_key(key) || is_known(name);
-                if is_shell_variable || is_own {
+                let is_in_scope = role.each.contains_key(key) || self.each.contains_key(key) || is_built_in(name);
+                if is_shell_variable || is_in_scope {
                     continue;
                 }
                 let owner = self.roles.iter().find(|other| other.each.contains_key(key) && other.name != TOP);
                 let Some(owner) = owner else { continue };
                 let placeholder = format!("{{{name}}}");
-                let Some(line) = written.lines().find(|line| line.contains(&placeholder)) else { continue };
+                let Some(line) = template.lines().find(|line| line.contains(&placeholder)) else { continue };
                 let start = match text.rfind(line) {
                     Some(line_start) => Some(line_start + line.find(&placeholder).unwrap_or(0)),
                     None => text.find(&placeholder),
@@ -241,7 +241,7 @@ pub fn in_braces(text: &str) -> impl Iterator<Item = (usize, &str)> {
 pub fn longest_plain_part(text: &str) -> &str {
     let mut parts = Vec::new();
     let mut begin = 0;
-    for (at, name) in in_braces(text).filter(|(_, name)| is_known(name)) {
+    for (at, name) in in_braces(text).filter(|(_, name)| is_built_in(name)) {
         parts.push(&text[begin..at]);
         begin = at + name.len() + 2;
     }
@@ -250,19 +250,19 @@ pub fn longest_plain_part(text: &str) -> &str {
 }
 
 /// Whether `{name}` is one of the built-in placeholders of every description.
-pub fn is_known(name: &str) -> bool {
-    KNOWN.contains(&name)
+pub fn is_built_in(name: &str) -> bool {
+    BUILT_IN.contains(&name)
 }
 
 /// The values of the placeholders on one node.
 #[derive(Clone, Debug, Default)]
-pub struct Words {
+pub struct Placeholders {
     values: BTreeMap<String, String>,
     /// The entries of each list, by the spread form of its name: `peers...`.
     lists: BTreeMap<String, Vec<String>>,
 }
 
-impl Words {
+impl Placeholders {
     /// Sets the value of the placeholder `{name}`.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
@@ -288,7 +288,7 @@ impl Words {
     /// `{peers...}` alone gives all entries, split at whitespace. With more text around it, that text is repeated for
     /// each entry. An argument with whitespace is a script, and stays one argument. `fill` replaces the placeholders in
     /// `argument` with the values that it is given.
-    pub fn spread(&self, argument: &str, fill: impl Fn(&Words) -> String) -> Vec<String> {
+    pub fn spread(&self, argument: &str, fill: impl Fn(&Placeholders) -> String) -> Vec<String> {
         if argument.contains(char::is_whitespace) {
             return vec![fill(self)];
         }
@@ -330,12 +330,13 @@ impl Words {
 
 #[cfg(test)]
 mod tests {
-    use super::Words;
+    use super::Placeholders;
 
     #[test]
     fn a_list_with_dots_becomes_separate_arguments() {
-        let words = Words::default().with("name", "n1").with_list("peers", &["-p a".to_owned(), "-p b".to_owned()]);
-        let spread = |argument: &str| words.spread(argument, |words| words.fill(argument));
+        let placeholders =
+            Placeholders::default().with("name", "n1").with_list("peers", &["-p a".to_owned(), "-p b".to_owned()]);
+        let spread = |argument: &str| placeholders.spread(argument, |placeholders| placeholders.fill(argument));
         assert_eq!(spread("{peers}"), ["-p a,-p b"]);
         assert_eq!(spread("{peers...}"), ["-p", "a", "-p", "b"]);
         assert_eq!(spread("{name}={peers...}"), ["n1=-p a", "n1=-p b"]);
@@ -344,9 +345,10 @@ mod tests {
 
     #[test]
     fn only_known_words_are_replaced_and_each_once() {
-        let words = Words::default().with("name", "n1").with("data", "/tmp/{name}").with("first.address", "10.77.0.1");
-        assert_eq!(words.fill("--name={name} --at={first.address}"), "--name=n1 --at=10.77.0.1");
-        assert_eq!(words.fill("{data}"), "/tmp/{name}");
-        assert_eq!(words.fill(r#"{"a":{"b":1}} ${HOME} {{name}} {"#), r#"{"a":{"b":1}} ${HOME} {n1} {"#);
+        let placeholders =
+            Placeholders::default().with("name", "n1").with("data", "/tmp/{name}").with("first.address", "10.77.0.1");
+        assert_eq!(placeholders.fill("--name={name} --at={first.address}"), "--name=n1 --at=10.77.0.1");
+        assert_eq!(placeholders.fill("{data}"), "/tmp/{name}");
+        assert_eq!(placeholders.fill(r#"{"a":{"b":1}} ${HOME} {{name}} {"#), r#"{"a":{"b":1}} ${HOME} {n1} {"#);
     }
 }

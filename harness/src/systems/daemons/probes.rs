@@ -6,11 +6,11 @@ use std::path::{Path, absolute};
 use toml::Spanned;
 
 use super::containers::Placement;
-use super::site::{Site, Written};
-use super::{MemberView, Membership, Process, Real};
+use super::node_context::{CommandSpec, NodeContext};
+use super::{MemberView, Membership, Process, RealSystem};
 use crate::testbed::machines::{Program, seen_inside};
 
-impl Real {
+impl RealSystem {
     /// Builds the command that publishes the message `id` to `group`, on the node with this data directory. It runs
     /// where its daemon does, and with the same variables.
     pub(crate) fn probe_command(
@@ -23,17 +23,25 @@ impl Real {
         let node = &cluster.names[cluster.node];
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
-        let words = self
-            .words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &self.unpack(logs)?))
+        let placeholders = self
+            .placeholders(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &self.unpack(logs)?))
             .with("id", id)
             .with("group", group.unwrap_or_default());
 
         let container = daemon.image.as_ref().map(|_| Spanned::new(0..0, daemon.name.clone()));
-        let written = Written {
+        let spec = CommandSpec {
             environment: &daemon.environment,
-            ..Written::once("probe", &daemon.probe, Placement::within(&container))
+            ..CommandSpec::once("probe", &daemon.probe, Placement::within(&container))
         };
-        let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
-        site.program(&written, self.client_environment(self.role(node), logs)?)
+        let context = NodeContext {
+            real: self,
+            node,
+            data: &data,
+            logs,
+            placeholders: &placeholders,
+            is_first: true,
+            is_new: false,
+        };
+        context.program(&spec, self.client_environment(self.role(node), logs)?)
     }
 }

@@ -1,8 +1,8 @@
 //! A daemon of a description, `[[process]]`: how it starts, and what the lines in its log mean.
 //!
-//! An unmodified daemon reports nothing to temblor. Instead, the description lists *texts*: patterns of log lines that
-//! show an event, such as `leader = ["became leader at term <term>"]` (`harness/docs/order-and-leaders.md`). This file
-//! validates the texts, and sets up the [`EventLogs`] that collect the events of a run.
+//! An unmodified daemon reports nothing to temblor. Instead, the description lists patterns of log lines that show an
+//! event, such as `leader = ["became leader at term <term>"]` (`harness/docs/order-and-leaders.md`). This file
+//! validates the patterns, and sets up the [`EventLogs`] that collect the events of a run.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -14,9 +14,9 @@ use toml::Spanned;
 
 use super::description::{File, top};
 use super::launcher::{OnRestart, StartedAs};
-use super::mistakes::near;
-use super::placeholders::Words;
-use super::{Description, Real};
+use super::mistakes::mistake_near;
+use super::placeholders::Placeholders;
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::EventLogs;
 use crate::store::event_logs::files::Roles;
@@ -138,7 +138,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// The daemon's texts, each with the key that lists it.
+    /// The daemon's log patterns, each with the key that lists it.
     pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
         // The order must match `Key::ALL`.
         let lists = [
@@ -204,9 +204,9 @@ impl Process {
     }
 
     /// The path of the daemon's `log-file`, relative to the node's data directory.
-    pub(super) fn log_path(&self, words: &Words) -> Option<PathBuf> {
+    pub(super) fn log_path(&self, placeholders: &Placeholders) -> Option<PathBuf> {
         let written = self.log_file.as_ref()?.get_ref();
-        let path = PathBuf::from(words.fill(written.strip_prefix("{data}/").unwrap_or(written)));
+        let path = PathBuf::from(placeholders.fill(written.strip_prefix("{data}/").unwrap_or(written)));
         match path.strip_prefix("/") {
             // An absolute path is in a volume of the image. Volumes are stored under the daemon's name.
             Ok(in_image) => Some(Path::new(&self.name).join(in_image)),
@@ -229,12 +229,12 @@ impl Process {
 }
 
 impl Description {
-    /// The texts of all daemons, each with the key that lists it.
+    /// The log patterns of all daemons, each with the key that lists it.
     pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
         self.process.iter().flat_map(Process::texts).collect()
     }
 
-    /// Whether some daemon has a text with this key.
+    /// Whether some daemon has a log pattern with this key.
     pub(super) fn has_text(&self, key: &str) -> bool {
         self.texts().iter().any(|(text_key, _)| text_key.name() == key)
     }
@@ -252,18 +252,19 @@ impl Description {
         })
     }
 
-    /// Validates the texts and log files of all daemons. Mistakes are located in `source`, the description's text.
-    pub(super) fn check_texts(&self, source: &str) -> Result<(), Mistake> {
+    /// Validates the log patterns and log files of all daemons. Mistakes are located in `source`, the description's
+    /// text.
+    pub(super) fn check_patterns(&self, source: &str) -> Result<(), Mistake> {
         let texts = self.texts();
         let naming = Naming::of(&texts).map_err(|(position, why)| {
             // Point at the text itself if the source has it verbatim, and otherwise at its key.
             let (key, text) = texts[position];
             let is_verbatim = source.contains(text) && !text.trim().is_empty();
             let pattern = if is_verbatim { escape(text) } else { format!(r"{}\s*=", key.name()) };
-            near(source, &pattern, why)
+            mistake_near(source, &pattern, why)
         })?;
         if let Some((key, why)) = self.process.iter().find_map(|daemon| daemon.misused_key(naming)) {
-            return Err(near(source, &format!(r"{key}\s*="), why.to_owned()));
+            return Err(mistake_near(source, &format!(r"{key}\s*="), why.to_owned()));
         }
         self.process.iter().try_for_each(Process::check_log_file)
     }
@@ -280,12 +281,12 @@ impl Roles for Description {
         let Ok(number) = number else { return false };
         let Some(role) = self.roles.iter().find(|role| role.node(number) == node) else { return false };
 
-        let is_own = self.processes_of(role).any(|(_, daemon)| daemon.texts().contains(&(key, pattern)));
-        !is_own && self.texts().contains(&(key, pattern))
+        let is_in_role = self.processes_of(role).any(|(_, daemon)| daemon.texts().contains(&(key, pattern)));
+        !is_in_role && self.texts().contains(&(key, pattern))
     }
 }
 
-impl Real {
+impl RealSystem {
     /// The collector for the events in the logs of these nodes; `None` if a run needs none.
     pub(crate) fn event_logs(&self, names: &[String]) -> Option<EventLogs> {
         let description = &self.description;
@@ -295,12 +296,12 @@ impl Real {
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
         logs.subscriptions = description.subscriptions;
-        let acknowledging = names.iter().filter(|name| self.has_text_on(name, Key::Acknowledged));
+        let acknowledging = names.iter().filter(|name| self.has_pattern_on(name, Key::Acknowledged));
         logs.expect_acknowledgements(&Vec::from_iter(acknowledging.cloned()));
         // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
         // number means a node that broadcasts, or else one that has any texts.
         for key in Key::ALL.into_iter().rev() {
-            for node in (0..names.len()).filter(|node| self.has_text_on(&names[*node], key)) {
+            for node in (0..names.len()).filter(|node| self.has_pattern_on(&names[*node], key)) {
                 logs.alias(node, &self.number(names, node).to_string());
             }
         }
@@ -314,8 +315,8 @@ impl Real {
         Some(logs)
     }
 
-    /// Whether some daemon on this node has a text with this key.
-    pub(crate) fn has_text_on(&self, node: &str, key: Key) -> bool {
+    /// Whether some daemon on this node has a log pattern with this key.
+    pub(crate) fn has_pattern_on(&self, node: &str, key: Key) -> bool {
         let mut daemons = self.description.processes_of(self.role(node));
         daemons.any(|(_, daemon)| daemon.has_text(key))
     }

@@ -1,7 +1,7 @@
-//! The programs of a real system on the host: where they are, and whether they can start.
+//! Finds the programs of a real system on the host, and checks that they can start.
 //!
 //! To test another version, the user can replace entries of the description's `programs` with other files (`--bin`).
-//! These replacements are the *chosen* files. This file also substitutes them into commands and texts.
+//! This file also substitutes those replacements into commands and texts.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,9 +14,9 @@ use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 
 use super::commands::is_relative;
-use super::placeholders::Words;
+use super::placeholders::Placeholders;
 use super::roles::Role;
-use super::{Real, catalogue};
+use super::{RealSystem, catalogue};
 use crate::host::exit::usage;
 use crate::host::paths::is_description;
 use crate::host::programs::file_in;
@@ -25,7 +25,7 @@ use crate::host::text::{quoted_path, suggested};
 /// How much of a script is read, in bytes.
 const SCRIPT_MAX: u64 = 256 << 10;
 
-impl Real {
+impl RealSystem {
     /// Returns another version of the system: `program` and the files beside it replace the programs of the same names.
     ///
     /// # Errors
@@ -34,21 +34,21 @@ impl Real {
         self.with_programs(&[(file_name(&program.to_string_lossy()).to_owned(), program.to_owned())])
     }
 
-    /// Returns the system with each named program replaced by its file. Other programs are replaced by files beside that
-    /// one, if there are any.
+    /// Returns the system with each named program replaced by its file. Other programs are replaced by files beside
+    /// that one, if there are any.
     pub(crate) fn with_programs(&self, files: &[(String, PathBuf)]) -> Result<Self> {
         let programs = &self.description.programs;
-        let mut chosen = self.chosen.clone();
+        let mut replacements = self.replacements.clone();
         for (name, file) in files {
             let program = self.program_named("--bin", name, file)?;
             for other in programs {
                 if let Some(beside) = beside(name, file, file_name(other)) {
-                    chosen.entry(other.clone()).or_insert(beside);
+                    replacements.entry(other.clone()).or_insert(beside);
                 }
             }
-            chosen.insert(program.clone(), file.clone());
+            replacements.insert(program.clone(), file.clone());
         }
-        Ok(Self { chosen, identity: OnceLock::new(), python: OnceLock::new(), ..self.clone() })
+        Ok(Self { replacements, identity: OnceLock::new(), python: OnceLock::new(), ..self.clone() })
     }
 
     /// The entry of `programs` with this file name. `option` and `file`, its replacement, are for the error message.
@@ -69,8 +69,8 @@ impl Real {
     }
 
     /// The files that replace programs of the description.
-    pub(crate) fn chosen_files(&self) -> impl Iterator<Item = &PathBuf> {
-        self.chosen.values()
+    pub(crate) fn replacement_files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.replacements.values()
     }
 
     /// Whether a replacement for the program with this name would be used: the description mentions the program, or a
@@ -86,7 +86,13 @@ impl Real {
         let description = &self.description;
         let mut texts: Vec<&String> = self.commands().flatten().collect();
         texts.extend(description.process.iter().flat_map(|process| process.variables()));
-        texts.extend(description.process.iter().flat_map(|process| &process.started_as).flat_map(|it| it.patterns()));
+        texts.extend(
+            description
+                .process
+                .iter()
+                .flat_map(|process| &process.started_as)
+                .flat_map(|started_as| started_as.patterns()),
+        );
         texts.extend(description.adapters().flat_map(|adapter| adapter.environment.values()));
         texts.extend(description.file.iter().flat_map(|file| [&file.text, &file.others]));
         let listed = description.programs.iter().map(String::as_str).filter(|program| file_name(program) == name);
@@ -100,17 +106,18 @@ impl Real {
             self.commands().filter_map(|command| self.located(&command[0])).map(|path| path.display().to_string());
         let entries = self.folder.iter().flat_map(fs::read_dir).flatten().flatten();
         let neighbours = entries.map(|entry| entry.path().display().to_string()).filter(|path| !is_description(path));
+
         let paths = arguments.chain(started).chain(neighbours);
         paths.filter_map(|path| self.script(&path)).any(|script| mention(&script, name).is_some())
     }
 
-    /// The path of a program or file that the system needs: in its image, among the chosen files, or on the host.
+    /// The path of a program or file that the system needs: in its image, among the replacement files, or on the host.
     pub fn located(&self, name: &str) -> Option<PathBuf> {
-        if let Some(file) = self.in_image.get(name).or(self.chosen.get(name)) {
+        if let Some(file) = self.in_image.get(name).or(self.replacements.get(name)) {
             return Some(file.clone());
         }
 
-        let name = self.own_words().fill(name);
+        let name = self.static_placeholders().fill(name);
         search(&name, &self.environment()).or_else(|| self.library_in_path(&name))
     }
 
@@ -119,7 +126,7 @@ impl Real {
         if name.contains('/') {
             return None;
         }
-        self.own_path().iter().map(|folder| Path::new(folder).join(name)).find(|file| file.is_file())
+        self.described_path().iter().map(|folder| Path::new(folder).join(name)).find(|file| file.is_file())
     }
 
     /// The path of the first entry of `programs`.
@@ -135,7 +142,7 @@ impl Real {
     /// The missing programs and files. Unlike [`Self::missing`], this starts no Python to look for modules.
     pub(crate) fn missing_files(&self) -> Vec<String> {
         let missing = self.description.programs.iter().filter(|name| self.located(name).is_none());
-        let missing = missing.map(|name| self.own_words().fill(name));
+        let missing = missing.map(|name| self.static_placeholders().fill(name));
         missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists())).collect()
     }
 
@@ -179,9 +186,9 @@ impl Real {
     fn obstacle_to_clients(&self) -> Option<String> {
         let no_variables = BTreeMap::new();
         for (position, role) in self.description.roles.iter().enumerate() {
-            let own = role.adapter.as_ref().map_or(&no_variables, |adapter| &adapter.environment);
+            let overrides = role.adapter.as_ref().map_or(&no_variables, |adapter| &adapter.environment);
             for command in self.host_client_commands(position) {
-                if let Some(why) = self.obstacle_to_command(command, self.environment_of(role), own) {
+                if let Some(why) = self.obstacle_to_command(command, self.environment_of(role), overrides) {
                     return Some(why);
                 }
             }
@@ -204,7 +211,7 @@ impl Real {
             }
         }
         for step in &description.setup {
-            if description.place_of(step).is_ok_and(|(step_role, _)| step_role == position) {
+            if description.target_of_step(step).is_ok_and(|(step_role, _)| step_role == position) {
                 commands.push(&step.command);
             }
         }
@@ -234,16 +241,17 @@ impl Real {
         self.tests(0).err()
     }
 
-    /// Why a command can't start in `environment`, to which it adds its `own` variables. An empty command is fine.
+    /// Why a command can't start in `environment`, to which it adds its `overrides` variables. An empty command is
+    /// fine.
     pub(super) fn obstacle_to_command(
         &self,
         command: &[String],
         mut environment: BTreeMap<String, String>,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> Option<String> {
-        let words = self.own_words();
-        environment.extend(own.iter().map(|(name, value)| (name.clone(), words.fill(value))));
-        let command = self.command(command, &words);
+        let placeholders = self.static_placeholders();
+        environment.extend(overrides.iter().map(|(name, value)| (name.clone(), placeholders.fill(value))));
+        let command = self.command(command, &placeholders);
         self.obstacle_to_program(command.first()?, &environment)
     }
 
@@ -266,8 +274,9 @@ impl Real {
             None if !self.description.prepare.is_empty() => return None,
             None => return Some(format!("needs {program}{}, which does not exist", self.line_of(file_name(program)))),
         };
+
         let interpreter = interpreter_of(&script)?;
-        if self.chosen.contains_key(interpreter) || search(interpreter, environment).is_some() {
+        if self.replacements.contains_key(interpreter) || search(interpreter, environment).is_some() {
             return None;
         }
         Some(format!("needs {interpreter} to run {}, but it is not installed", file_name(program)))
@@ -281,7 +290,7 @@ impl Real {
         {
             return catalogue::text(name).map(str::to_owned);
         }
-        let path = PathBuf::from(self.own_words().fill(argument));
+        let path = PathBuf::from(self.static_placeholders().fill(argument));
         if !path.is_file() {
             return None;
         }
@@ -290,43 +299,48 @@ impl Real {
         Some(text)
     }
 
-    /// Returns a command with its placeholders filled in, and its programs replaced by the chosen files.
-    pub(super) fn command(&self, command: &[String], words: &Words) -> Vec<String> {
+    /// Returns a command with its placeholders filled in, and the user's replacements in place of its programs.
+    pub(super) fn command(&self, command: &[String], placeholders: &Placeholders) -> Vec<String> {
         let mut filled = Vec::new();
         for (position, argument) in command.iter().enumerate() {
-            // A later word that equals a bare name may mean anything, as in `psql -U postgres`. If it is a program, `PATH` finds it.
-            let is_meant = |program: &String| match position {
+            // A later word that equals a bare name may mean anything, as in `psql -U postgres`. If it is a program,
+            // `PATH` finds it.
+            let is_replaced = |program: &String| match position {
                 0 => file_name(program) == file_name(argument),
                 _ => program == argument && program.contains('/'),
             };
-            match self.chosen.iter().find(|(program, _)| is_meant(program)) {
+            match self.replacements.iter().find(|(program, _)| is_replaced(program)) {
                 Some((_, file)) => filled.push(file.display().to_string()),
-                None => filled.extend(words.spread(argument, |words| self.with_chosen(argument, words))),
+                None => filled.extend(
+                    placeholders.spread(argument, |placeholders| self.fill_with_replacements(argument, placeholders)),
+                ),
             }
         }
         filled
     }
 
-    /// Returns a text with its placeholders filled in, and the paths of programs (as in a class path) replaced by the
-    /// chosen files.
-    pub(super) fn with_chosen(&self, text: &str, words: &Words) -> String {
-        let paths = self.chosen.iter().filter(|(program, _)| program.contains('/'));
+    /// Returns a text with its placeholders filled in, and the paths of programs (as in a class path) changed to the
+    /// user's replacements.
+    pub(super) fn fill_with_replacements(&self, text: &str, placeholders: &Placeholders) -> String {
+        let paths = self.replacements.iter().filter(|(program, _)| program.contains('/'));
         let mentions = paths.filter_map(|(program, file)| Some((mention(text, program)?, program.len(), file)));
-        let Some((at, length, file)) = mentions.min() else { return words.fill(text) };
-        let before = words.fill(&text[..at]);
-        let after = self.with_chosen(&text[at + length..], words);
+        let Some((at, length, file)) = mentions.min() else { return placeholders.fill(text) };
+        let before = placeholders.fill(&text[..at]);
+        let after = self.fill_with_replacements(&text[at + length..], placeholders);
         format!("{before}{}{after}", file.display())
     }
 
-    /// Creates a folder in `logs` with links to the chosen files that scripts would not find in `PATH` under their old
-    /// names. Returns that folder, or `None` if no link is needed.
+    /// Creates a folder in `logs` with links to the replacement files that scripts would not find in `PATH` under their
+    /// old names. Returns that folder, or `None` if no link is needed.
     pub(super) fn link_renamed(&self, logs: &Path) -> io::Result<Option<PathBuf>> {
         let environment = self.environment();
-        let chosen = self.chosen.iter().map(|(program, file)| (file_name(program), file));
-        let links: Vec<_> = chosen.filter(|(name, file)| search(name, &environment).as_ref() != Some(*file)).collect();
+        let replacements = self.replacements.iter().map(|(program, file)| (file_name(program), file));
+        let links: Vec<_> =
+            replacements.filter(|(name, file)| search(name, &environment).as_ref() != Some(*file)).collect();
         if links.is_empty() {
             return Ok(None);
         }
+
         // A run may have two versions, so each set of links gets its own folder.
         let folder = logs.join(format!("programs-{:016x}.d", of_bytes(format!("{links:?}").as_bytes())));
         for (name, file) in links.iter().filter(|(name, _)| !folder.join(name).is_symlink()) {
@@ -336,7 +350,8 @@ impl Real {
         Ok(Some(folder))
     }
 
-    /// The roles whose daemons start the program with this name; the main role if no command shows it. Empty without roles.
+    /// The roles whose daemons start the program with this name; the main role if no command shows it. Empty without
+    /// roles.
     pub(crate) fn roles_using(&self, name: &str) -> Vec<&str> {
         let description = &self.description;
         if !description.has_roles() {
@@ -350,6 +365,7 @@ impl Real {
         let starts_program = |role: &&Role| {
             description.processes_of(role).any(|(_, daemon)| daemon.command.iter().any(mentions_program))
         };
+
         let mut roles: Vec<&Role> = description.roles.iter().filter(starts_program).collect();
         if roles.is_empty() {
             // A daemon may start the program by itself, as Patroni starts postgres.
@@ -389,7 +405,7 @@ fn beside(name: &str, file: &Path, other: &str) -> Option<PathBuf> {
 
 /// The first position at which a text has `name` as a whole, and not as a part of a longer name or path.
 fn mention(text: &str, name: &str) -> Option<usize> {
-    let goes_on = |c: char| c.is_alphanumeric() || "/._-".contains(c);
-    let mut places = text.match_indices(name).map(|(at, _)| at);
-    places.find(|at| !text[..*at].ends_with(goes_on) && !text[at + name.len()..].starts_with(goes_on))
+    let continues_name = |c: char| c.is_alphanumeric() || "/._-".contains(c);
+    let mut positions = text.match_indices(name).map(|(at, _)| at);
+    positions.find(|at| !text[..*at].ends_with(continues_name) && !text[at + name.len()..].starts_with(continues_name))
 }

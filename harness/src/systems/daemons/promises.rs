@@ -1,7 +1,7 @@
 //! Selects the properties that a run is checked for, from the `[promises]` table of its description.
 //!
-//! `[promises]` lists properties by workload. A run without requests to an adapter (it has only tests, a script or logs)
-//! can still check some promises of other workloads, if logs or scripts report the events that they need.
+//! `[promises]` lists properties by workload. A run without requests to an adapter (it has only tests, a script or
+//! logs) can still check some promises of other workloads, if logs or scripts report the events that they need.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,18 @@ use super::{ASSERTIONS_HOLD, Description};
 pub(super) const LOGS: &str = "logs";
 
 impl Description {
-    /// The written promises that a run of this workload has to keep.
-    pub(crate) fn owed(&self, workload: &str) -> impl Iterator<Item = &str> {
-        let mut owed: Vec<&str> = self.promised(workload).collect();
+    /// The promises in `[promises]` that a run of this workload has to keep.
+    pub(crate) fn stated_promises(&self, workload: &str) -> impl Iterator<Item = &str> {
+        let mut promises: Vec<&str> = self.promised(workload).collect();
         // If the description defines a workload named `logs`, that key belongs to the workload.
         if self.own_workload(LOGS).is_none() {
-            owed.extend(self.promised(LOGS));
+            promises.extend(self.promised(LOGS));
         }
         // Leaders are elected without any workload, so promises about elections hold here too.
-        if self.is_of_tests(workload) {
-            owed.extend(self.promises_of_logs().filter(|name| report_of(name) != Some("deliver")));
+        if self.is_test_workload(workload) {
+            promises.extend(self.promises_of_logs().filter(|name| report_of(name) != Some("deliver")));
         }
-        owed.into_iter()
+        promises.into_iter()
     }
 
     /// The promises, of any workload, whose events the daemons' logs show.
@@ -39,8 +39,8 @@ impl Description {
     }
 
     /// The promises of other workloads that are checked if a script or an adapter records their events.
-    pub(crate) fn recordable(&self, workload: &str) -> Vec<&str> {
-        if !self.is_of_tests(workload) {
+    pub(crate) fn recordable_promises(&self, workload: &str) -> Vec<&str> {
+        if !self.is_test_workload(workload) {
             return Vec::new();
         }
         let is_scripted = self.script.is_some();
@@ -61,7 +61,7 @@ impl Description {
 
     /// The properties that only other workloads promise; `None` unless this workload has just tests, a script or logs.
     pub(super) fn of_other_workloads(&self, workload: &str) -> Option<Vec<String>> {
-        if !self.is_of_tests(workload) {
+        if !self.is_test_workload(workload) {
             return None;
         }
         let mut others: BTreeSet<&str> = self.all_promises().collect();
@@ -72,7 +72,7 @@ impl Description {
             others.insert(ASSERTIONS_HOLD);
         }
         let implied = ["survives", "recovers", "tests-pass", temblor_checkers::copies::PROPERTY];
-        for name in self.owed(workload).chain(implied) {
+        for name in self.stated_promises(workload).chain(implied) {
             others.remove(name);
         }
         Some(others.into_iter().map(str::to_owned).collect())
@@ -80,7 +80,7 @@ impl Description {
 
     /// The line of `[promises]` that would add these properties to a workload.
     pub(crate) fn line_promising(&self, workload: &str, more: &[&str]) -> String {
-        let is_of_logs = self.is_of_tests(workload)
+        let is_of_logs = self.is_test_workload(workload)
             && self.promised(TESTS).next().is_none()
             && (!self.has_tests() || self.script.is_some());
         let key = if is_of_logs || self.own_workload(workload).is_some() { LOGS } else { workload };

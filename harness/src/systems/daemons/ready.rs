@@ -1,7 +1,8 @@
 //! The key `ready`: the check that shows when a node without an adapter has started to serve.
 //!
-//! A node normally counts as ready when its adapter answers `init`. Without an adapter, a stand-in program answers once
-//! the check succeeds. The check is a command, a shell script, a TCP port, or the health check of a daemon's image.
+//! A node normally counts as ready when its adapter answers `init`. Without an adapter, a substitute program answers
+//! once the check succeeds. The check is a command, a shell script, a TCP port, or the health check of a daemon's
+//! image.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,21 +10,21 @@ use std::io;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor, value};
 use serde::{Deserialize, Deserializer};
 
-use super::Real;
+use super::RealSystem;
 use super::containers::{Placement, Within};
+use super::node_context::{CommandSpec, NodeContext};
 use super::process::Process;
 use super::roles::some_duration;
-use super::site::{Site, Written};
 use crate::host::text::{abridged, quoted};
 use crate::testbed::machines::Program;
 use crate::testbed::machines::probe::{Probe, RETRIES, Timing};
 
-/// The stand-in for a node that has neither an adapter nor a check. It answers `init` at once.
+/// The adapter's substitute on a node that has no check either. It answers `init` at once.
 const READY_AT_ONCE: &str = r#"read -r init
 echo '{"dest":"c0","body":{"type":"init_ok","in_reply_to":1}}'
 while read -r line; do :; done"#;
 /// The defaults of Docker's health checks.
-const OF_DOCKER: Timing = Timing {
+const DOCKER_TIMING: Timing = Timing {
     interval: Some(30_000_000),
     timeout: Some(30_000_000),
     retries: Some(RETRIES),
@@ -85,18 +86,23 @@ impl Ready {
     }
 
     /// The program that runs in place of an adapter. It answers `init` once the command has succeeded.
-    pub(super) fn stand_in(&self, site: &Site<'_>, base: BTreeMap<String, String>) -> io::Result<Program> {
+    pub(super) fn adapter_substitute(
+        &self,
+        context: &NodeContext<'_>,
+        base: BTreeMap<String, String>,
+    ) -> io::Result<Program> {
         let mut program =
-            site.program(&Written::once("ready", &self.command, Placement::within(&self.within)), base)?;
+            context.program(&CommandSpec::once("ready", &self.command, Placement::within(&self.within)), base)?;
         if self.command.is_empty() {
             program.command = ["/bin/sh", "-c", READY_AT_ONCE, "ready"].map(str::to_owned).into();
             return Ok(program);
         }
         // A node that has data initialises nothing, so its first success can be trusted.
         let timing =
-            if site.is_new { self.timing } else { Timing { timeout: self.timing.timeout, ..Timing::default() } };
-        let arguments =
-            Vec::from_iter(self.command.iter().map(|argument| quoted(&site.words.fill(argument).replace('\n', " "))));
+            if context.is_new { self.timing } else { Timing { timeout: self.timing.timeout, ..Timing::default() } };
+        let arguments = Vec::from_iter(
+            self.command.iter().map(|argument| quoted(&context.placeholders.fill(argument).replace('\n', " "))),
+        );
         Probe::Repeated { timing, shown: abridged(&arguments.join(" "), 200) }.wrap(&mut program.command)?;
         Ok(program)
     }
@@ -110,10 +116,10 @@ impl Ready {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// The readiness check of a node, completed with the settings of its image.
-    pub(super) fn check_of(&self, names: &[String], node: usize) -> Ready {
-        self.completed(self.ready_of(names, node), &self.daemons_on(names, node))
+    pub(super) fn ready_check_of(&self, names: &[String], node: usize) -> Ready {
+        self.with_image_defaults(self.ready_of(names, node), &self.daemons_on(names, node))
     }
 
     /// The longest time that any check gives its node to get ready, in us.
@@ -123,7 +129,7 @@ impl Real {
             // `None` stands for the nodes without a `[[node]]` entry.
             for node in role.listed.iter().map(Some).chain([None]) {
                 let ready = node.and_then(|node| node.ready.as_ref()).unwrap_or(&role.ready);
-                let timing = self.completed(ready, &self.description.daemons_on(role, node)).timing;
+                let timing = self.with_image_defaults(ready, &self.description.daemons_on(role, node)).timing;
                 limits_us.push(timing.span_us().min(SPAN_MAX_US).max(ready.limit.unwrap_or(0)));
             }
         }
@@ -131,7 +137,7 @@ impl Real {
     }
 
     /// Completes a check with the shell or health check of its daemon's image, and turns a `port` into a command.
-    fn completed(&self, written: &Ready, daemons: &[Process]) -> Ready {
+    fn with_image_defaults(&self, written: &Ready, daemons: &[Process]) -> Ready {
         let mut ready = written.clone();
         // An image that can't be opened is ignored here, because the daemon's own start reports it.
         if (written.is_script || written.inherits)
@@ -150,7 +156,7 @@ impl Real {
                 ready.command = literal(&health.command);
             }
             if written.inherits && !ready.command.is_empty() {
-                ready.timing = written.timing.or(health.timing).or(OF_DOCKER);
+                ready.timing = written.timing.or(health.timing).or(DOCKER_TIMING);
             }
         }
         if let Some(port) = ready.port

@@ -1,4 +1,5 @@
-//! The table `[replicas]`: the command that prints a node's own copy, for `replicas-agree` (`harness/docs/replicas.md`).
+//! The table `[replicas]`: the command that prints a node's own copy, for `replicas-agree`
+//! (`harness/docs/replicas.md`).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use toml::Spanned;
 
 use super::containers::Within;
 use super::roles::{TOP, some_duration};
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::testbed::machines::address;
 
@@ -39,10 +40,10 @@ pub(super) struct Replicas {
     pub roles: Vec<Spanned<String>>,
 }
 
-/// What the conductor has to know to compare the replicas of a run.
+/// The settings with which the conductor compares the replicas of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicaLayout {
-    /// The nodes of each table. A run without any compares nothing.
+    /// The nodes of each `[replicas]` table. A run without any compares nothing.
     pub groups: Vec<ReplicaGroup>,
     pub within_us: u64,
     /// The name of each node, by its address and its host names. A system may know its members by those.
@@ -53,7 +54,8 @@ pub(crate) struct ReplicaLayout {
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaGroup {
     pub nodes: Vec<usize>,
-    /// Starts the names of the parts that list no members, so that they differ from those of other groups.
+    /// The prefix for the names of the data's parts that list no members, so that they differ from those of other
+    /// groups.
     pub prefix: String,
     pub limit_us: u64,
 }
@@ -71,7 +73,8 @@ impl Description {
         self.replica_tables.push(table);
     }
 
-    /// Adds the table at the top level. Without `roles`, it is for the top-level nodes, or else for the only role with daemons.
+    /// Adds the table at the top level. Without `roles`, it is for the top-level nodes, or else for the only role with
+    /// daemons.
     pub(super) fn gather_replicas(&mut self) -> Result<(), Mistake> {
         let Some(table) = self.replicas.take() else { return Ok(()) };
         if !table.roles.is_empty() {
@@ -124,7 +127,8 @@ impl Description {
         !self.replica_tables.is_empty() && self.script.is_none()
     }
 
-    /// The time to agree in a run that has this time to settle, in us. A longer wait than the model's prolongs both alike.
+    /// The time to agree in a run that has this time to settle, in us. A longer wait than the model's prolongs both
+    /// alike.
     pub(crate) fn agreement_us(&self, settle_us: u64) -> u64 {
         let usual_us = self.model.settle.max(1);
         let scaled = |us: u64| u128::from(us) * u128::from(settle_us.max(usual_us)) / u128::from(usual_us);
@@ -134,8 +138,8 @@ impl Description {
     }
 }
 
-impl Real {
-    /// Whether a run of this plan compares replicas. That takes two, and an exploration has no time for it.
+impl RealSystem {
+    /// Whether a run of this plan compares replicas. It needs at least two, and an exploration has no time for it.
     pub(crate) fn compares_replicas(&self, plan: &Plan) -> bool {
         let is_replica = |node: &&String| self.description.replicas_of(&self.role(node).name).is_some();
         self.description.has_replicas()

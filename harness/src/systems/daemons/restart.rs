@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use temblor_node::model::Crashes;
 
 use super::Description;
-use super::mistakes::near;
+use super::mistakes::mistake_near;
 use super::process::Process;
 use super::roles::some_duration;
 use crate::config::diagnostic::Mistake;
@@ -92,7 +92,7 @@ impl Description {
             } else {
                 continue;
             };
-            return Err(near(text, r"\brestart\s*[=.\]]", why.to_owned()));
+            return Err(mistake_near(text, r"\brestart\s*[=.\]]", why.to_owned()));
         }
         Ok(())
     }

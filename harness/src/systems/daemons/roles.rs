@@ -1,11 +1,10 @@
-//! The roles of a description: kinds of nodes that run different programs (`harness/docs/clusters.md`).
+//! The roles of a description (`harness/docs/clusters.md`).
 //!
-//! A *description* is the TOML file of a system under test. Each `[role.NAME]` table in it defines a role, and the keys
-//! at the top level define one more. A role's nodes run *daemons* (the system's processes), an *adapter* (the client),
-//! or both. This file has the types, names the nodes, and looks roles up. `gather` builds the roles from the tables.
+//! Each `[role.NAME]` table defines a role, and the keys at the top level define one more. A role's nodes run daemons,
+//! an adapter, or both. For example, `[role.db]` with `nodes = 2` has the nodes db1 and db2. The main role is always
+//! `roles[0]`.
 //!
-//! For example, `[role.db]` with `nodes = 2` has the nodes db1 and db2. The *main role*, `roles[0]`, is the one whose
-//! size `--nodes` sets.
+//! This file has the types, names the nodes, and looks roles up. `gather` builds the roles from the tables.
 
 mod gather;
 
@@ -157,14 +156,14 @@ pub(crate) struct Role {
     pub listed: Vec<ListedNode>,
     /// Whether each node starts only when the one before it is ready.
     pub in_turn: bool,
-    /// Whether other nodes call these, if the description says so.
+    /// Whether other nodes call this role's nodes, if the description says so.
     pub server: Option<bool>,
     pub membership: Option<MemberCommands>,
     /// The length of the longest chain of roles that start before this one.
     pub depth: usize,
     /// Whether this is the client machine that temblor adds for tests. The system under test does not know it.
     pub is_added: bool,
-    /// Whether faults spare the role, because its nodes only send background requests (unchecked load).
+    /// Whether faults spare the role, because its nodes only send background requests.
     pub is_spared: bool,
 }
 
@@ -175,7 +174,7 @@ impl Role {
     }
 
     /// The names of the roles that this one waits for directly.
-    fn earlier(&self) -> impl Iterator<Item = &String> {
+    fn dependencies(&self) -> impl Iterator<Item = &String> {
         self.after.iter().chain(&self.after_start)
     }
 }
@@ -224,21 +223,22 @@ impl Description {
     }
 
     /// Where a set-up step runs: the position of its role, and which of that role's nodes.
-    pub(crate) fn place_of(&self, step: &SetupStep) -> Result<(usize, Which), Mistake> {
-        self.place(step.on.as_ref())
+    pub(crate) fn target_of_step(&self, step: &SetupStep) -> Result<(usize, Which), Mistake> {
+        self.resolve_target(step.on.as_ref())
     }
 
     /// Resolves a value of `on`, such as `db.first`, `db` or `all`. The defaults are the main role and its first node.
-    pub(super) fn place(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
+    pub(super) fn resolve_target(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
         let Some(on) = on else { return Ok((0, Which::First)) };
-        let (role, word) = match on.get_ref().split_once('.') {
+        let (role, subset_name) = match on.get_ref().split_once('.') {
             Some(parts) => parts,
             None if Which::parse(on.get_ref()).is_some() => (&*self.roles[0].name, &**on.get_ref()),
             None => (&**on.get_ref(), "first"),
         };
 
         let position = self.find_role(role).map_err(|message| Mistake::at(on, message))?;
-        let nodes = Which::parse(word).ok_or_else(|| Mistake::at(on, format!("{word} is not first, others or all")))?;
+        let nodes = Which::parse(subset_name)
+            .ok_or_else(|| Mistake::at(on, format!("{subset_name} is not first, others or all")))?;
         Ok((position, nodes))
     }
 

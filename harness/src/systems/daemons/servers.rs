@@ -1,5 +1,5 @@
-//! Tells the servers of a description from their clients, and finds the roles that each role calls
-//! (`harness/docs/clusters.md`). The key `server` overrules the first, and a search observes the second.
+//! Tells the servers of a description from their clients, and guesses which roles each role calls
+//! (`harness/docs/clusters.md`). The key `server` overrides the first guess, and a search observes the real calls.
 
 use std::collections::BTreeSet;
 
@@ -7,15 +7,15 @@ use super::Description;
 use super::placeholders::{OTHERS, in_braces};
 use super::roles::Role;
 use crate::store::event_logs::texts::Key;
-use crate::systems::compose::texts::mentions;
+use crate::systems::mentions::mentions;
 
 /// The patterns that only the replicas of a consensus algorithm have.
-const OF_REPLICAS: [Key; 3] = [Key::Vote, Key::Installed, Key::State];
+const REPLICA_KEYS: [Key; 3] = [Key::Vote, Key::Installed, Key::State];
 /// The most nodes of a role whose names are looked for. A text that names any node usually names the first ones.
 const NAMED_NODES: u16 = 9;
 
 impl Description {
-    /// By the positions of the roles: whether other nodes may call each.
+    /// For each role, by its position: whether other nodes may call it.
     pub(crate) fn servers(&self) -> Vec<bool> {
         let named = Vec::from_iter(self.roles.iter().map(|role| self.roles_named_by(role)));
         let guess = |position: usize| self.seems_to_serve(position, &named);
@@ -25,21 +25,22 @@ impl Description {
             return servers;
         }
 
-        // Somebody has to serve: the roles that others wait for, or else all.
+        // Some role has to serve: those that others wait for, or else all.
         let is_first = |role: &Role| role.depth == 0 && self.is_awaited(role);
         let has_first = self.roles.iter().any(is_first);
         let serves = |role: &Role| self.has_daemons(role) && (is_first(role) || !has_first);
         self.roles.iter().map(|role| role.server.unwrap_or_else(|| serves(role))).collect()
     }
 
-    /// The names of the roles that the role at this position probably calls. `servers` is the result of [`Self::servers`].
+    /// The names of the roles that the role at this position probably calls. `servers` is the result of
+    /// [`Self::servers`].
     pub(super) fn roles_called_by(&self, position: usize, servers: &[bool]) -> Vec<String> {
         let role = &self.roles[position];
         let mut called = self.roles_named_by(role);
-        // The key may have made a client of a role that the texts name, or of one that names its peers.
+        // The key `server` may have made a client of a role that the texts name, or of one that names its peers.
         called.retain(|other| self.roles[*other].server != Some(false));
 
-        // Its scripts may have the addresses.
+        // A role that names no other may have the addresses in its scripts.
         if called.iter().all(|other| *other == position) {
             let may_call = |other: &usize| {
                 let name = &self.roles[*other].name;
@@ -57,7 +58,7 @@ impl Description {
         broadcasts || self.processes_of(role).any(|(_, process)| !process.texts().is_empty())
     }
 
-    /// `named` has the result of [`Self::roles_named_by`] for each role.
+    /// Guesses whether the role at this position is a server. `named` has [`Self::roles_named_by`] for each role.
     fn seems_to_serve(&self, position: usize, named: &[BTreeSet<usize>]) -> bool {
         let role = &self.roles[position];
         if !self.has_daemons(role) {
@@ -67,7 +68,7 @@ impl Description {
         let is_named = named.iter().any(|roles| roles.contains(&position));
         let gets_requests = role.adapter.is_some() || position == 0 && self.has_tests() && !self.reports_events(role);
         let is_replica = role.membership.is_some()
-            || self.processes_of(role).any(|(_, process)| OF_REPLICAS.iter().any(|key| process.has_text(*key)));
+            || self.processes_of(role).any(|(_, process)| REPLICA_KEYS.iter().any(|key| process.has_text(*key)));
         if is_named || gets_requests || is_replica || self.roles.len() == 1 {
             return true;
         }
@@ -90,16 +91,16 @@ impl Description {
 
         let mut named = BTreeSet::new();
         for (position, other) in self.roles.iter().enumerate() {
-            let is_own = other.name == role.name;
+            let is_same_role = other.name == role.name;
             let has_placeholder = placeholders.iter().any(|name| {
                 let (prefix, rest) = name.split_once('.').unwrap_or((name, ""));
-                prefix == other.name && rest != "majority" || is_own && self.is_about_peers(role, prefix)
+                prefix == other.name && rest != "majority" || is_same_role && self.is_about_peers(role, prefix)
             });
 
             // A lone node that has its own name in a text has no peers.
             let mut hosts = Vec::from_iter((1..=NAMED_NODES).map(|number| other.node(number)));
             hosts.extend(other.listed.iter().flat_map(|node| node.hosts()).map(str::to_owned));
-            let may_name = !is_own || other.nodes != Some(1);
+            let may_name = !is_same_role || other.nodes != Some(1);
             let has_host = hosts.iter().any(|host| texts.iter().any(|text| mentions(text, host)));
             // On a shared localhost, the addresses may be built into the programs.
             let may_reach = self.shares_localhost() && self.has_daemons(other) && other.server != Some(false);
@@ -111,8 +112,8 @@ impl Description {
     }
 
     /// Whether a placeholder that begins with this word stands for other nodes of the same role.
-    fn is_about_peers(&self, role: &Role, word: &str) -> bool {
-        [OTHERS, "first"].contains(&word) || role.each.contains_key(word) || self.each.contains_key(word)
+    fn is_about_peers(&self, role: &Role, prefix: &str) -> bool {
+        [OTHERS, "first"].contains(&prefix) || role.each.contains_key(prefix) || self.each.contains_key(prefix)
     }
 
     /// All texts that may tell a role's programs where to connect.

@@ -1,8 +1,8 @@
-//! Names what on this host may keep a real system from starting, although its description works elsewhere.
+//! Hints at why a real system may fail to start on this host, although its description works elsewhere.
 
 use std::collections::BTreeSet;
 
-use super::Real;
+use super::RealSystem;
 use super::programs::file_name;
 use crate::host::apparmor::Profile;
 use crate::host::text::quoted_path;
@@ -15,7 +15,7 @@ pub(crate) fn names_localhost(text: &str) -> bool {
     ["localhost", "127.0.0.", "::1"].iter().any(|host| text.contains(host))
 }
 
-impl Real {
+impl RealSystem {
     /// Notes on the first program that an AppArmor profile confines, with the ways out.
     pub(crate) fn confinement_hints(&self) -> Vec<String> {
         let description = &self.description;
@@ -41,7 +41,7 @@ impl Real {
 
     /// A note on the version of a bundled system, whose description was written without knowing it.
     pub(crate) fn version_hint(&self) -> Option<String> {
-        if self.is_own() {
+        if !self.is_bundled() {
             return None;
         }
         let identity = self.identity();

@@ -1,16 +1,17 @@
-//! A description whose servers are started by its test (`harness/docs/suites.md`): it has `started-as`, but no `launcher`.
+//! A description whose servers are started by its test (`harness/docs/suites.md`): it has `started-as`, but no
+//! `launcher`.
 
 use std::io;
 use std::path::Path;
 
 use regex_lite::escape;
 
-use super::mistakes::near;
-use super::placeholders::Words;
+use super::mistakes::mistake_near;
+
 use super::process::Process;
 use super::programs::file_name;
 use super::test_commands::{Test, When};
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::texts::Key;
 use crate::testbed::launcher::suite::{Place, PrivateCopy, SuiteJob};
@@ -23,7 +24,7 @@ impl Description {
         self.launcher.is_none() && self.process.iter().any(Process::is_launched)
     }
 
-    /// Whether the kills of its suite become power failures.
+    /// Whether the suite's kills become power failures.
     pub(crate) fn converts_kills(&self) -> bool {
         self.has_suite() && self.guarantees().survives.iter().any(|name| name == POWER_FAILURE)
     }
@@ -38,7 +39,7 @@ impl Description {
 
     /// Refuses the keys that have no meaning with a suite. `text` is the source of the description.
     pub(super) fn check_suite(&self, text: &str) -> Result<(), Mistake> {
-        let refused = |key: &str, why: &str| Err(near(text, &format!(r"{key}\s*[=.\]]"), why.to_owned()));
+        let refused = |key: &str, why: &str| Err(mistake_near(text, &format!(r"{key}\s*[=.\]]"), why.to_owned()));
         let has_steps = !self.file.is_empty() || !self.prepare.is_empty() || !self.setup.is_empty();
         let has_commands = !self.action.is_empty()
             || !self.replica_tables.is_empty()
@@ -63,7 +64,9 @@ impl Description {
         if let Some(claim) = self.survives.iter().find(|claim| claim.get_ref().starts_with("clock")) {
             return Err(Mistake::at(claim, "the servers of a suite have no clocks of their own"));
         }
-        if let Some(claim) = self.survives.first().filter(|_| self.process.iter().all(|it| it.data_folder.is_none())) {
+        if let Some(claim) =
+            self.survives.first().filter(|_| self.process.iter().all(|process| process.data_folder.is_none()))
+        {
             let why = "disk faults need to know the server's files; add `data-folder`, such as \"--data-dir <path>\"";
             return Err(Mistake::at(claim, why));
         }
@@ -92,7 +95,7 @@ fn check_test(test: &Test) -> Result<(), Mistake> {
 }
 
 fn check_server(process: &Process, text: &str) -> Result<(), Mistake> {
-    let refused = |key: &str, why: &str| Err(near(text, &format!(r"{}\s*=", escape(key)), why.to_owned()));
+    let refused = |key: &str, why: &str| Err(mistake_near(text, &format!(r"{}\s*=", escape(key)), why.to_owned()));
     if let Some(Err(why)) = process.data_folder.as_deref().map(DataFolder::parse) {
         return refused("data-folder", &why);
     }
@@ -111,7 +114,7 @@ fn check_server(process: &Process, text: &str) -> Result<(), Mistake> {
     Ok(())
 }
 
-impl Real {
+impl RealSystem {
     /// The command that runs the suite. The script of `temblor up` works on the user's own files.
     pub(crate) fn suite_command(
         &self,
@@ -121,7 +124,11 @@ impl Real {
         suite: Vec<String>,
     ) -> io::Result<Vec<String>> {
         let data_folder = |node: usize| self.launched_on(&names[node]).data_folder.clone();
-        let patterns = self.server_patterns(names).into_iter().map(|it| (it.text, data_folder(it.nodes[0]))).collect();
+        let patterns = self
+            .server_patterns(names)
+            .into_iter()
+            .map(|pattern| (pattern.text, data_folder(pattern.nodes[0])))
+            .collect();
         let copy = PrivateCopy { logs: logs.to_owned(), kept: self.kept_paths() };
         SuiteJob { patterns, socket: Some(socket), private_copy: self.description.script.is_none().then_some(copy) }
             .command(suite)
@@ -130,24 +137,25 @@ impl Real {
     /// How a server of the suite runs on this node. The description may add arguments and variables.
     pub(crate) fn place(&self, node: &str, logs: &Path, command: &ServerCommand, has_disk: bool) -> Place {
         let process = self.launched_on(node);
-        let words: Words = self.own_words().with("name", node);
-        let chosen = self.chosen.iter().find(|(program, _)| file_name(program) == file_name(&command.program));
-        let arguments = [command.arguments.clone(), words.fill_all(&process.command)].concat();
+        let placeholders = self.static_placeholders().with("name", node);
+        let replacement =
+            self.replacements.iter().find(|(program, _)| file_name(program) == file_name(&command.program));
+        let arguments = [command.arguments.clone(), placeholders.fill_all(&process.command)].concat();
         let (name, rest) = arguments.split_at(arguments.len().min(1));
-        let (restart, _) = edited(rest, &process.on_restart.remove, &words.fill_all(&process.on_restart.add));
+        let (restart, _) = edited(rest, &process.on_restart.remove, &placeholders.fill_all(&process.on_restart.add));
         let environment = self.environment_for_version(process);
         Place {
             log: logs.join(format!("{node}.{}.log", process.name)),
-            program: chosen.map_or(command.program.clone(), |(_, file)| file.display().to_string()),
+            program: replacement.map_or(command.program.clone(), |(_, file)| file.display().to_string()),
             restart_arguments: [name, &restart].concat(),
             arguments,
-            environment: environment.iter().map(|(name, value)| (name.clone(), words.fill(value))).collect(),
+            environment: environment.iter().map(|(name, value)| (name.clone(), placeholders.fill(value))).collect(),
             has_disk,
         }
     }
 
     /// All that the result of a control depends on, besides the plan's nodes and disk.
     pub(crate) fn identity_of_suite(&self) -> String {
-        format!("{:?}", (&self.folder, &self.chosen, &self.description.process, &self.description.test))
+        format!("{:?}", (&self.folder, &self.replacements, &self.description.process, &self.description.test))
     }
 }

@@ -1,7 +1,8 @@
 //! Follows a growing log, like `tail -F`, so that `log_watch.rs` can match its new lines.
 //!
 //! The log is either output that temblor captures, or a file that the program writes itself. Such a file may be on a
-//! disk that temblor serves, and is then read through the `disk` argument. It may also be emptied, rotated or rewritten.
+//! disk that temblor serves, and is then read through the `disk` argument. It may also be emptied, rotated or
+//! rewritten.
 
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use crate::host::files::open_regular;
 use crate::testbed::disk::served::ServedDisk;
 
 /// How many bytes are compared to decide whether a file is still the same one.
-const MARK: usize = 256;
+const FINGERPRINT_BYTES: usize = 256;
 
 /// A read position in a log.
 #[derive(Debug, Default)]
@@ -21,10 +22,10 @@ pub(super) struct Tail {
     pub on_disk: Option<PathBuf>,
     /// The read position, in bytes.
     pub at: u64,
-    /// The last bytes before the read position, up to [`MARK`].
-    mark: Vec<u8>,
-    /// The first bytes that the program wrote since it last started, up to [`MARK`].
-    head: Vec<u8>,
+    /// The last bytes before the read position, up to [`FINGERPRINT_BYTES`].
+    last_bytes: Vec<u8>,
+    /// The first bytes that the program wrote since it last started, up to [`FINGERPRINT_BYTES`].
+    first_bytes: Vec<u8>,
 }
 
 impl Tail {
@@ -38,9 +39,9 @@ impl Tail {
     /// Moves the read position to the current end of the log.
     pub fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.at = self.length(disk);
-        let from = self.at.saturating_sub(MARK as u64);
-        self.mark = self.read(from, self.at - from, disk);
-        self.head = Vec::new();
+        let from = self.at.saturating_sub(FINGERPRINT_BYTES as u64);
+        self.last_bytes = self.read(from, self.at - from, disk);
+        self.first_bytes = Vec::new();
     }
 
     /// The number of lines before the read position.
@@ -58,15 +59,15 @@ impl Tail {
         }
     }
 
-    /// Reads up to `most` bytes at offset `from`, without moving the read position.
-    pub fn read(&self, from: u64, most: u64, disk: Option<&ServedDisk>) -> Vec<u8> {
+    /// Reads up to `bytes_max` bytes at offset `from`, without moving the read position.
+    pub fn read(&self, from: u64, bytes_max: u64, disk: Option<&ServedDisk>) -> Vec<u8> {
         if let Some((disk, path)) = disk.zip(self.on_disk.as_ref()) {
-            return disk.read(path, from, most).unwrap_or_default().1;
+            return disk.read(path, from, bytes_max).unwrap_or_default().1;
         }
         let mut bytes = Vec::new();
         // An unreadable log counts as empty. The verdict reports that the log showed nothing.
         let _ = open_regular(&self.path).and_then(|mut file| {
-            file.seek(SeekFrom::Start(from)).and_then(|_| file.take(most).read_to_end(&mut bytes))
+            file.seek(SeekFrom::Start(from)).and_then(|_| file.take(bytes_max).read_to_end(&mut bytes))
         });
         bytes
     }
@@ -74,25 +75,25 @@ impl Tail {
     /// Moves the read position past `bytes`, which the caller has just read there.
     pub fn advance(&mut self, bytes: &[u8]) {
         self.at += bytes.len() as u64;
-        self.head.extend(bytes.iter().take(MARK - self.head.len()));
-        self.mark.extend(&bytes[bytes.len().saturating_sub(MARK)..]);
-        self.mark.drain(..self.mark.len().saturating_sub(MARK));
+        self.first_bytes.extend(bytes.iter().take(FINGERPRINT_BYTES - self.first_bytes.len()));
+        self.last_bytes.extend(&bytes[bytes.len().saturating_sub(FINGERPRINT_BYTES)..]);
+        self.last_bytes.drain(..self.last_bytes.len().saturating_sub(FINGERPRINT_BYTES));
     }
 
     /// Rewinds to the start if the file has been replaced. Returns whether lines of the running program may be lost.
     pub fn follow_replacement(&mut self, disk: Option<&ServedDisk>) -> bool {
-        let length = self.mark.len() as u64;
-        if self.on_disk.is_none() || self.read(self.at - length, length, disk) == self.mark {
+        let length = self.last_bytes.len() as u64;
+        if self.on_disk.is_none() || self.read(self.at - length, length, disk) == self.last_bytes {
             return false;
         }
         // Some programs rewrite the whole file with the same lines, which is not a replacement.
-        let has_read = !self.head.is_empty();
-        if has_read && self.head.starts_with(&self.read(0, self.head.len() as u64, disk)) {
+        let has_read = !self.first_bytes.is_empty();
+        if has_read && self.first_bytes.starts_with(&self.read(0, self.first_bytes.len() as u64, disk)) {
             return false;
         }
         self.at = 0;
-        self.mark.clear();
-        self.head.clear();
+        self.last_bytes.clear();
+        self.first_bytes.clear();
         has_read
     }
 }

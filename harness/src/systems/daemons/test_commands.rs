@@ -17,14 +17,13 @@ use super::commands::is_relative;
 use super::containers::Within;
 use super::description::{File, duration};
 use super::features::check_name;
-use super::placeholders::Words;
+use super::node_context::{CommandSpec, NodeContext};
+use super::placeholders::Placeholders;
 use super::roles::Which;
-use super::site::{Site, Written};
 use super::volumes::SharedVolume;
-use super::{Description, MemberView, Membership, Real};
+use super::{Description, MemberView, Membership, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::host::programs;
-use crate::systems::launch::Launch;
 use crate::testbed::machines::control::{CONTROL_INSIDE, FAIL_ON_VARIABLE, SOCKET, SOCKET_VARIABLE};
 use crate::testbed::machines::{Program, address, seen_inside};
 
@@ -78,7 +77,8 @@ pub(crate) struct Test {
     /// Whether the test uses the system in a way that sends no packets.
     #[serde(default)]
     pub unseen: bool,
-    /// The folder of an Antithesis command, if it holds other files that the command may expect in its working directory.
+    /// The folder of an Antithesis command, if it holds other files that the command may expect in its working
+    /// directory.
     #[serde(skip)]
     pub template: Option<String>,
     /// How long one execution may take, in us.
@@ -119,7 +119,7 @@ impl When {
     }
 }
 
-/// How a test takes turns with others. Only the test commands of Antithesis take turns.
+/// Which other tests a test may overlap with. Only the test commands of Antithesis have such rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Manner {
     /// The test runs regardless of others.
@@ -137,7 +137,7 @@ pub(crate) enum Manner {
     Finally,
 }
 
-/// What a run needs to know to schedule a [`Test`], with the defaults filled in.
+/// The settings with which a run schedules a [`Test`], with the defaults filled in.
 #[derive(Clone, Debug)]
 pub(crate) struct TestLayout {
     pub name: String,
@@ -154,7 +154,7 @@ pub(crate) struct TestLayout {
     pub fail_on: Vec<String>,
     pub until_end: bool,
     pub is_unseen: bool,
-    /// The kinds of background requests that it sends in this run.
+    /// The kinds of background requests that the test sends in this run.
     pub kinds: Vec<String>,
 }
 
@@ -261,36 +261,33 @@ impl Test {
     }
 }
 
-impl Script {
-    /// The script's command, in the form in which temblor remembers trusted commands; `None` for a shell.
-    pub(crate) fn launch(&self) -> Option<Launch> {
-        let (program, arguments) = self.command.split_first()?;
-        Some(Launch { program: program.into(), arguments: arguments.to_vec(), ..Launch::default() })
-    }
-}
-
 impl Description {
-    /// Whether the description has `[[test]]` entries other than background requests, or a folder of Antithesis test commands.
+    /// Whether the description has `[[test]]` entries other than background requests, or a folder of Antithesis test
+    /// commands.
     pub(crate) fn has_tests(&self) -> bool {
         self.test.iter().any(|test| !test.is_background())
-            || self.antithesis.as_ref().is_some_and(|key| key.tests.is_some())
+            || self.antithesis.as_ref().is_some_and(|antithesis| antithesis.tests.is_some())
     }
 
     /// Whether no adapter gets requests in the workload with this name, so that tests or logs are judged.
-    pub(crate) fn is_of_tests(&self, workload: &str) -> bool {
+    pub(crate) fn is_test_workload(&self, workload: &str) -> bool {
         workload == TESTS && (self.has_tests() || self.adapters().next().is_none())
     }
 
     /// The `on` key of each test other than background requests, and of the folder of Antithesis test commands.
-    pub(super) fn places_of_tests(&self) -> impl Iterator<Item = Option<&Spanned<String>>> {
-        let of_folder = self.antithesis.iter().filter(|key| key.tests.is_some()).map(|key| key.on.as_ref());
-        self.test.iter().filter(|test| !test.is_background()).map(|test| test.on.as_ref()).chain(of_folder)
+    pub(super) fn targets_of_tests(&self) -> impl Iterator<Item = Option<&Spanned<String>>> {
+        let antithesis_target = self
+            .antithesis
+            .iter()
+            .filter(|antithesis| antithesis.tests.is_some())
+            .map(|antithesis| antithesis.on.as_ref());
+        self.test.iter().filter(|test| !test.is_background()).map(|test| test.on.as_ref()).chain(antithesis_target)
     }
 
     /// Where a test runs: the position of its role, and which of that role's nodes.
-    pub(super) fn place_of_test(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
+    pub(super) fn target_of_test(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
         if on.is_some() {
-            return self.place(on);
+            return self.resolve_target(on);
         }
         // The default is a role without daemons, preferably the one that temblor added.
         let clients = self.roles.iter().enumerate().filter(|(_, role)| self.processes_of(role).next().is_none());
@@ -311,8 +308,8 @@ impl Description {
                 format!("the name {TESTS} is reserved for the workload that runs only tests; rename this one"),
             ));
         }
-        for on in self.places_of_tests().chain(self.background_tests().map(|test| test.on.as_ref())) {
-            self.place_of_test(on)?;
+        for on in self.targets_of_tests().chain(self.background_tests().map(|test| test.on.as_ref())) {
+            self.target_of_test(on)?;
         }
         self.test.iter().try_for_each(Test::check)?;
         self.check_background_names()
@@ -320,7 +317,7 @@ impl Description {
 
     /// Resolves where a test runs, and fills in its defaults.
     pub(super) fn test_layout(&self, test: &Test) -> TestLayout {
-        let (role, which) = self.place_of_test(test.on.as_ref()).expect("the description was checked");
+        let (role, which) = self.target_of_test(test.on.as_ref()).expect("the description was checked");
         TestLayout {
             name: test.name.get_ref().clone(),
             when: test.when,
@@ -347,7 +344,7 @@ impl Description {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// Returns the system with a script in place of its tests. The script runs on an added client machine.
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Self {
         let mut real = self.clone();
@@ -377,8 +374,8 @@ impl Real {
 
     /// The tests of the run with this seed, without background requests.
     pub(crate) fn tests(&self, seed: u64) -> Result<Vec<Test>, String> {
-        let written = self.description.test.iter().filter(|test| !test.is_background());
-        Ok(written.cloned().chain(self.test_commands(seed)?).collect())
+        let listed = self.description.test.iter().filter(|test| !test.is_background());
+        Ok(listed.cloned().chain(self.test_commands(seed)?).collect())
     }
 
     /// Builds the program of an execution on the node with this data directory. Also returns its working directory.
@@ -390,23 +387,24 @@ impl Real {
     ) -> io::Result<(Program, PathBuf)> {
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
-        let here = seen_inside(logs, &self.unpack(logs)?);
+        let description_folder = seen_inside(logs, &self.unpack(logs)?);
         let node = &cluster.names[cluster.node];
         let role = self.role(node);
         let name = format!("test-{}", test.name.get_ref());
         let target = Membership { node: server, ..cluster };
-        let mut words = self
-            .words(target, view, &seen_inside(logs, &data), &here)
+        let mut placeholders = self
+            .placeholders(target, view, &seen_inside(logs, &data), &description_folder)
             .with("seed", seed.to_string())
             .with("junit", seen_inside(logs, &junit(logs, id)).to_string_lossy());
 
         let mut base = self.client_environment(role, logs)?;
         base.entry("PATH".to_owned()).and_modify(|path| *path = format!("{CONTROL_INSIDE}/bin:{path}"));
-        base.extend(self.test_variables(target, view, &words));
+        base.extend(self.test_variables(target, view, &placeholders));
         if test.is_background() {
-            words = words.with_list("kinds", &Vec::from_iter(kinds.iter().map(|kind| (*kind).to_owned())));
+            placeholders =
+                placeholders.with_list("kinds", &Vec::from_iter(kinds.iter().map(|kind| (*kind).to_owned())));
             base.insert("TEMBLOR_KINDS".to_owned(), kinds.join(","));
-            // The heal kills it, and the lines that it has printed by then are its evidence.
+            // The heal kills a background test, and the lines that it has printed by then are its evidence.
             base.insert("PYTHONUNBUFFERED".to_owned(), "1".to_owned());
         }
         base.extend(self.sdk_environment(logs, node, &format!("{name}@{id}")));
@@ -416,9 +414,17 @@ impl Real {
             _ => &test.environment,
         };
 
-        let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
-        let written = Written { environment, ..Written::once(&name, &test.command, test.placement()) };
-        let mut program = site.program(&written, base)?;
+        let context = NodeContext {
+            real: self,
+            node,
+            data: &data,
+            logs,
+            placeholders: &placeholders,
+            is_first: true,
+            is_new: false,
+        };
+        let spec = CommandSpec { environment, ..CommandSpec::once(&name, &test.command, test.placement()) };
+        let mut program = context.program(&spec, base)?;
         if test.when == When::Script {
             // A script's command runs as it was typed, without replacing placeholders.
             program.command.clone_from(&test.command);
@@ -429,11 +435,16 @@ impl Real {
         if let Some(template) = &test.template {
             program.command.splice(..0, ["/bin/sh", "-c", ENTER_TEMPLATE, template].map(str::to_owned));
         }
-        Ok((program, working_directory(test, &site, here)))
+        Ok((program, working_directory(test, &context, description_folder)))
     }
 
     /// The environment variables that tell a test about its execution, its `target` server, and that server's role.
-    fn test_variables(&self, target: Membership<'_>, view: &MemberView, words: &Words) -> [(String, String); 6] {
+    fn test_variables(
+        &self,
+        target: Membership<'_>,
+        view: &MemberView,
+        placeholders: &Placeholders,
+    ) -> [(String, String); 6] {
         let Membership { names, node: server, .. } = target;
         let servers = self.members(self.role(&names[server]), names, view, server);
         let server_names = Vec::from_iter(servers.iter().map(|node| names[*node].as_str()));
@@ -442,14 +453,15 @@ impl Real {
             ("TEMBLOR_NODES", server_names.join(",")),
             ("TEMBLOR_ADDRESSES", addresses.join(",")),
             ("TEMBLOR_ADDRESS", address(server).to_string()),
-            ("TEMBLOR_SEED", words.fill("{seed}")),
-            ("TEMBLOR_JUNIT", words.fill("{junit}")),
+            ("TEMBLOR_SEED", placeholders.fill("{seed}")),
+            ("TEMBLOR_JUNIT", placeholders.fill("{junit}")),
             (SOCKET_VARIABLE, format!("{CONTROL_INSIDE}/{SOCKET}")),
         ];
         variables.map(|(name, value)| (name.to_owned(), value))
     }
 
-    /// The texts of the tests and of `[replicas]` that may name paths, which their machines have to see; `None` if there are none.
+    /// The texts of the tests and of `[replicas]` that may name paths, which their machines have to see; `None` if
+    /// there are none.
     pub(super) fn paths_of_tests(&self) -> Option<String> {
         let description = &self.description;
         if !description.has_tests() && description.test.is_empty() && description.replica_tables.is_empty() {
@@ -470,17 +482,17 @@ impl Real {
     }
 }
 
-/// The folder in which the program of a test starts. `here` is the description's folder.
-fn working_directory(test: &Test, site: &Site<'_>, here: PathBuf) -> PathBuf {
+/// The folder in which the program of a test starts.
+fn working_directory(test: &Test, context: &NodeContext<'_>, description_folder: PathBuf) -> PathBuf {
     // A container has its own working directory.
     if !test.placement().is_on_host() {
         return "/".into();
     }
     match (&test.folder, test.when) {
         (Some(folder), When::Script) => folder.into(),
-        (None, When::Script) => seen_inside(site.logs, site.data),
-        (Some(folder), _) => site.words.fill(folder).into(),
-        (None, _) => here,
+        (None, When::Script) => seen_inside(context.logs, context.data),
+        (Some(folder), _) => context.placeholders.fill(folder).into(),
+        (None, _) => description_folder,
     }
 }
 

@@ -1,13 +1,12 @@
-//! The `[upgrade]` table of a description, for runs that switch nodes between two versions (`harness/docs/upgrades.md`).
+//! The `[upgrade]` table of a description, for runs that switch nodes between two versions
+//! (`harness/docs/upgrades.md`).
 //!
 //! It gives the commands that run before and after a switch, and says whether a node can go back to the old version.
 
 use serde::{Deserialize, Deserializer};
 use toml::Value;
 
-use super::Real;
 use super::roles::some_duration;
-use super::versions::numbers;
 
 /// The table `[upgrade]`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -50,18 +49,6 @@ pub(crate) enum Downgrade {
     /// Only between patch releases, whose versions share their first two numbers.
     Patch,
     Always,
-}
-
-impl Real {
-    /// Whether a downgrade from `new` to this version is ruled out by `downgrade = "patch"`, because the two are not
-    /// known to be patch releases of one series.
-    pub(crate) fn cannot_follow(&self, new: &Real) -> bool {
-        if self.description.upgrade.downgrade != Downgrade::Patch {
-            return false;
-        }
-        let series = |real: &Real| numbers(real.identity()["version"].as_str()?).first_chunk::<2>().copied();
-        series(self).is_none_or(|old| series(new) != Some(old))
-    }
 }
 
 impl<'de> Deserialize<'de> for Downgrade {

@@ -1,15 +1,11 @@
-//! Variants, `[variant.NAME]`: the same system with other settings, selected with `--variant`.
-//!
-//! A variant is merged into the system's *description*, its TOML file. The result is then read and validated like any
+//! Applies variants, `[variant.NAME]`, to a description. The merged TOML is then read and validated like any
 //! description.
 //!
-//! `--variant serializable+batch-limit=1` becomes a [`Selection`]: at most one *plain* variant, its `base`, and any
-//! number of `choices`. A choice gives a value to a *drawn* variant (a setting that searches vary, whose first value is
-//! the default), or names the kinds of requests of a *background test* (load whose replies are not checked).
+//! `--variant serializable+batch-limit=1` becomes a [`Selection`]: at most one ordinary variant, its `base`, and any
+//! number of `choices`. A choice gives a value to a drawn variant, or names the kinds of a test's background requests.
 //!
-//! Parsing calls `selected`, the entry point. A drawn variant is either a switch (`off` or `on`), whose changes apply
-//! only when it is on, or it `has_values`. Then its changes always apply, and `{NAME}` stands for the value. A *role*,
-//! `[role.NAME]`, is a kind of node, and has keys like those of the top level.
+//! A drawn variant is either a switch (`off` or `on`), whose changes apply only when it is on, or it lists values. In
+//! that case its changes always apply, and `{NAME}` stands for the value.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +16,7 @@ use super::Description;
 use super::background::SOME;
 use super::drawn::{DRAW_KEYS, ON};
 use super::mistakes::within_variant;
-use super::placeholders::Words;
+use super::placeholders::Placeholders;
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
@@ -29,11 +25,11 @@ const NO_VARIANT: &str = "default";
 
 /// How a variant's `environment` tables, and its `setup` and `prepare` steps, combine with the existing ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Environment {
-    /// For the plain variant.
-    Replaced,
+enum MergeMode {
+    /// For the ordinary variant.
+    Replace,
     /// For drawn variants: several apply at once, and none may erase another's entries.
-    Extended,
+    Extend,
 }
 
 impl Description {
@@ -55,8 +51,8 @@ impl Description {
         listed
     }
 
-    /// Whether a run may have this variant or choice, such as `serializable` or `batch-limit=1`. The plain variant is
-    /// fixed, but a search may draw any choice.
+    /// Whether a run may have this variant or choice, such as `serializable` or `batch-limit=1`. The ordinary variant
+    /// is fixed, but a search may draw any choice.
     pub(crate) fn may_select(&self, condition: &str) -> bool {
         let name = condition.split_once('=').map_or(condition, |(name, _)| name);
         self.selection.base.as_deref() == Some(condition) || self.is_choice(name)
@@ -96,18 +92,19 @@ impl Description {
         let mut selection = self.split_selection(variant);
 
         // First check and apply the variants alone. `conflict` enforces their `needs` and `not-with` keys.
-        let mut known = selection.clone();
-        known.choices.retain(|name, _| self.is_drawn(name));
-        for (name, value) in &known.choices {
+        let mut variants_only = selection.clone();
+        variants_only.choices.retain(|name, _| self.is_drawn(name));
+        for (name, value) in &variants_only.choices {
             self.check_value(name, value).map_err(without_span)?;
         }
-        if let Some(why) = self.conflict(&known) {
+        if let Some(why) = self.conflict(&variants_only) {
             return Err(without_span(why));
         }
-        let mut varied = self.apply_variants(text, &known)?;
+        let mut varied = self.apply_variants(text, &variants_only)?;
 
         // A variant may add background tests, so only the result knows them.
-        for (name, value) in selection.choices.iter_mut().filter(|(name, _)| !known.choices.contains_key(*name)) {
+        for (name, value) in selection.choices.iter_mut().filter(|(name, _)| !variants_only.choices.contains_key(*name))
+        {
             let test = varied.background_test(name).ok_or_else(|| without_span(varied.unknown_variant(name)))?;
             // A test's bare name means a random subset of its kinds, unless one kind is called `on`.
             if value == ON && test.check_choice(ON).is_err() {
@@ -126,15 +123,16 @@ impl Description {
         let mut selection = Selection::default();
         let parts = Vec::from_iter(variant.into_iter().flat_map(|text| text.split(Selection::SEPARATOR)));
 
-        // A plain variant's name may contain a +, so look for the longest prefix that is such a name.
-        let length = (1..=parts.len()).rfind(|length| self.is_plain_variant(&parts[..*length].join("+"))).unwrap_or(0);
+        // An ordinary variant's name may contain a +, so look for the longest prefix that is such a name.
+        let length =
+            (1..=parts.len()).rfind(|length| self.is_ordinary_variant(&parts[..*length].join("+"))).unwrap_or(0);
         if length > 0 {
             selection.base = Some(parts[..length].join("+"));
         }
 
         for part in parts[length..].iter().filter(|part| **part != NO_VARIANT) {
             let (name, value) = part.split_once('=').unwrap_or((part, ON));
-            if selection.base.is_none() && self.is_plain_variant(part) {
+            if selection.base.is_none() && self.is_ordinary_variant(part) {
                 selection.base = Some((*part).to_owned());
             } else {
                 selection.choices.insert(name.to_owned(), value.to_owned());
@@ -143,7 +141,7 @@ impl Description {
         selection
     }
 
-    fn is_plain_variant(&self, name: &str) -> bool {
+    fn is_ordinary_variant(&self, name: &str) -> bool {
         self.variant.contains_key(name) && !self.is_drawn(name)
     }
 
@@ -161,8 +159,8 @@ impl Description {
         format!("unknown variant {name}{meant} ({known})")
     }
 
-    /// Applies the defaults of the variants with values, then the plain variant, and then the chosen drawn ones. Later
-    /// changes win, so the plain variant overrides a default but not a choice.
+    /// Applies the defaults of the variants with values, then the ordinary variant, and then the chosen drawn ones.
+    /// Later changes win, so the ordinary variant overrides a default but not a choice.
     fn apply_variants(self, text: &str, selection: &Selection) -> Result<Self, Mistake> {
         let value_of = |name: &String| selection.choices.get(name).unwrap_or(&self.drawn[name].values[0]);
         let (defaults, chosen): (Vec<&String>, Vec<&String>) =
@@ -176,8 +174,8 @@ impl Description {
             let mut changes = self.variant[*name].clone();
             // The keys that control drawing are not changes, and a drawn variant keeps the system's summary.
             changes.retain(|key, _| !DRAW_KEYS.contains(&key) && (key != "about" || !self.is_drawn(name)));
-            let environment = if self.is_drawn(name) { Environment::Extended } else { Environment::Replaced };
-            merge(&mut table, &changes, environment);
+            let mode = if self.is_drawn(name) { MergeMode::Extend } else { MergeMode::Replace };
+            merge(&mut table, &changes, mode);
         }
 
         let with_values = self.drawn.iter().filter(|(_, variant)| variant.has_values);
@@ -199,19 +197,20 @@ impl Description {
 
 /// Replaces the placeholders of drawn variants everywhere but in the variants themselves.
 fn fill_values(table: &mut Table, values: &BTreeMap<&str, &str>) {
-    let words = values.iter().fold(Words::default(), |words, (name, value)| words.with(name, *value));
+    let placeholders =
+        values.iter().fold(Placeholders::default(), |placeholders, (name, value)| placeholders.with(name, *value));
     for (key, value) in table.iter_mut() {
         if key != "variant" {
-            fill(value, key, &words);
+            fill(value, key, &placeholders);
         }
     }
 }
 
-/// Replaces the placeholders in all strings within the value of `key`. `words` has their values.
-fn fill(value: &mut Value, key: &str, words: &Words) {
+/// Replaces the placeholders in all strings within the value of `key`. `placeholders` has their values.
+fn fill(value: &mut Value, key: &str, placeholders: &Placeholders) {
     match value {
         Value::String(text) => {
-            let filled = words.fill(text);
+            let filled = placeholders.fill(text);
             // `nodes = "{size}"` has to be written as a string, but is read as a number.
             *value = match filled.parse() {
                 Ok(size) if key == "nodes" && filled != *text => Value::Integer(size),
@@ -219,8 +218,8 @@ fn fill(value: &mut Value, key: &str, words: &Words) {
             };
         }
         // The entries of a list have no key.
-        Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", words)),
-        Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, words)),
+        Value::Array(values) => values.iter_mut().for_each(|value| fill(value, "", placeholders)),
+        Value::Table(table) => table.iter_mut().for_each(|(key, value)| fill(value, key, placeholders)),
         _ => {}
     }
 }
@@ -230,7 +229,7 @@ fn fill(value: &mut Value, key: &str, words: &Words) {
 /// New values replace old ones, and tables are merged key by key. There are exceptions, which append: a command to the
 /// process or action with the same name, a text to the file with the same path, kinds to the background test with the
 /// same name, and other tests to the existing tests.
-fn merge(table: &mut Table, changes: &Table, environment: Environment) {
+fn merge(table: &mut Table, changes: &Table, mode: MergeMode) {
     extend_node_commands(table, changes);
     // `fixed-in` is about the `breaks` beside it.
     if changes.contains_key("breaks") {
@@ -238,22 +237,22 @@ fn merge(table: &mut Table, changes: &Table, environment: Environment) {
     }
     for (key, change) in changes {
         match (table.get_mut(key), change) {
-            (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new, environment),
+            (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new, mode),
             (Some(Value::Table(old)), Value::Table(new)) => {
-                new.iter().for_each(|(key, value)| replace(old, key, value, environment));
+                new.iter().for_each(|(key, value)| replace(old, key, value, mode));
             }
             (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
-                merge_entries(old, new, ("name", "command"), environment)
+                merge_entries(old, new, ("name", "command"), mode)
             }
-            (Some(Value::Array(old)), Value::Array(new)) if key == "test" => merge_tests(old, new, environment),
+            (Some(Value::Array(old)), Value::Array(new)) if key == "test" => merge_tests(old, new, mode),
             // Several drawn variants may each need a step.
             (Some(Value::Array(old)), Value::Array(new))
-                if environment == Environment::Extended && (key == "setup" || key == "prepare") =>
+                if mode == MergeMode::Extend && (key == "setup" || key == "prepare") =>
             {
                 old.extend(new.clone());
             }
             (Some(Value::Array(old)), Value::Array(new)) if key == "file" => {
-                merge_entries(old, new, ("path", "text"), environment)
+                merge_entries(old, new, ("path", "text"), mode)
             }
             _ => {
                 table.insert(key.clone(), change.clone());
@@ -263,11 +262,9 @@ fn merge(table: &mut Table, changes: &Table, environment: Environment) {
 }
 
 /// Sets a key of a table. A drawn variant adds to the table `environment` instead of replacing it.
-fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment) {
+fn replace(table: &mut Table, key: &str, value: &Value, mode: MergeMode) {
     match (table.get_mut(key), value) {
-        (Some(Value::Table(old)), Value::Table(new))
-            if key == "environment" && environment == Environment::Extended =>
-        {
+        (Some(Value::Table(old)), Value::Table(new)) if key == "environment" && mode == MergeMode::Extend => {
             old.extend(new.clone());
         }
         _ => _ = table.insert(key.to_owned(), value.clone()),
@@ -275,10 +272,10 @@ fn replace(table: &mut Table, key: &str, value: &Value, environment: Environment
 }
 
 /// Merges each new test into the background test (one with `kinds`) of the same name, or else appends it.
-fn merge_tests(old: &mut Vec<Value>, new: &[Value], environment: Environment) {
+fn merge_tests(old: &mut Vec<Value>, new: &[Value], mode: MergeMode) {
     for test in new {
         if old.iter().any(|known| known.get("name") == test.get("name") && known.get("kinds").is_some()) {
-            merge_entries(old, std::slice::from_ref(test), ("name", "kinds"), environment);
+            merge_entries(old, std::slice::from_ref(test), ("name", "kinds"), mode);
         } else {
             old.push(test.clone());
         }
@@ -305,10 +302,10 @@ fn arguments_for_first_process<'a>(table: &Table, changes: &'a Table) -> Option<
 }
 
 /// Applies a variant's changes to each role that exists, and adds the roles that are new.
-fn merge_roles(roles: &mut Table, changes: &Table, environment: Environment) {
+fn merge_roles(roles: &mut Table, changes: &Table, mode: MergeMode) {
     for (name, change) in changes {
         match (roles.get_mut(name), change) {
-            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new, environment),
+            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new, mode),
             _ => {
                 roles.insert(name.clone(), change.clone());
             }
@@ -319,7 +316,7 @@ fn merge_roles(roles: &mut Table, changes: &Table, environment: Environment) {
 /// Merges each `new` entry into the `old` one that has the same value of `id_key`, or else adds it to the list.
 ///
 /// The value of `appended_key` is appended to the old value. All other values replace the old ones.
-fn merge_entries(old: &mut Vec<Value>, new: &[Value], (id_key, appended_key): (&str, &str), environment: Environment) {
+fn merge_entries(old: &mut Vec<Value>, new: &[Value], (id_key, appended_key): (&str, &str), mode: MergeMode) {
     for change in new {
         let same = old.iter_mut().find(|entry| entry.get(id_key) == change.get(id_key));
         let (Some(Value::Table(entry)), Value::Table(change)) = (same, change) else {
@@ -330,7 +327,7 @@ fn merge_entries(old: &mut Vec<Value>, new: &[Value], (id_key, appended_key): (&
             match (entry.get_mut(key), value) {
                 (Some(Value::Array(items)), Value::Array(more)) if key == appended_key => items.extend(more.clone()),
                 (Some(Value::String(text)), Value::String(more)) if key == appended_key => text.push_str(more),
-                _ => replace(entry, key, value, environment),
+                _ => replace(entry, key, value, mode),
             }
         }
     }

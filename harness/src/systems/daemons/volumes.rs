@@ -8,9 +8,9 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::containers::Placement;
+use super::node_context::NodeContext;
 use super::roles::Which;
-use super::site::Site;
-use super::{Description, Real};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::manifest::stays_within;
 use crate::testbed::images::{Mount, MountKind, is_plain};
@@ -68,15 +68,15 @@ impl Description {
     /// The other nodes whose disks the commands on this node may read.
     pub(crate) fn nodes_read_by(&self, node: &str) -> BTreeSet<&str> {
         let runs_on_node =
-            |place: Result<(usize, Which), Mistake>| place.is_ok_and(|(role, _)| Some(role) == self.role_of(node));
+            |target: Result<(usize, Which), Mistake>| target.is_ok_and(|(role, _)| Some(role) == self.role_of(node));
         let mut volumes: Vec<&SharedVolume> = Vec::new();
         for step in &self.setup {
-            if runs_on_node(self.place_of(step)) {
+            if runs_on_node(self.target_of_step(step)) {
                 volumes.extend(&step.volumes);
             }
         }
         for test in &self.test {
-            if runs_on_node(self.place_of_test(test.on.as_ref())) {
+            if runs_on_node(self.target_of_test(test.on.as_ref())) {
                 volumes.extend(&test.volumes);
             }
         }
@@ -84,10 +84,11 @@ impl Description {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// The folder that a volume's `from` starts in, relative to the folder of all nodes.
     ///
-    /// That is the node's data directory, or for an absolute `from`, the subfolder of the daemon that has such a volume.
+    /// That is the node's data directory, or for an absolute `from`, the subfolder of the daemon that has such a
+    /// volume.
     pub(super) fn root_of_volume(&self, SharedVolume { node, from, .. }: &SharedVolume) -> Result<PathBuf> {
         let data = PathBuf::from(node.get_ref());
         if !from.starts_with('/') {
@@ -111,15 +112,18 @@ impl Real {
     }
 }
 
-impl Site<'_> {
+impl NodeContext<'_> {
     /// The environment variables that give a command the paths of its volumes.
     pub(super) fn volume_variables(&self, placement: &Placement<'_>) -> Result<BTreeMap<String, String>> {
         let mut variables = BTreeMap::new();
         for volume in placement.volumes {
             let Some(name) = &volume.variable else { continue };
             let on_host = self.volume_root(volume)?.join(volume.from.trim_start_matches('/'));
-            let path =
-                if placement.is_on_host() { on_host.display().to_string() } else { self.words.fill(volume.path()) };
+            let path = if placement.is_on_host() {
+                on_host.display().to_string()
+            } else {
+                self.placeholders.fill(volume.path())
+            };
             variables.insert(name.clone(), path);
         }
         Ok(variables)
@@ -129,7 +133,7 @@ impl Site<'_> {
     pub(super) fn volume_mount(&self, volume: &SharedVolume) -> Result<Mount> {
         Ok(Mount {
             source: self.volume_root(volume)?,
-            target: self.words.fill(volume.path()).into(),
+            target: self.placeholders.fill(volume.path()).into(),
             kind: MountKind::Shared(volume.from.clone().into()),
         })
     }

@@ -18,8 +18,8 @@ use super::commands::is_relative;
 use super::description::duration;
 use super::features::check_name;
 use super::layout::RequestLayout;
-use super::placeholders::{in_braces, is_known};
-use super::{Description, Real};
+use super::placeholders::{in_braces, is_built_in};
+use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::host::programs;
 use crate::host::text::suggested;
@@ -33,7 +33,8 @@ const REQUESTS_MAX: usize = 64;
 /// How long a client of a slow store waits for a reply, in us.
 const SLOW_TIMEOUT_US: u64 = 30_000_000;
 /// The bundled properties that need not know what the requests mean.
-const GENERAL: [&str; 5] = ["availability", "recovers", "survives", "one-leader-per-term", "eventual-leadership"];
+const GENERIC_PROPERTIES: [&str; 5] =
+    ["availability", "recovers", "survives", "one-leader-per-term", "eventual-leadership"];
 
 /// One `[workload.NAME]` table.
 #[derive(Clone, Debug, Deserialize)]
@@ -99,7 +100,7 @@ impl OwnWorkload {
         for argument in command {
             for (at, name) in in_braces(argument) {
                 let is_shell_variable = argument[..at].ends_with('$');
-                let needs_node = is_known(name) && !["here", "history"].contains(&name);
+                let needs_node = is_built_in(name) && !["here", "history"].contains(&name);
                 if needs_node && !is_shell_variable {
                     return wrong(format!(
                         "a checker does not run on a node, so it can't use {{{name}}}, only {HERE} and {HISTORY}"
@@ -118,15 +119,16 @@ impl Description {
     }
 
     /// The name of the property that the checker of this workload judges.
-    pub(super) fn own_property(&self, workload: &str) -> Option<&str> {
+    pub(super) fn custom_property(&self, workload: &str) -> Option<&str> {
         let (name, workload) = self.workload.get_key_value(workload)?;
         Some(workload.property.as_ref().unwrap_or(name).get_ref())
     }
 
-    /// Tells the adapter which requests of this workload only read, if it cannot know that from their names.
-    pub(crate) fn tell_reads(&mut self, workload: &str) {
-        let only_read = |own: &OwnWorkload| {
-            request_types(&own.templates(), |templates| templates.iter().all(|template| template.reads))
+    /// Sets the variable that tells the adapter which requests of this workload only read, if their names don't show
+    /// that.
+    pub(crate) fn declare_reads(&mut self, workload: &str) {
+        let only_read = |table: &OwnWorkload| {
+            request_types(&table.templates(), |templates| templates.iter().all(|template| template.reads))
         };
         let reads = self.own_workload(workload).map(only_read);
         for adapter in self.roles.iter_mut().filter_map(|role| role.adapter.as_mut()) {
@@ -144,20 +146,20 @@ impl Description {
 
     /// The role and timeout of each type of request in this workload that has its own.
     pub(super) fn request_layouts(&self, workload: &str) -> BTreeMap<String, RequestLayout> {
-        let mut all: BTreeMap<String, RequestLayout> = BTreeMap::new();
+        let mut layouts: BTreeMap<String, RequestLayout> = BTreeMap::new();
         if self.is_slow(workload) {
             for name in ["add", "read"] {
-                all.entry(name.to_owned()).or_default().timeout_us = Some(SLOW_TIMEOUT_US);
+                layouts.entry(name.to_owned()).or_default().timeout_us = Some(SLOW_TIMEOUT_US);
             }
         }
-        let Some(own) = self.own_workload(workload) else { return all };
-        for (name, role) in &own.on {
-            all.entry(name.get_ref().clone()).or_default().role = self.find_role(role.get_ref()).ok();
+        let Some(table) = self.own_workload(workload) else { return layouts };
+        for (name, role) in &table.on {
+            layouts.entry(name.get_ref().clone()).or_default().role = self.find_role(role.get_ref()).ok();
         }
-        for (name, Limit(us)) in &own.timeout {
-            all.entry(name.get_ref().clone()).or_default().timeout_us = Some(*us);
+        for (name, Limit(us)) in &table.timeout {
+            layouts.entry(name.get_ref().clone()).or_default().timeout_us = Some(*us);
         }
-        all
+        layouts
     }
 
     /// Checks the requests and the roles that `on` and `timeout` name.
@@ -188,11 +190,11 @@ impl Description {
     pub(super) fn check_workloads(&self) -> Result<(), Mistake> {
         for (name, workload) in &self.workload {
             check_name(name)?;
-            let place = workload.property.as_ref().unwrap_or(name);
-            let property = check_name(place)?;
+            let property_name = workload.property.as_ref().unwrap_or(name);
+            let property = check_name(property_name)?;
             if CHECKERS.iter().any(|checker| checker.name == property) {
                 let message = format!("{property} is a built-in property; write property = \"my-{property}\"");
-                return Err(Mistake::at(place, message));
+                return Err(Mistake::at(property_name, message));
             }
             workload.check_requests()?;
             workload.check_command()?;
@@ -204,7 +206,7 @@ impl Description {
 
     /// Checks that the workload `name` promises only its own `property`, and properties that fit any requests.
     fn check_own_workload_promises(&self, name: &Spanned<String>, property: &str) -> Result<(), Mistake> {
-        let possible: Vec<&str> = [property].into_iter().chain(GENERAL).collect();
+        let possible: Vec<&str> = [property].into_iter().chain(GENERIC_PROPERTIES).collect();
         for promise in self.promises.get(name).into_iter().flatten() {
             let promised = promise.get_ref().as_str();
             if !possible.contains(&promised) {
@@ -235,18 +237,18 @@ impl Description {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// The checker program of a workload, for a plan with these requests; `None` for a bundled workload.
     ///
     /// The error says why the program can't start.
     pub(crate) fn checker(&self, workload: &str, requests: &[RequestTemplate]) -> Result<Option<OwnChecker>, String> {
-        let Some(own) = self.description.own_workload(workload) else { return Ok(None) };
-        let Some(property) = self.description.own_property(workload) else { return Ok(None) };
+        let Some(table) = self.description.own_workload(workload) else { return Ok(None) };
+        let Some(property) = self.description.custom_property(workload) else { return Ok(None) };
         let mut checker = OwnChecker::default();
         checker.property = property.to_owned();
-        checker.limit_us = own.check_limit;
+        checker.limit_us = table.check_limit;
         checker.folder = self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
-        checker.command.clone_from(own.check.get_ref());
+        checker.command.clone_from(table.check.get_ref());
         self.pin_checker_program(&mut checker);
         checker.reads = request_types(requests, |templates| {
             templates.iter().all(|template| template.reads || template.weight() == 0)

@@ -1,4 +1,5 @@
-//! Counts the writes to a log. They tell a program that handles a batch of messages from one that buffers its lines.
+//! Counts the writes to a log. The count distinguishes a program that handles a batch of messages from one that buffers
+//! its lines.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +17,7 @@ pub(super) struct WriteCounter {
 impl WriteCounter {
     pub fn new(log: &Path) -> io::Result<Self> {
         let inotify = inotify::watch(log, AddWatchFlags::IN_MODIFY)?;
-        // The kernel merges equal events that follow each other. Those of the folder come between them.
+        // The kernel merges equal events that follow each other. Watching the folder too puts its events between them.
         inotify.add_watch(log.parent().unwrap_or(log), AddWatchFlags::IN_MODIFY)?;
         Ok(Self { inotify, writes: 0 })
     }

@@ -1,14 +1,11 @@
 //! Chooses the source files to pack into a run's archive, so that someone else can repeat a run of the user's system.
 //! The system's own programs are not packed.
 //!
-//! The search starts from the *description*, the TOML file that says how to run and test the system. It collects the
-//! files that the description names (`named`), and whatever these import or mention (`references`). The latter must lie
-//! in the description's folder, or in a folder that it names. Tests also bring the `project` around them. Hidden files
-//! and virtual environments are never packed.
+//! The search collects the files that the description names (`named`), and whatever those import or mention
+//! (`references`). The latter must lie in the description's folder, or in a folder that it names. Tests also bring the
+//! `project` around them. Hidden files and virtual environments are never packed.
 //!
-//! Callers use `Sources::collect`, then `with_projects` (in `project`), then `manifest`. The submodules add more
-//! methods to `Sources`, which come back here through `add_file`, `add_unnamed` and `add_tree`. Each added file is
-//! queued in `unread`, until `follow_references` scans it.
+//! Callers use [`Sources::collect`], then [`Sources::with_projects`], then [`Sources::manifest`].
 
 mod named;
 mod project;
@@ -47,7 +44,7 @@ pub(crate) enum Omission {
     Untracked,
     NoCode,
     Large,
-    Wide,
+    TooBroad,
     Unreadable,
 }
 
@@ -60,7 +57,7 @@ impl Omission {
             Self::Untracked => "not tracked by git",
             Self::NoCode => "neither source code nor tracked by git",
             Self::Large => "over the project limit of 50 MB and 4,000 files",
-            Self::Wide => "a directory with too many unrelated files to pack as a project",
+            Self::TooBroad => "a directory with too many unrelated files to pack as a project",
             Self::Unreadable => "not a readable file with a UTF-8 name",
             Self::Hidden => "a hidden file",
             Self::Outside => "outside the directories that the description refers to",
@@ -72,24 +69,24 @@ impl Omission {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sources {
     description: Option<PathBuf>,
-    /// The folder of the description, or else `start`.
-    home: PathBuf,
+    /// The folder of the description, or else `start_folder`.
+    description_folder: PathBuf,
     /// The folder in which a replay starts.
-    start: PathBuf,
+    start_folder: PathBuf,
     /// The folders in which references are followed.
     folders: BTreeSet<PathBuf>,
     files: BTreeSet<PathBuf>,
-    /// The files whose references are still to be read.
-    unread: Vec<PathBuf>,
+    /// The added files whose references are still to be followed.
+    unscanned: Vec<PathBuf>,
     /// The absolute paths in the description that lead to these files and folders, as they are written.
     absolute: BTreeMap<String, PathBuf>,
     pub omitted: BTreeMap<PathBuf, Omission>,
     /// The folders of the host in which tests start.
     test_folders: BTreeSet<PathBuf>,
     /// The contents of the projects around the test folders, by project root.
-    surveys: BTreeMap<PathBuf, project::Survey>,
+    project_files_by_root: BTreeMap<PathBuf, project::ProjectFiles>,
     /// The test folders that don't fit whole. Only named files are taken from them; `project` chooses the rest.
-    large: BTreeSet<PathBuf>,
+    oversized_folders: BTreeSet<PathBuf>,
     /// The text of the description.
     text: String,
     /// The total size of the added files.
@@ -114,26 +111,31 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Runs one search, which takes only the explicitly named files from the `large` folders.
+    /// Runs one search, which takes only the explicitly named files from the `oversized_folders` folders.
     fn collect_limited(
         description: Option<&Path>,
         script: Option<&[String]>,
-        large: BTreeSet<PathBuf>,
+        oversized_folders: BTreeSet<PathBuf>,
     ) -> Result<Self> {
-        let here = std::env::current_dir()?;
-        let mut sources = Self { home: here.clone(), start: here.clone(), large, ..Self::default() };
+        let current_dir = std::env::current_dir()?;
+        let mut sources = Self {
+            description_folder: current_dir.clone(),
+            start_folder: current_dir.clone(),
+            oversized_folders,
+            ..Self::default()
+        };
         if let Some(path) = description {
-            let table = sources.read_description(path, &here)?;
+            let table = sources.read_description(path, &current_dir)?;
             if script.is_none() {
-                sources.start = sources.home.clone();
+                sources.start_folder = sources.description_folder.clone();
             }
             sources.add_described(&table);
         }
 
         if let Some(command) = script {
-            sources.folders.insert(here.clone());
+            sources.folders.insert(current_dir.clone());
             // `true` treats the script as a test: the folders in its arguments are packed whole.
-            sources.add_command(command, &here, true);
+            sources.add_command(command, &current_dir, true);
         }
 
         sources.follow_references();
@@ -141,14 +143,14 @@ impl Sources {
         Ok(sources)
     }
 
-    /// Parses the description, adds its file, and makes its folder `home`.
+    /// Parses the description, adds its file, and makes its folder `description_folder`.
     fn read_description(&mut self, path: &Path, current_dir: &Path) -> Result<toml::Table> {
         let failed = || format!("failed to read the description {}", path.display());
         self.text = read_text(path, PLAN_MAX).with_context(failed)?;
-        self.home = current_dir.join(path).with_file_name(".").canonicalize().with_context(failed)?;
+        self.description_folder = current_dir.join(path).with_file_name(".").canonicalize().with_context(failed)?;
 
-        let file = self.home.join(path.file_name().with_context(failed)?);
-        self.folders.insert(self.home.clone());
+        let file = self.description_folder.join(path.file_name().with_context(failed)?);
+        self.folders.insert(self.description_folder.clone());
         self.files.insert(file.clone());
         self.description = Some(file);
         self.text.parse().with_context(failed)
@@ -158,14 +160,14 @@ impl Sources {
     pub(crate) fn manifest(&self) -> Manifest {
         let programs = self.omitted.iter().filter(|(_, why)| **why == Omission::Program).map(|(path, _)| path);
         let parents = self.files.iter().chain(programs.clone()).filter_map(|file| file.parent());
-        let root = parents.chain(self.folders.iter().map(PathBuf::as_path)).fold(&*self.start, common_ancestor);
+        let root = parents.chain(self.folders.iter().map(PathBuf::as_path)).fold(&*self.start_folder, common_ancestor);
         let below = |path: &PathBuf| path.strip_prefix(root).expect("the root is above all").to_owned();
 
         Manifest {
             format: FORMAT,
             root: root.to_owned(),
             description: self.description.as_ref().map(below),
-            start: below(&self.start),
+            start: below(&self.start_folder),
             files: self.files.iter().map(below).collect(),
             folders: self.folders.iter().map(below).collect(),
             programs: programs.map(below).collect(),
@@ -181,7 +183,7 @@ impl Sources {
         while let Some(next) = rest.chars().next() {
             let starts_path = next == '/' && !text.ends_with(is_path_character);
             if starts_path && let Some((written, path)) = self.absolute_path_at(rest) {
-                let portable = Path::new("{here}").join(relative(&self.home, path));
+                let portable = Path::new("{here}").join(relative(&self.description_folder, path));
                 text.push_str(portable.to_string_lossy().trim_end_matches('/'));
                 rest = &rest[written.len()..];
             } else {
@@ -200,17 +202,17 @@ impl Sources {
     }
 
     fn follow_references(&mut self) {
-        while let Some(file) = self.unread.pop()
+        while let Some(file) = self.unscanned.pop()
             && !self.is_over_limits()
         {
-            if !self.is_in_large(&file) {
+            if !self.is_in_oversized_folder(&file) {
                 self.add_references(&file);
             }
         }
     }
 
-    fn is_in_large(&self, path: &Path) -> bool {
-        self.large.iter().any(|folder| path.starts_with(folder))
+    fn is_in_oversized_folder(&self, path: &Path) -> bool {
+        self.oversized_folders.iter().any(|folder| path.starts_with(folder))
     }
 
     fn is_over_limits(&self) -> bool {
@@ -220,13 +222,13 @@ impl Sources {
     /// Adds a file, unless it is hidden or in a virtual environment. Returns whether the archive now has it.
     fn add_file(&mut self, path: &Path) -> bool {
         let (Ok(target), Ok(metadata)) = (path.canonicalize(), path.metadata()) else { return false };
-        if let Some((place, why)) = self.exclusion(path).or_else(|| self.exclusion(&target)) {
-            self.omitted.insert(place, why);
+        if let Some((omitted_path, why)) = self.exclusion(path).or_else(|| self.exclusion(&target)) {
+            self.omitted.insert(omitted_path, why);
             return false;
         }
         if metadata.is_file() && self.files.insert(path.to_owned()) {
             self.bytes += metadata.len();
-            self.unread.push(path.to_owned());
+            self.unscanned.push(path.to_owned());
         }
         metadata.is_file()
     }
@@ -263,9 +265,11 @@ impl Sources {
 
     /// If a path leads through a virtual environment or a hidden entry, returns what to list as omitted, and why.
     fn exclusion(&self, path: &Path) -> Option<(PathBuf, Omission)> {
-        // `home`, `start` and their ancestors are exempt, because the description may lie in a hidden folder.
-        let mut parts =
-            path.ancestors().take_while(|part| !self.home.starts_with(part) && !self.start.starts_with(part));
+        // `description_folder`, `start_folder` and their ancestors are exempt, because the description may lie in a
+        // hidden folder.
+        let mut parts = path
+            .ancestors()
+            .take_while(|part| !self.description_folder.starts_with(part) && !self.start_folder.starts_with(part));
 
         let environment =
             parts.clone().find(|part| part.join("pyvenv.cfg").is_file() || part.join("conda-meta").is_dir());
@@ -277,7 +281,7 @@ impl Sources {
 
     /// Adds the files below a folder that have fitting names, without those that tools have made.
     fn add_tree(&mut self, folder: &Path, fits: &dyn Fn(&str) -> bool) {
-        if self.is_in_large(folder) {
+        if self.is_in_oversized_folder(folder) {
             return;
         }
         for path in files_below(folder, &mut self.visits) {

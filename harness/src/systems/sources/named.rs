@@ -1,13 +1,10 @@
-//! Finds the files and folders that a *description* names, to pack them into a run's archive.
+//! Finds the files and folders that a description names, to pack them into a run's archive.
 //!
-//! A description is the TOML file that says how to run and test the user's system. It names a path by `{here}` (its own
-//! folder, `Sources::home`), by an absolute path, or as a word of a command. The TOML key decides what is packed:
-//! scripts and tests are, whereas compiled programs, images and virtual environments are only listed in
-//! `Sources::omitted`. Named folders go into `Sources::folders`, within which imports are followed later.
+//! A description names a path by `{here}` (its own folder), by an absolute path, or as a word of a command. The TOML
+//! key decides what is packed: scripts and tests are, whereas compiled programs, images and virtual environments are
+//! only listed as omitted. Imports are followed later within the named folders.
 //!
-//! `add_described` is the entry point. For example, a `[[test]]` with `command = ["pytest", "{here}/tests"]` packs the
-//! folder `tests` whole. `Sources::test_folders` collects the folders in which tests start, so that the projects around
-//! them can be packed later.
+//! For example, a `[[test]]` with `command = ["pytest", "{here}/tests"]` packs the whole folder `tests`.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +15,7 @@ use crate::host::sort::SortCold;
 use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
-/// The keys whose texts are no paths of the host.
+/// The keys whose values are not paths of the host.
 const NO_PATHS: [&str; 12] = [
     "started-as",
     "on-restart",
@@ -39,7 +36,7 @@ const SYSTEM_KEYS: [&str; 5] = ["programs", "process", "node", "prepare", "versi
 const INSTALLED: [&str; 14] = [
     "/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/nix", "/opt", "/proc", "/run", "/sbin", "/sys", "/usr", "/var",
 ];
-/// What may end a path in a longer text.
+/// The characters that may end a path in a longer text.
 const DELIMITERS: &str = " \t\n\"'`:;,()[]<>|&=";
 /// The longest path, in bytes.
 const PATH_MAX: usize = 1_024;
@@ -64,10 +61,10 @@ enum Purpose {
     Environment,
     /// A server of the system needs the path. Only scripts and other text files are packed.
     System,
-    /// A client needs the path, such as the adapter that translates temblor's requests.
+    /// A client needs the path, such as the adapter.
     Client,
     /// A folder is packed whole, wherever it is.
-    Whole,
+    WholeFolder,
 }
 
 impl Purpose {
@@ -79,9 +76,9 @@ impl Purpose {
             "venv" => Self::Environment,
             "folder" | "path" => Self::Lookup,
             key if key.ends_with("PATH") && key != "CLASSPATH" => Self::Lookup,
-            "source" | "tests" => Self::Whole,
+            "source" | "tests" => Self::WholeFolder,
             _ if has(&SYSTEM_KEYS) => Self::System,
-            "command" if has(&["test"]) => Self::Whole,
+            "command" if has(&["test"]) => Self::WholeFolder,
             _ => Self::Client,
         }
     }
@@ -103,11 +100,11 @@ impl Sources {
         // `antithesis.tests` names a folder of test commands, which are not among `commands`.
         let antithesis_tests = description.get("antithesis").and_then(|table| table.get("tests")?.as_str());
         if antithesis_tests.is_some_and(|tests| tests.starts_with(HERE)) {
-            self.test_folders.insert(self.home.clone());
+            self.test_folders.insert(self.description_folder.clone());
         }
 
         for command in commands {
-            let folder = normalized(&self.home.join(self.expand_here(command.folder.unwrap_or(HERE))));
+            let folder = normalized(&self.description_folder.join(self.expand_here(command.folder.unwrap_or(HERE))));
             if self.folders.contains(&folder) {
                 self.add_command(&command.words, &folder, command.is_test);
             }
@@ -115,7 +112,7 @@ impl Sources {
     }
 
     fn expand_here(&self, text: &str) -> String {
-        text.replace(HERE, &self.home.to_string_lossy())
+        text.replace(HERE, &self.description_folder.to_string_lossy())
     }
 
     /// Adds the files that a command needs when it starts in `folder`. Only a test's arguments bring whole folders.
@@ -134,7 +131,7 @@ impl Sources {
                 continue;
             }
             if is_test {
-                names_files |= self.add_path(&path, Purpose::Whole);
+                names_files |= self.add_path(&path, Purpose::WholeFolder);
             } else if path.is_file() {
                 names_files |= self.add_path(&path, Purpose::Client);
             }
@@ -181,19 +178,19 @@ impl Sources {
 
     /// Adds a path that the description spells as the absolute path `written`, if it seems to be the user's own.
     fn add_absolute(&mut self, written: &str, path: &Path, purpose: Purpose) {
-        let is_in_home = path.starts_with(&self.home);
+        let is_in_description_folder = path.starts_with(&self.description_folder);
         // An unexpected folder may be anything, such as /tmp or the data of a daemon.
         let is_unexpected_folder =
-            path.is_dir() && !matches!(purpose, Purpose::Whole | Purpose::Lookup | Purpose::Image);
+            path.is_dir() && !matches!(purpose, Purpose::WholeFolder | Purpose::Lookup | Purpose::Image);
         // The root counts as a component, so this means `/` or a path such as `/data`.
-        let is_top_level = path.components().count() <= 2 && path != self.home;
-        if self.is_installed(path) || is_top_level || is_unexpected_folder && !is_in_home {
+        let is_top_level = path.components().count() <= 2 && path != self.description_folder;
+        if self.is_installed(path) || is_top_level || is_unexpected_folder && !is_in_description_folder {
             return;
         }
 
         // Remember the paths that move with the archive, so that the packed description can use `{here}` for them.
         let is_moved = self.add_path(path, purpose) || self.is_omitted_program(path);
-        if is_moved || purpose == Purpose::Environment && is_in_home {
+        if is_moved || purpose == Purpose::Environment && is_in_description_folder {
             self.absolute.insert(written.to_owned(), normalized(Path::new(written)));
         }
     }
@@ -238,8 +235,8 @@ impl Sources {
         if !path.exists() || self.is_omitted_program(path) {
             return false;
         }
-        if let Some((place, why)) = self.omission(path, purpose) {
-            self.omitted.insert(place, why);
+        if let Some((omitted_path, why)) = self.omission(path, purpose) {
+            self.omitted.insert(omitted_path, why);
             return false;
         }
         if !path.is_dir() {
@@ -248,7 +245,7 @@ impl Sources {
         self.folders.insert(path.to_owned());
 
         // The description's folder and those above it are not packed whole, because they may hold an entire project.
-        if purpose != Purpose::Lookup && !self.home.starts_with(path) {
+        if purpose != Purpose::Lookup && !self.description_folder.starts_with(path) {
             self.add_tree(path, &|_| true);
         }
         true
@@ -257,7 +254,11 @@ impl Sources {
     /// Whether a path belongs to the operating system or its packages, rather than to the user's project.
     fn is_installed(&self, path: &Path) -> bool {
         // A project may lie in /opt or /var/lib, beside others.
-        let project = self.home.parent().filter(|parent| parent.components().count() > 2).unwrap_or(&self.home);
+        let project = self
+            .description_folder
+            .parent()
+            .filter(|parent| parent.components().count() > 2)
+            .unwrap_or(&self.description_folder);
         !path.starts_with(project)
             && (path == Path::new("/") || INSTALLED.iter().any(|folder| path.starts_with(folder)))
     }

@@ -4,9 +4,8 @@
 //! enclosing git repository, or else the nearest folder with a build file. Its files go into `Sources::files` as far as
 //! they fit; the others go into `Sources::omitted` with a reason, and the archive's manifest lists them.
 //!
-//! `with_projects` runs after the files that the system's TOML file names have been collected; `projects` and
-//! `omissions` then report the result. Files are added through `Sources::add_unnamed`, which rejects hidden files,
-//! likely secrets, and anything outside `Sources::folders`.
+//! Files are added through [`Sources::add_unnamed`], which rejects hidden files, likely secrets, and anything outside
+//! the known folders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -23,16 +22,16 @@ use crate::store::manifest::Project;
 const PROJECT_MAX: u64 = 50_000_000;
 /// The most missing files that a manifest names.
 const NAMED_MAX: usize = 1_000;
-/// A folder with one of these is a project, also without git.
-const BUILD_FILES: &str = "pyproject.toml setup.py Cargo.toml package.json go.mod pom.xml build.gradle build.gradle.kts Gemfile mix.exs \
-                     composer.json CMakeLists.txt deps.edn project.clj";
+/// A folder with one of these files is a project, even without git.
+const BUILD_FILES: &str = "pyproject.toml setup.py Cargo.toml package.json go.mod pom.xml build.gradle \
+    build.gradle.kts Gemfile mix.exs composer.json CMakeLists.txt deps.edn project.clj";
 /// The extensions of source code.
 const CODE: &str =
     "py js mjs cjs jsx ts tsx go rs rb java kt scala clj ex exs erl php pl pm lua tcl sh bash c h cc cpp hpp cs proto";
 
-/// What is known of a project's folder.
+/// The commit and the files of a project.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Survey {
+pub(super) struct ProjectFiles {
     commit: Option<String>,
     /// All files of the project, packed or not.
     files: BTreeSet<PathBuf>,
@@ -54,14 +53,14 @@ impl Sources {
     /// Describes each project for the manifest, with paths relative to the archive's `root`.
     pub(super) fn projects(&self, root: &Path) -> Vec<Project> {
         let mut projects = Vec::new();
-        for (folder, survey) in &self.surveys {
+        for (folder, project) in &self.project_files_by_root {
             // The list may be cut short. Hidden files go last, because a test is least likely to need them.
-            let mut missing = Vec::from_iter(survey.files.difference(&self.files));
+            let mut missing = Vec::from_iter(project.files.difference(&self.files));
             missing.sort_cold_by_key(|path| self.omitted.get(*path) == Some(&Omission::Hidden));
 
             projects.push(Project {
                 folder: relative_name(folder, root),
-                commit: survey.commit.clone(),
+                commit: project.commit.clone(),
                 missing: missing.iter().take(NAMED_MAX).map(|path| relative_name(path, root)).collect(),
                 missing_count: missing.len(),
             });
@@ -71,17 +70,17 @@ impl Sources {
 
     /// The files that are left out, by their reasons.
     pub(crate) fn omissions(&self) -> BTreeMap<Omission, Vec<&Path>> {
-        let mut all: BTreeMap<Omission, Vec<&Path>> = BTreeMap::new();
+        let mut by_reason: BTreeMap<Omission, Vec<&Path>> = BTreeMap::new();
         for (path, why) in &self.omitted {
-            all.entry(*why).or_default().push(path);
+            by_reason.entry(*why).or_default().push(path);
         }
-        all
+        by_reason
     }
 
     /// Adds the tracked files of the repository around a folder. Returns whether the folder belongs to one.
     fn add_repository(&mut self, folder: &Path, bytes_max: u64) -> bool {
         let Some(root) =
-            folder.ancestors().find(|ancestor| ancestor.join(".git").exists()).filter(|root| !is_too_wide(root))
+            folder.ancestors().find(|ancestor| ancestor.join(".git").exists()).filter(|root| !is_too_broad(root))
         else {
             return false;
         };
@@ -101,8 +100,8 @@ impl Sources {
         });
         let commit =
             git(root, &["rev-parse", "--verify", "HEAD"]).map(|id| String::from_utf8_lossy(&id).trim().to_owned());
-        self.surveys
-            .insert(root.to_owned(), Survey { commit, files: tracked.iter().chain(&others).cloned().collect() });
+        self.project_files_by_root
+            .insert(root.to_owned(), ProjectFiles { commit, files: tracked.iter().chain(&others).cloned().collect() });
         self.folders.insert(root.to_owned());
 
         self.leave_out(others.iter().cloned(), Omission::Untracked);
@@ -122,17 +121,19 @@ impl Sources {
         let root = build_root.unwrap_or(folder);
         let Some(files) = project_files(root) else {
             // Record the folder itself as the only entry, so that the manifest lists it as missing.
-            self.surveys.insert(folder.to_owned(), Survey { commit: None, files: [folder.to_owned()].into() });
-            self.leave_out([folder.to_owned()], Omission::Wide);
+            self.project_files_by_root
+                .insert(folder.to_owned(), ProjectFiles { commit: None, files: [folder.to_owned()].into() });
+            self.leave_out([folder.to_owned()], Omission::TooBroad);
             return;
         };
-        self.surveys.insert(root.to_owned(), Survey { commit: None, files: files.iter().cloned().collect() });
+        self.project_files_by_root
+            .insert(root.to_owned(), ProjectFiles { commit: None, files: files.iter().cloned().collect() });
         self.folders.insert(root.to_owned());
 
         let (wanted, others): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| build_root.is_some() || is_code(file));
-        // `unread` queues each added file for `follow_references`, which here must scan only this project's files.
-        self.unread.clear();
+        // `unscanned` queues each added file for `follow_references`, which here must scan only this project's files.
+        self.unscanned.clear();
         self.add_fitting(wanted, folder, bytes_max);
         if build_root.is_none() {
             // Follow the references in a copy, so that the files it finds are subject to the size limit too.
@@ -181,7 +182,7 @@ fn relative_name(path: &Path, root: &Path) -> String {
 /// The nearest folder at or above `folder` that has one of the [`BUILD_FILES`].
 fn nearest_with_build_file(folder: &Path) -> Option<&Path> {
     let above = folder.ancestors().take_while(|ancestor| {
-        !is_too_wide(ancestor) && !super::is_generated(ancestor) && !ancestor.join(".git").exists()
+        !is_too_broad(ancestor) && !super::is_generated(ancestor) && !ancestor.join(".git").exists()
     });
     [folder]
         .into_iter()
@@ -191,7 +192,7 @@ fn nearest_with_build_file(folder: &Path) -> Option<&Path> {
 
 /// The files below `root`; `None` if it holds too much to be one project.
 fn project_files(root: &Path) -> Option<Vec<PathBuf>> {
-    if is_too_wide(root) {
+    if is_too_broad(root) {
         return None;
     }
     let mut visits = 0;
@@ -224,9 +225,9 @@ fn git(root: &Path, arguments: &[&str]) -> Option<Vec<u8>> {
     output.status.success().then_some(output.stdout)
 }
 
-/// Whether a folder holds the user's home or everybody's temporary files.
-fn is_too_wide(folder: &Path) -> bool {
-    std::env::home_dir().into_iter().chain(["/tmp".into(), "/var/tmp".into()]).any(|wide| wide.starts_with(folder))
+/// Whether a folder is too broad to be one project, because it holds the user's home or all temporary files.
+fn is_too_broad(folder: &Path) -> bool {
+    std::env::home_dir().into_iter().chain(["/tmp".into(), "/var/tmp".into()]).any(|shared| shared.starts_with(folder))
 }
 
 fn is_code(path: &Path) -> bool {

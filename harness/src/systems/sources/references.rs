@@ -2,11 +2,8 @@
 //! imports, and the files whose names appear in its text.
 //!
 //! The search guesses names generously, and keeps those that exist. Nothing is executed, so a computed name is missed.
-//! Each file goes through `Sources::add_unnamed`, which rejects likely secrets and anything outside `Sources::folders`,
-//! the folders that the system's description file refers to.
-//!
-//! `Sources` is the set of files to pack. It queues each added file, and calls `add_references` for it in turn, so
-//! indirect imports are found too. `text_of` returns `None` for a binary file.
+//! Each file goes through [`Sources::add_unnamed`], which rejects likely secrets and anything outside the folders that
+//! the description refers to. Each added file is scanned in turn, so indirect imports are found too.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -21,20 +18,20 @@ const ENDINGS: [&str; 9] = [".js", ".mjs", ".cjs", ".ts", ".json", "/index.js", 
 const OWN_FOLDER: [&str; 3] = ["__file__", "__dirname", "__dir__"];
 /// The most quoted texts of a line that may be the parts of a path.
 const PARTS_MAX: usize = 8;
-/// What Python and its tools read beside a module or above it.
+/// The files that Python and its tools read beside a module or above it.
 const PACKAGE_FILES: [&str; 2] = ["__init__.py", "requirements.txt"];
 const TEST_SETTINGS: [&str; 5] = ["conftest.py", "pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg"];
 
-/// What the text of a script may refer to.
+/// The paths that the text of a script may refer to.
 #[derive(Default)]
-struct Mentions {
+struct ReferencedPaths {
     /// Relative paths, which need not exist.
     names: BTreeSet<String>,
     /// The paths that the script builds from its own folder.
     data_folders: BTreeSet<PathBuf>,
 }
 
-impl Mentions {
+impl ReferencedPaths {
     /// Notes the paths that consecutive string literals of a line form, as in `here / "data" / "keys.json"`.
     fn scan_literals(&mut self, line: &str, script_folder: &Path) {
         let parts = Vec::from_iter(quoted(line).take(PARTS_MAX));
@@ -84,20 +81,20 @@ impl Sources {
             return;
         }
 
-        let mut mentions = Mentions::default();
+        let mut referenced = ReferencedPaths::default();
         for line in text.lines() {
             let is_comment = line.trim_start().starts_with("# ") || line.trim_start().starts_with("//");
             if !is_comment {
-                mentions.scan_literals(line, folder);
-                mentions.scan_words(line, &extension);
+                referenced.scan_literals(line, folder);
+                referenced.scan_words(line, &extension);
             }
         }
-        self.add_mentioned(&mentions, folder);
+        self.add_referenced(&referenced, folder);
     }
 
     /// Adds what a script in `folder` mentions, as far as it exists.
-    fn add_mentioned(&mut self, mentions: &Mentions, folder: &Path) {
-        for path in &mentions.data_folders {
+    fn add_referenced(&mut self, referenced: &ReferencedPaths, folder: &Path) {
+        for path in &referenced.data_folders {
             if path.is_dir() && path.starts_with(folder) && path != folder {
                 // The filter accepts every file name.
                 self.add_tree(path, &|_| true);
@@ -105,7 +102,7 @@ impl Sources {
         }
 
         let search_path = self.search_path(folder);
-        for name in &mentions.names {
+        for name in &referenced.names {
             for base in &search_path {
                 let path = normalized(&base.join(name));
                 // A binary without an extension is probably a program of the system under test, which is not packed.
@@ -140,7 +137,7 @@ impl Sources {
     fn search_path(&self, folder: &Path) -> BTreeSet<PathBuf> {
         let above = folder.ancestors().take_while(|path| self.is_in_folders(path)).chain([folder]).map(Path::to_owned);
         let named = self.folders.iter().flat_map(|named| [named.clone(), named.join("src"), named.join("lib")]);
-        above.chain(named).filter(|place| place.is_dir()).collect()
+        above.chain(named).filter(|candidate| candidate.is_dir()).collect()
     }
 
     /// Adds the files beside or above a Python script that Python and its tools read without an import.

@@ -1,4 +1,4 @@
-//! Conducts the run of a described system in virtual time, with a [`Store`] in place of its machines.
+//! Conducts the run of a real system in virtual time, with a [`Store`] in place of its machines.
 
 use std::collections::VecDeque;
 
@@ -30,7 +30,8 @@ pub fn run_on(
     plan: &Plan,
     machines: &mut dyn FnMut(Command, u64) -> Vec<Input>,
 ) -> (Vec<u8>, Observed) {
-    let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
+    let header = system.header(plan).unwrap();
+    let description = &system.real().unwrap().description;
     let mut guarantees = description.guarantees();
     guarantees.faulty_return = !plan.faulty.is_empty();
     let recorder = Recorder::begin_with(None, 0, &guarantees.header_with_checksum(&header)).unwrap();

@@ -1,4 +1,4 @@
-//! Stand-ins for the machines of a real system, which answer the orders of every fault.
+//! Fake machines of a real system, which carry out the conductor's commands for every fault.
 //!
 //! A seed decides what goes wrong besides: commands fail or hang, faults miss, and nodes exit by themselves.
 
@@ -18,13 +18,13 @@ use crate::run::order::{Admin, Event, Order, Outcome, Signalled};
 use crate::testbed::machines::calls::{CallNotice, CallOrder};
 use crate::testbed::proxy::{FaultImpact, ResidenceSummary};
 
-/// Seeded choices that depend on no library's version.
-pub struct Choices {
+/// A seeded random number generator that depends on no library's version.
+pub struct Rng {
     seed: u64,
     count: u64,
 }
 
-impl Choices {
+impl Rng {
     pub fn new(seed: u64) -> Self {
         Self { seed, count: 0 }
     }
@@ -42,7 +42,7 @@ impl Choices {
 pub struct Machines<'a> {
     plan: &'a Plan,
     store: Store<'a>,
-    choices: Choices,
+    rng: Rng,
     running: BTreeSet<usize>,
     /// Nothing goes wrong before the first request, so that every run starts.
     has_started: bool,
@@ -51,7 +51,7 @@ pub struct Machines<'a> {
 impl<'a> Machines<'a> {
     pub fn new(plan: &'a Plan) -> Self {
         let store = Store::new(&plan.workload, "none");
-        Self { plan, store, choices: Choices::new(!plan.seed), running: BTreeSet::new(), has_started: false }
+        Self { plan, store, rng: Rng::new(!plan.seed), running: BTreeSet::new(), has_started: false }
     }
 
     /// Executes a command, and returns what follows from it.
@@ -82,7 +82,7 @@ impl<'a> Machines<'a> {
     }
 
     fn goes_wrong(&mut self, one_in: u64) -> bool {
-        self.has_started && self.choices.one_in(one_in)
+        self.has_started && self.rng.one_in(one_in)
     }
 
     fn execute(&mut self, order: Order) -> Vec<Event> {
@@ -97,16 +97,16 @@ impl<'a> Machines<'a> {
                 Event::Bitten { fault, bites: links.into_iter().map(|link| self.impact(link)).collect() }
             }
             Order::Damage { fault, node, .. } => {
-                let files = vec![json!({ "file": "log", "bytes": [9, 4] }); self.choices.below(3) as usize];
+                let files = vec![json!({ "file": "log", "bytes": [9, 4] }); self.rng.below(3) as usize];
                 Event::Damaged { fault, node, files, synced: BTreeMap::new() }
             }
-            Order::AwaitWrite { fault, .. } if self.choices.one_in(2) => Event::Wrote(fault),
-            Order::AwaitIo { fault, .. } if self.choices.one_in(2) => {
+            Order::AwaitWrite { fault, .. } if self.rng.one_in(2) => Event::Wrote(fault),
+            Order::AwaitIo { fault, .. } if self.rng.one_in(2) => {
                 Event::Caught { fault, evidence: json!({ "at": { "call": "sync", "file": "log" } }) }
             }
             Order::Forget(fault) => Event::Forgotten(fault),
             Order::Restore { fault, .. } => {
-                let calls = self.choices.below(3);
+                let calls = self.rng.below(3);
                 Event::Restored { fault, evidence: json!({ "calls": calls, "offset_us": 7 }), has_bitten: calls > 0 }
             }
             Order::Administer { node, admin: Admin::Daemon(..), .. } if self.goes_wrong(8) => {
@@ -132,8 +132,8 @@ impl<'a> Machines<'a> {
             events.extend(self.exit(node, "code 2"));
         } else if !self.goes_wrong(20) {
             events.push(Event::Ready { node, reports_syncs: false });
-            if self.choices.one_in(3) {
-                let claim = Indication::Leader(self.choices.count);
+            if self.rng.one_in(3) {
+                let claim = Indication::Leader(self.rng.count);
                 events.push(Event::Said { node, said: NodeOutput::Indication(claim) });
             }
         }
@@ -154,7 +154,7 @@ impl<'a> Machines<'a> {
         }
 
         let mut events = vec![Event::Impaired { fault, node }];
-        if self.choices.one_in(3) {
+        if self.rng.one_in(3) {
             events.extend(self.exit(node, "code 1"));
         }
         events
@@ -167,9 +167,9 @@ impl<'a> Machines<'a> {
     }
 
     fn impact(&mut self, (from, to): (usize, usize)) -> FaultImpact {
-        let frames = self.choices.below(3);
+        let frames = self.rng.below(3);
         let residence = ResidenceSummary { frames, p50_ns: 2_000, p99_ns: 4_000, max_ns: 5_000 };
-        FaultImpact { from, to, frames, connections: self.choices.below(2), residence }
+        FaultImpact { from, to, frames, connections: self.rng.below(2), residence }
     }
 
     /// The outcome of an operator's order; `None` if its command hangs.

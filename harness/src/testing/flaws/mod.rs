@@ -1,12 +1,8 @@
 //! Tests that temblor, run as for a real system, catches a flawed store under every workload and passes a correct one.
 //!
-//! Each test writes a *description* (the TOML file that defines a system, and the properties that it *promises*),
-//! generates a *plan* (timed requests and faults), and runs it in virtual time against the in-memory `Store` with a
-//! named flaw. After the plan comes the *drain*, in which the system settles before the final reads. Results are
-//! temblor's exit codes: 0 for OK, 1 for a violation, 3 for inconclusive, and 4 for nothing to judge.
-//!
-//! In a description, the `adapter` is the client program and `asks` lists its workloads. `model.settle` is the time
-//! allowed for recovery, and `model.patience` the failure time-out. The file `store.rs` lists the flaws.
+//! Each test writes a description, generates a plan, and runs it in virtual time against the in-memory [`Store`] with
+//! one of the flaws that `store.rs` lists. Results are temblor's exit codes: 0 for OK, 1 for a violation, 3 for
+//! inconclusive, and 4 for nothing to judge.
 
 mod executor;
 mod left_out;

@@ -11,7 +11,7 @@ use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::FAULTS;
 use temblor_workloads::plan::{Fault, Kind, Plan};
 
-use super::machines::{Choices, Machines};
+use super::machines::{Machines, Rng};
 use super::{described, executor};
 use crate::run::conductor::{Conductor, Task};
 use crate::run::recorder::Recorder;
@@ -77,23 +77,23 @@ fn kinds(node: &str) -> Vec<Value> {
 }
 
 /// A fault of the kind at this position. Times are coarse, so that faults often meet within a step.
-fn fault(id: u64, position: usize, choices: &mut Choices) -> Fault {
-    let kinds = kinds(["n1", "n1", "n2", "n3", "leader"][choices.below(5) as usize]);
-    let at_us = 100_000 + choices.below(12) * 100_000 + choices.below(3) * 700;
+fn fault(id: u64, position: usize, rng: &mut Rng) -> Fault {
+    let kinds = kinds(["n1", "n1", "n2", "n3", "leader"][rng.below(5) as usize]);
+    let at_us = 100_000 + rng.below(12) * 100_000 + rng.below(3) * 700;
     let mut fault = json!({ "id": id, "when": { "at_us": at_us }, "fault": kinds[position % kinds.len()] });
-    if id > 1 && choices.one_in(8) {
+    if id > 1 && rng.one_in(8) {
         fault["when"] = json!({ "after": { "seen": { "fault": { "id": id - 1 } } } });
     }
 
     let kind: Kind = serde_json::from_value(fault["fault"].clone()).unwrap();
-    if (kind.leaves_down() || !kind.is_instant()) && !choices.one_in(5) {
-        fault["for_us"] = json!(500 + choices.below(5) * 100_000);
+    if (kind.leaves_down() || !kind.is_instant()) && !rng.one_in(5) {
+        fault["for_us"] = json!(500 + rng.below(5) * 100_000);
     }
     match kind {
-        Kind::Kill { .. } | Kind::Restart { .. } | Kind::Pause { .. } if choices.one_in(3) => {
+        Kind::Kill { .. } | Kind::Restart { .. } | Kind::Pause { .. } if rng.one_in(3) => {
             fault["on"] = json!("n.d");
         }
-        Kind::FsyncError { .. } if choices.one_in(2) => fault["on"] = json!({ "at": { "call": "sync" } }),
+        Kind::FsyncError { .. } if rng.one_in(2) => fault["on"] = json!({ "at": { "call": "sync" } }),
         Kind::Loss { .. } => fault["on"] = json!({ "role": "n", "ports": [80] }),
         _ => {}
     }
@@ -102,7 +102,7 @@ fn fault(id: u64, position: usize, choices: &mut Choices) -> Fault {
 
 /// A plan with a few kinds of faults, each several times.
 fn plan(base: &Plan, seed: u64) -> Plan {
-    let mut choices = Choices::new(seed);
+    let mut rng = Rng::new(seed);
     let mut plan = Plan { seed, nodes: Vec::from_iter((1..=4).map(|n| format!("n{n}"))), ..base.clone() };
     plan.operations.truncate(60);
     for (at, operation) in plan.operations.iter_mut().enumerate() {
@@ -111,39 +111,39 @@ fn plan(base: &Plan, seed: u64) -> Plan {
     }
 
     // The first kinds matter most in overlaps. A downgrade needs an upgrade before it.
-    let mut favourites = [4, 13, 1_000, 1_000, 1_000].map(|bound| choices.below(bound) as usize);
-    if choices.one_in(8) {
+    let mut favourites = [4, 13, 1_000, 1_000, 1_000].map(|bound| rng.below(bound) as usize);
+    if rng.one_in(8) {
         favourites[3..].copy_from_slice(&VERSION_CHANGES);
     }
-    plan.faults = (1..=12).map(|id| fault(id, favourites[choices.below(5) as usize], &mut choices)).collect();
-    if choices.one_in(4) {
+    plan.faults = (1..=12).map(|id| fault(id, favourites[rng.below(5) as usize], &mut rng)).collect();
+    if rng.one_in(4) {
         plan.faulty = vec!["n2".to_owned()];
-        plan.surroundings.faulty_return = !choices.one_in(3);
+        plan.surroundings.faulty_return = !rng.one_in(3);
     }
-    if choices.one_in(3) {
+    if rng.one_in(3) {
         let scene = json!({ "at_us": 700_000, "wait_us": 300_000, "leader": "n1" });
         plan.scenes = serde_json::from_value(json!([{ "at_us": 0, "wait_us": 300_000 }, scene])).unwrap();
     }
-    plan.surroundings.closed_loop = choices.one_in(12);
+    plan.surroundings.closed_loop = rng.one_in(12);
     plan
 }
 
 /// The history of a plan, and the notes of its run.
 fn run(system: &System, plan: &Plan) -> (String, Vec<String>) {
     let description = &system.real().unwrap().description;
-    let mut choices = Choices::new(plan.seed + SEEDS);
+    let mut rng = Rng::new(plan.seed + SEEDS);
     let mut header = system.header(plan).unwrap();
     header.system = "store".to_owned();
-    header.crashes = if choices.one_in(10) { Crashes::Stop } else { Crashes::Recover };
-    header.faulty_max = 1 + choices.below(2) as u32;
-    header.disk = (!choices.one_in(4)).then(|| "ext4".to_owned());
+    header.crashes = if rng.one_in(10) { Crashes::Stop } else { Crashes::Recover };
+    header.faulty_max = 1 + rng.below(2) as u32;
+    header.disk = (!rng.one_in(4)).then(|| "ext4".to_owned());
 
     let mut guarantees = description.guarantees();
     guarantees.recovers_from = vec!["disk-full".to_owned(), "fsync-error".to_owned()];
-    let tests = if choices.one_in(4) { &description.test[..] } else { &[] };
+    let tests = if rng.one_in(4) { &description.test[..] } else { &[] };
     let mut layout = description.layout(plan, &header.spares, tests);
-    layout.roles[0].has_ready = choices.one_in(2);
-    if choices.one_in(2) {
+    layout.roles[0].has_ready = rng.one_in(2);
+    if rng.one_in(2) {
         layout.roles[0].action_limits.insert("compact".to_owned(), 2_000_000);
     }
 

@@ -54,12 +54,12 @@ enum SpanKind {
 }
 
 /// A sequence of random numbers that depends on nothing but its seed.
-pub struct Dice {
+pub struct Rng {
     state: u64,
 }
 
-impl Dice {
-    /// Creates the dice for one mutation of the file with this name.
+impl Rng {
+    /// Creates the generator for one mutation of the file with this name.
     pub fn new(seed: u64, file: &str) -> Self {
         Self { state: mix(seed, &[of_bytes(file.as_bytes())]) }
     }
@@ -76,42 +76,42 @@ impl Dice {
 }
 
 /// Changes a text in one to four places.
-pub fn text(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
+pub fn text(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut text = sample.to_vec();
-    for _ in 0..=dice.below(4) {
-        let kind = *dice.pick(&[SpanKind::Line, SpanKind::Bracketed, SpanKind::Quoted, SpanKind::Word]);
-        let Some(span) = random_span(&text, kind, dice) else { continue };
+    for _ in 0..=rng.below(4) {
+        let kind = *rng.pick(&[SpanKind::Line, SpanKind::Bracketed, SpanKind::Quoted, SpanKind::Word]);
+        let Some(span) = random_span(&text, kind, rng) else { continue };
         let original = text[span.clone()].to_vec();
         let is_number = original.first().is_some_and(u8::is_ascii_digit);
 
-        let replacement = match dice.below(6) {
-            _ if is_number && dice.below(4) > 0 => dice.pick(NUMBERS).as_bytes().to_vec(),
+        let replacement = match rng.below(6) {
+            _ if is_number && rng.below(4) > 0 => rng.pick(NUMBERS).as_bytes().to_vec(),
             0 => Vec::new(),
-            1 => original.repeat(2 + dice.below(3)),
-            2 => random_span(&text, kind, dice).map_or(original, |other| text[other].to_vec()),
-            3 => huge_text(dice),
-            _ => dice.pick(EXTREMES).as_bytes().to_vec(),
+            1 => original.repeat(2 + rng.below(3)),
+            2 => random_span(&text, kind, rng).map_or(original, |other| text[other].to_vec()),
+            3 => huge_text(rng),
+            _ => rng.pick(EXTREMES).as_bytes().to_vec(),
         };
         text.splice(span, replacement);
     }
 
-    if dice.below(12) == 0 {
-        text.truncate(dice.below(text.len() + 1));
+    if rng.below(12) == 0 {
+        text.truncate(rng.below(text.len() + 1));
     }
     text
 }
 
 /// A very long or very deeply nested text.
-fn huge_text(dice: &mut Dice) -> Vec<u8> {
-    let count = *dice.pick(&[100, 5_000, 200_000]);
+fn huge_text(rng: &mut Rng) -> Vec<u8> {
+    let count = *rng.pick(&[100, 5_000, 200_000]);
     let (open, close) =
-        *dice.pick(&[("[", "]"), ("{\"a\":", "}"), ("#_1", ""), ("(", ")"), (" ", ""), ("\"x\",", "1"), ("x", "")]);
+        *rng.pick(&[("[", "]"), ("{\"a\":", "}"), ("#_1", ""), ("(", ")"), (" ", ""), ("\"x\",", "1"), ("x", "")]);
     [open.repeat(count), close.repeat(count)].concat().into_bytes()
 }
 
 /// The first span of this kind after a random position.
-fn random_span(text: &[u8], kind: SpanKind, dice: &mut Dice) -> Option<Range<usize>> {
-    let from = dice.below(text.len().max(1));
+fn random_span(text: &[u8], kind: SpanKind, rng: &mut Rng) -> Option<Range<usize>> {
+    let from = rng.below(text.len().max(1));
     match kind {
         SpanKind::Line => {
             let begin = find(text, from, |byte| byte == b'\n')? + 1;
@@ -160,14 +160,14 @@ fn closing(text: &[u8], begin: usize) -> Option<usize> {
 }
 
 /// Changes single bytes, and numbers of two to eight bytes.
-pub fn bytes(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
+pub fn bytes(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
     let mut bytes = sample.to_vec();
-    for _ in 0..=dice.below(4) {
-        let at = dice.below(bytes.len().max(1));
-        let length = *dice.pick(&[1, 2, 4, 8]);
-        let value = *dice.pick(&[0, 1, 0x7f, 0x80, 0xff]);
+    for _ in 0..=rng.below(4) {
+        let at = rng.below(bytes.len().max(1));
+        let length = *rng.pick(&[1, 2, 4, 8]);
+        let value = *rng.pick(&[0, 1, 0x7f, 0x80, 0xff]);
         let end = (at + length).min(bytes.len());
-        match dice.below(4) {
+        match rng.below(4) {
             0 => bytes[at.min(end)..end].fill(value),
             1 => drop(bytes.drain(at.min(end)..end)),
             2 => bytes[at.min(end)..end].iter_mut().for_each(|byte| *byte ^= 1 << (value % 8)),
@@ -178,33 +178,33 @@ pub fn bytes(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
 }
 
 /// Mutates a zstd file: either its compressed bytes, or the text inside.
-pub fn zstd(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
-    if dice.below(3) == 0 {
-        return bytes(sample, dice);
+pub fn zstd(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+    if rng.below(3) == 0 {
+        return bytes(sample, rng);
     }
 
     let mut plain = Vec::new();
     let mut frame = ruzstd::decoding::StreamingDecoder::new(sample).expect("the sample is packed");
     frame.read_to_end(&mut plain).expect("the sample is packed");
-    compress_to_vec(text(&plain, dice).as_slice(), CompressionLevel::Fastest)
+    compress_to_vec(text(&plain, rng).as_slice(), CompressionLevel::Fastest)
 }
 
 /// Changes a file of an archive, or the headers around them.
-pub fn zip(sample: &[u8], dice: &mut Dice) -> Vec<u8> {
-    if dice.below(3) == 0 {
+pub fn zip(sample: &[u8], rng: &mut Rng) -> Vec<u8> {
+    if rng.below(3) == 0 {
         // Behind the last file there is nothing but headers.
         let headers = memchr::memmem::find(sample, b"PK\x01\x02").expect("the sample has a table of contents");
-        return [&sample[..headers], &bytes(&sample[headers..], dice)].concat();
+        return [&sample[..headers], &bytes(&sample[headers..], rng)].concat();
     }
 
     let mut archive = ZipArchive::new(Cursor::new(sample)).expect("the sample is an archive");
-    let mutated_index = dice.below(archive.len());
+    let mutated_index = rng.below(archive.len());
     let mut packed = ZipWriter::new(Cursor::new(Vec::new()));
     for at in 0..archive.len() {
         let mut file = archive.by_index(at).expect("it is there");
         let mut plain = Vec::new();
         file.read_to_end(&mut plain).expect("the sample is whole");
-        let plain = if at == mutated_index { text(&plain, dice) } else { plain };
+        let plain = if at == mutated_index { text(&plain, rng) } else { plain };
         packed
             .start_file(file.name().expect("the sample has plain names"), SimpleFileOptions::default())
             .expect("there is memory");

@@ -1,4 +1,4 @@
-//! The files that temblor reads, a sample of each, and what reads it.
+//! Lists the files that temblor reads, each with a sample and the code that reads it.
 
 use std::fs;
 use std::io;
@@ -13,7 +13,7 @@ use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::validity::check_against;
 
-use super::mutator::{Dice, bytes, text, zip, zstd};
+use super::mutator::{Rng, bytes, text, zip, zstd};
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::CampaignFolder;
 use crate::campaign::outline::Outline;
@@ -35,112 +35,142 @@ use crate::store::history::{History, options, unzipped};
 use crate::store::logs::last_lines;
 use crate::systems::{Subject, System};
 
-/// A file that is read.
+/// A file that temblor reads.
 pub struct FileReader {
-    /// Where it is below the folder of samples.
+    /// The file's path below the folder of samples.
     pub file: &'static str,
-    /// How it is changed.
-    pub change: fn(&[u8], &mut Dice) -> Vec<u8>,
-    /// Reads it, and all that hangs on it.
+    /// Mutates the file's content.
+    pub change: fn(&[u8], &mut Rng) -> Vec<u8>,
+    /// Reads the file, and runs the code that uses its content.
     pub read: fn(&Path) -> Result<()>,
-    /// One of these words is in each error.
-    places: &'static [&'static str],
+    /// Each error must contain one of these texts, which locate the mistake.
+    locations: &'static [&'static str],
 }
 
 impl FileReader {
     /// Whether an error says where the mistake is.
-    pub fn names_the_place(&self, error: &str) -> bool {
-        self.places.iter().any(|place| error.contains(place))
+    pub fn locates_mistake(&self, error: &str) -> bool {
+        self.locations.iter().any(|place| error.contains(place))
     }
 }
 
 /// Every file that temblor reads.
 pub const READERS: &[FileReader] = &[
-    FileReader { file: "run/history.jsonl", change: text, read: |root| shown(&root.join("run")), places: &["line "] },
+    FileReader {
+        file: "run/history.jsonl",
+        change: text,
+        read: |root| read_and_render(&root.join("run")),
+        locations: &["line "],
+    },
     FileReader {
         file: "p1.output",
         change: text,
         read: |root| {
             History::of_logs(&[root.join("p1.output")], &Default::default())?.judge(&Default::default()).map(drop)
         },
-        places: &["p1.output"],
+        locations: &["p1.output"],
     },
     FileReader {
         file: "history.edn",
         change: text,
-        read: |root| judged(&root.join("history.edn")),
-        places: &["line "],
+        read: |root| read_and_judge(&root.join("history.edn")),
+        locations: &["line "],
     },
     FileReader {
         file: "jepsen.edn",
         change: text,
-        read: |root| judged(&root.join("jepsen.edn")),
-        places: &["line ", "model"],
+        read: |root| read_and_judge(&root.join("jepsen.edn")),
+        locations: &["line ", "model"],
     },
     FileReader {
         file: "test.log",
         change: text,
-        read: |root| judged(&root.join("test.log")),
-        places: &["line ", "model"],
+        read: |root| read_and_judge(&root.join("test.log")),
+        locations: &["line ", "model"],
     },
     FileReader {
         file: "packed.jsonl.zst",
         change: zstd,
-        read: |root| judged(&root.join("packed.jsonl.zst")),
-        places: &["packed"],
+        read: |root| read_and_judge(&root.join("packed.jsonl.zst")),
+        locations: &["packed"],
     },
-    FileReader { file: "run.zip", change: zip, read: archived, places: &["run.zip", ".json"] },
+    FileReader { file: "run.zip", change: zip, read: read_archive, locations: &["run.zip", ".json"] },
     FileReader {
         file: "run/messages.jsonl",
         change: text,
-        read: |root| replayed(&root.join("run")),
-        places: &["messages.jsonl"],
+        read: |root| read_for_replay(&root.join("run")),
+        locations: &["messages.jsonl"],
     },
     FileReader {
         file: "run/plan.json",
         change: text,
-        read: |root| carried_out(&root.join("run")),
-        places: &["plan.json", "can't be run again"],
+        read: |root| read_and_run_plan(&root.join("run")),
+        locations: &["plan.json", "can't be run again"],
     },
     FileReader {
         file: "run/run.json",
         change: text,
-        read: |root| replayed(&root.join("run")),
-        places: &["run.json", "can't be run again"],
+        read: |root| read_for_replay(&root.join("run")),
+        locations: &["run.json", "can't be run again"],
     },
-    FileReader { file: "run/verdict.json", change: text, read: listed, places: &[] },
-    FileReader { file: "run/nodes/n1.stderr", change: bytes, read: logged, places: &[] },
-    FileReader { file: "real/nodes/log-times.txt", change: text, read: |root| shown(&root.join("real")), places: &[] },
-    FileReader { file: "real/messages.jsonl", change: text, read: |root| shown(&root.join("real")), places: &[] },
-    FileReader { file: "store.toml", change: text, read: described, places: &["store.toml"] },
-    FileReader { file: "night.toml", change: text, read: defined, places: &["line ", "night.toml"] },
-    FileReader { file: "campaign/campaign.toml", change: text, read: summarised, places: &["campaign.toml"] },
+    FileReader { file: "run/verdict.json", change: text, read: read_listing, locations: &[] },
+    FileReader { file: "run/nodes/n1.stderr", change: bytes, read: read_log, locations: &[] },
+    FileReader {
+        file: "real/nodes/log-times.txt",
+        change: text,
+        read: |root| read_and_render(&root.join("real")),
+        locations: &[],
+    },
+    FileReader {
+        file: "real/messages.jsonl",
+        change: text,
+        read: |root| read_and_render(&root.join("real")),
+        locations: &[],
+    },
+    FileReader { file: "store.toml", change: text, read: read_description, locations: &["store.toml"] },
+    FileReader { file: "night.toml", change: text, read: read_campaign_file, locations: &["line ", "night.toml"] },
+    FileReader {
+        file: "campaign/campaign.toml",
+        change: text,
+        read: read_and_summarize,
+        locations: &["campaign.toml"],
+    },
     FileReader {
         file: "campaign/invocation.json",
         change: text,
-        read: summarised,
-        places: &["invocation.json", "campaign.toml"],
+        read: read_and_summarize,
+        locations: &["invocation.json", "campaign.toml"],
     },
-    FileReader { file: "campaign/runs.jsonl", change: text, read: summarised, places: &["runs.jsonl, line "] },
-    FileReader { file: "night.learned.json", change: text, read: learned, places: &["night.learned.json"] },
-    FileReader { file: "campaign/search.json", change: text, read: explored, places: &[] },
-    FileReader { file: "before/campaign.json", change: text, read: summarised, places: &[] },
-    FileReader { file: "regressions/one.json", change: text, read: kept, places: &["one.json", "there is no "] },
+    FileReader {
+        file: "campaign/runs.jsonl",
+        change: text,
+        read: read_and_summarize,
+        locations: &["runs.jsonl, line "],
+    },
+    FileReader { file: "night.learned.json", change: text, read: learned, locations: &["night.learned.json"] },
+    FileReader { file: "campaign/search.json", change: text, read: explored, locations: &[] },
+    FileReader { file: "before/campaign.json", change: text, read: read_and_summarize, locations: &[] },
+    FileReader {
+        file: "regressions/one.json",
+        change: text,
+        read: read_regressions,
+        locations: &["one.json", "there is no "],
+    },
     FileReader {
         file: "stable.log",
         change: bytes,
-        read: |root| recovered(root, "stable.log"),
-        places: &["stable.log"],
+        read: |root| read_node_journal(root, "stable.log"),
+        locations: &["stable.log"],
     },
     FileReader {
         file: "stable.2.log",
         change: bytes,
-        read: |root| recovered(root, "stable.2.log"),
-        places: &["stable.2.log"],
+        read: |root| read_node_journal(root, "stable.2.log"),
+        locations: &["stable.2.log"],
     },
 ];
 
-/// A run of this length is over at once, us.
+/// The longest plan that is run, in us.
 const SHORT_US: u64 = 1_000_000;
 
 /// A history of Jepsen, with the forms that Clojure prints.
@@ -158,14 +188,15 @@ INFO [2026-01-05 10:00:03,000] worker - jepsen.util 1 :invoke :txn [[:r 1 nil]]
 INFO [2026-01-05 10:00:04,000] worker - jepsen.util 1 :ok :txn [[:r 1 [1 1]]]
 ";
 
-/// A run with a violation, and whatever else there is a reader for.
+/// Creates the samples: a run with a violation, and a file for every other reader.
 pub fn samples(root: &Path) -> Result<()> {
-    let run = ran(root)?;
+    let run = run_sample(root)?;
     fs::rename(run, root.join("run"))?;
     let run = root.join("run");
     fs::create_dir_all(run.join("nodes"))?;
     fs::write(run.join("nodes/n1.stderr"), "one\nthread 'main' panicked at x:1:1\ntwo\n".repeat(9))?;
     of_real_system(root)?;
+
     let history = History::open(&run)?;
     crate::store::export::edn::edn(history.bytes()?, &mut fs::File::create(root.join("history.edn"))?)?;
     fs::write(root.join("jepsen.edn"), JEPSEN_EDN)?;
@@ -174,6 +205,7 @@ pub fn samples(root: &Path) -> Result<()> {
     let packed = compress_to_vec(fs::File::open(run.join("history.jsonl"))?, CompressionLevel::Fastest);
     fs::write(root.join("packed.jsonl.zst"), packed)?;
     crate::store::export::zip(&run, fs::File::create(root.join("run.zip"))?)?;
+
     fs::write(root.join("night.toml"), CAMPAIGN)?;
     campaign(root)?;
     fs::write(root.join("night.learned.json"), LEARNED)?;
@@ -181,12 +213,15 @@ pub fn samples(root: &Path) -> Result<()> {
     // The page of a campaign shows those before it, too.
     fs::create_dir(root.join("before"))?;
     fs::write(root.join("before/campaign.json"), serde_json::to_string_pretty(&summary(root)?)?)?;
+
     let plan = fs::read_to_string(run.join("plan.json"))?;
     let regression = json!({ "format": 1, "property": "fifo-order", "violation": "gap", "shape": "gap loss", "sentence": "n1 did",
         "executor": "sim", "node": { "bin": "./node", "args": ["a"], "env": { "A": "b" } }, "plan": serde_json::from_str::<serde_json::Value>(&plan)? });
     fs::create_dir(root.join("regressions"))?;
     fs::write(root.join("regressions/one.json"), serde_json::to_string_pretty(&regression)?)?;
-    let (mut files, mut journal) = (Files::new(), JournalWriter::default());
+
+    let mut files = Files::new();
+    let mut journal = JournalWriter::default();
     for record in 0..9_u32 {
         let record = vec![7; 20 + record as usize];
         // The last step begins another file.
@@ -210,12 +245,14 @@ const EXPLORED: &str = r#"{"runs":8,"took_ms":74000,"behaviours":10,"new":[[1500
 "not_seen_again":["log:ready"],"files_not_hit":["*.aof"],"workloads_not_run":["lock"]}"#;
 
 /// Runs the demonstration of a planted bug.
-fn ran(root: &Path) -> Result<std::path::PathBuf> {
+fn run_sample(root: &Path) -> Result<std::path::PathBuf> {
     let args = SystemArgs { algorithm: "fifo".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&args, Some("skips-gap"))?;
     let (_, plan) = DEMONSTRATIONS.iter().find(|(bug, _)| *bug == "skips-gap").context("it has a demonstration")?;
-    let (launch, plan) = (system.launch(None)?, Plan::parse(plan)?);
-    let order = RunSpec {
+    let launch = system.launch(None)?;
+    let plan = Plan::parse(plan)?;
+
+    let spec = RunSpec {
         system: &system,
         launch: &launch,
         program: &json!({ "path": "temblor", "bytes": 1, "hash": "00" }),
@@ -226,11 +263,11 @@ fn ran(root: &Path) -> Result<std::path::PathBuf> {
         results: root,
         options: &options(&JudgeArgs::default())?,
     };
-    let folder = open(&order)?;
-    Ok(block_on(execute(&order, folder, &Interrupts::none()))?.folder.path().to_owned())
+    let folder = open(&spec)?;
+    Ok(block_on(execute(&spec, folder, &Interrupts::none()))?.folder.path().to_owned())
 }
 
-/// A description, and the sample run with the logs and the trace of somebody else's nodes.
+/// A description, and the sample run with the logs and the trace of third-party nodes.
 fn of_real_system(root: &Path) -> Result<()> {
     fs::write(root.join("store.toml"), include_str!("../../../systems/redis.toml"))?;
     let real = root.join("real");
@@ -245,7 +282,7 @@ fn of_real_system(root: &Path) -> Result<()> {
     Ok(fs::write(real.join("messages.jsonl"), trace.replace(r#""key":"#, unnamed))?)
 }
 
-fn described(root: &Path) -> Result<()> {
+fn read_description(root: &Path) -> Result<()> {
     let algorithm = root.join("store.toml").display().to_string();
     let system = System::find(&SystemArgs { algorithm, over: None, fanout: None, http: false }, None)?;
     drop((system.length_us(), system.setting(vec!["n1".to_owned()])));
@@ -265,6 +302,7 @@ fn campaign(root: &Path) -> Result<()> {
             "failure": (mark == "violation").then_some(&failure), "bites": { "kill": 1 }, "recovery_us": { "kill": 5 },
             "folder": "runs/000001", "took_ms": 4, "at_ms": 5 })
     };
+
     let lines = [
         json!({ "line": "began", "date": "20261123T081500Z", "shard": "1/1", "machine": {} }),
         json!({ "line": "canary", "executor": "sim", "bug": "skips-gap", "property": "fifo-order", "found": true }),
@@ -275,6 +313,7 @@ fn campaign(root: &Path) -> Result<()> {
         json!({ "line": "triage", "k": 1, "reproduced": "sim", "shape": "gap", "size": [2, 1], "sentence": "n1 did", "folder": null, "regression": "one" }),
         json!({ "line": "ended", "took_ms": 9, "interrupted": null, "at_once": [1, 2] }),
     ];
+
     let folder = root.join("campaign");
     fs::create_dir(&folder)?;
     fs::write(folder.join("campaign.toml"), CAMPAIGN)?;
@@ -282,23 +321,23 @@ fn campaign(root: &Path) -> Result<()> {
     Ok(fs::write(folder.join("runs.jsonl"), lines.map(|line| format!("{line}\n")).concat())?)
 }
 
-fn judged(path: &Path) -> Result<()> {
+fn read_and_judge(path: &Path) -> Result<()> {
     History::open(path)?
         .judge(&options(&JudgeArgs::default())?)
         .map(|verdict| drop(crate::report::summary::verdict(&verdict)))
 }
 
-/// A history in every form in which it is shown.
-fn shown(run: &Path) -> Result<()> {
-    judged(run)?;
+/// Renders a history in every form in which temblor shows it.
+fn read_and_render(run: &Path) -> Result<()> {
+    read_and_judge(run)?;
     violations::first(run, Style { charset: Charset::Unicode, colours: Colours::Ansi })?;
     page::page(run)?;
     crate::store::export::edn::edn(History::open(run)?.bytes()?, &mut io::sink())?;
     Ok(())
 }
 
-/// What is read before a run is done again.
-fn replayed(run: &Path) -> Result<()> {
+/// Reads the files that a replay needs.
+fn read_for_replay(run: &Path) -> Result<()> {
     Facts::of(run, true);
     let past = PastRun::open(run)?;
     let system = past.system()?;
@@ -307,38 +346,38 @@ fn replayed(run: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A plan is read to be carried out.
-fn carried_out(run: &Path) -> Result<()> {
-    replayed(run)?;
+/// Reads a plan, and runs it if it is short.
+fn read_and_run_plan(run: &Path) -> Result<()> {
+    read_for_replay(run)?;
     let past = PastRun::open(run)?;
     let system = past.system()?;
     let launch = system.launch(None)?;
-    // Longer ones take longer, and do the same.
+    // Longer plans take more time, and exercise the same code.
     if past.plan.length_us <= SHORT_US && check_against(&past.plan, &system.setting(past.plan.nodes.clone())).is_ok() {
         Trials::new(Subject { system: &system, launch: &launch }, Executor::Sim, run)?.run(&past.plan)?;
     }
     Ok(())
 }
 
-fn archived(root: &Path) -> Result<()> {
+fn read_archive(root: &Path) -> Result<()> {
     let path = root.join("run.zip");
-    judged(&path)?;
+    read_and_judge(&path)?;
     PastRun::open(&path)?;
     unzipped(&path).map(drop)
 }
 
-fn listed(root: &Path) -> Result<()> {
+fn read_listing(root: &Path) -> Result<()> {
     listing::page(root, &crate::report::serve::paths::Query::default());
     Ok(())
 }
 
-fn logged(root: &Path) -> Result<()> {
+fn read_log(root: &Path) -> Result<()> {
     let lines = last_lines(&root.join("run/nodes/n1.stderr"), 10);
     ensure!(lines.len() <= 10 && lines.iter().all(|line| line.len() < 1_000), "it is as long as before");
     Ok(())
 }
 
-/// What a search has learned is read to draw its next plans.
+/// Reads what a search has learned, and draws plans from it.
 fn learned(root: &Path) -> Result<()> {
     let algorithm = root.join("store.toml").display().to_string();
     let system = System::find(&SystemArgs { algorithm, over: None, fanout: None, http: false }, None)?;
@@ -356,7 +395,7 @@ fn explored(root: &Path) -> Result<()> {
     Ok(())
 }
 
-fn defined(root: &Path) -> Result<()> {
+fn read_campaign_file(root: &Path) -> Result<()> {
     let text = String::from_utf8_lossy(&fs::read(root.join("night.toml"))?).into_owned();
     Definition::new("night", &text, root).map(drop).map_err(|mistake| anyhow!(mistake.show("night.toml", &text)))
 }
@@ -369,8 +408,9 @@ fn summary(root: &Path) -> Result<Summary> {
 }
 
 /// A campaign's result in every output format.
-fn summarised(root: &Path) -> Result<()> {
-    let (summary, folder) = (summary(root)?, root.join("campaign"));
+fn read_and_summarize(root: &Path) -> Result<()> {
+    let summary = summary(root)?;
+    let folder = root.join("campaign");
     let failures = report::failures(&summary, &folder);
     crate::campaign::page::page(&summary, &folder);
     drop((
@@ -381,7 +421,7 @@ fn summarised(root: &Path) -> Result<()> {
     Ok(())
 }
 
-fn kept(root: &Path) -> Result<()> {
+fn read_regressions(root: &Path) -> Result<()> {
     for regression in regressions::load(&root.join("regressions"))? {
         regression.system()?;
         drop((regression.name(), regression.what(), regression.base(root)));
@@ -389,8 +429,8 @@ fn kept(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What a node finds when it starts; the file before the newest is gone by then, or ignored.
-fn recovered(root: &Path, name: &str) -> Result<()> {
+/// Opens a node's journal, as at a start. The file before the newest is gone by then, or ignored.
+fn read_node_journal(root: &Path, name: &str) -> Result<()> {
     let files = Files::from([(name.to_owned(), fs::read(root.join(name))?)]);
     Ok(JournalWriter::open(&files).map(drop)?)
 }

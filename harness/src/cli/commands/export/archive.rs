@@ -1,4 +1,4 @@
-//! `temblor export --format zip`: packs a run with all that a stranger needs to repeat it, and lists that.
+//! `temblor export --format zip`: packs a run with all that someone else needs to repeat it, and lists the contents.
 
 use std::io::BufWriter;
 use std::path::PathBuf;
@@ -31,25 +31,29 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     let path = destination(args)?.context("an archive has a name")?;
     let failed = || format!("failed to pack {}", args.run.display());
     let record = RunFile::read(&args.run);
-    let (mut additions, remarks) = system(&args.run, &record).with_context(failed)?;
+    let (mut additions, notes) = system_files(&args.run, &record).with_context(failed)?;
     additions.page = page(&args.run);
     write_atomically(&path, |file| {
         let names = zip_with(&args.run, &additions, BufWriter::new(file)).with_context(failed)?;
-        let (logs, own): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|it| it.starts_with("nodes/"));
-        note(&wrap(&format!("packed: {}, and {} in nodes/", own.join(", "), counted(logs.len(), "file", "files")), 2));
+        let (logs, run_files): (Vec<_>, Vec<_>) =
+            names.iter().map(String::as_str).partition(|name| name.starts_with("nodes/"));
+        note(&wrap(
+            &format!("packed: {}, and {} in nodes/", run_files.join(", "), counted(logs.len(), "file", "files")),
+            2,
+        ));
         let files = additions.system.iter().flat_map(|(manifest, _)| &manifest.files);
         files.for_each(|file| note(&format!("  {SYSTEM}/{}", file.display())));
         let projects = additions.system.iter().flat_map(|(manifest, _)| &manifest.projects).map(Project::summary);
-        remarks.into_iter().chain(projects).chain(needs(&record)).for_each(|remark| note(&wrap(&remark, 2)));
+        notes.into_iter().chain(projects).chain(replay_requirements(&record)).for_each(|text| note(&wrap(&text, 2)));
         Ok(())
     })?;
     note(&format!("to replay it: temblor replay {} --trust", quoted_path(&path)));
     Ok(Exit::Clean)
 }
 
-/// The files of the user's own system, and what there is to say about them.
-fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
-    // A history without a plan is worth sending too.
+/// The files of the user's own system, and notes on those that are omitted or have changed.
+fn system_files(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
+    // A history without a plan can be packed too.
     let Ok(mut past) = PastRun::open(run) else { return Ok(Default::default()) };
     if let Some(manifest) = past.manifest {
         let root = run.join(SYSTEM);
@@ -59,18 +63,22 @@ fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
     if past.description().is_none() && past.script.is_none() {
         return Ok(Default::default());
     }
-    let here = std::env::current_dir()?;
-    past.enter_working_directory(&mut here.clone())?;
+
+    let original_dir = std::env::current_dir()?;
+    past.enter_working_directory(&mut original_dir.clone())?;
     let description = past.description().map(absolute).transpose()?;
     let is_gone = description.as_ref().is_some_and(|file| !file.exists());
     let script = past.script.as_ref().map(|script| &script.command[..]);
     let sources = (!is_gone).then(|| Sources::collect(description.as_deref(), script).map(Sources::with_projects));
-    std::env::set_current_dir(&here)?;
+    std::env::set_current_dir(&original_dir)?;
     let Some(sources) = sources.transpose()? else {
-        let remark = format!("not packed: {}, which no longer exists; a replay needs it", past.plan.algorithm);
-        return Ok((Additions::default(), vec![remark]));
+        let text = format!("not packed: {}, which no longer exists; a replay needs it", past.plan.algorithm);
+        return Ok((Additions::default(), vec![text]));
     };
-    let shown = |path: &Path| (if path == here { here.clone() } else { relative(&here, path) }).display().to_string();
+
+    let shown = |path: &Path| {
+        (if path == original_dir { original_dir.clone() } else { relative(&original_dir, path) }).display().to_string()
+    };
     let omitted = sources.omissions().into_iter().map(|(why, paths)| {
         let each = if paths.len() > 1 { "; each is" } else { "," };
         format!(
@@ -79,27 +87,29 @@ fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
             why.reason()
         )
     });
-    let changed = description.iter().flat_map(|file| changed(file, &record.system.0));
+    let changed = description.iter().flat_map(|file| changed_files(file, &record.system.0));
     let changed =
         changed.map(|name| format!("{name} has changed since the run; the archive contains the current version"));
-    let (remarks, manifest) = (omitted.chain(changed).collect(), sources.manifest());
+    let notes = omitted.chain(changed).collect();
+    let manifest = sources.manifest();
     let root = manifest.root.clone();
-    Ok((Additions { page: None, system: Some((manifest, root)), description: sources.portable_description() }, remarks))
+    Ok((Additions { page: None, system: Some((manifest, root)), description: sources.portable_description() }, notes))
 }
 
 /// The description and the files of its adapter that no longer have the hashes of the run.
-fn changed(description: &Path, identity: &Value) -> Vec<String> {
-    let own = description.file_name().map(|name| (name.to_string_lossy().into_owned(), &identity["description"]));
+fn changed_files(description: &Path, identity: &Value) -> Vec<String> {
+    let description_hash =
+        description.file_name().map(|name| (name.to_string_lossy().into_owned(), &identity["description"]));
     let adapter = identity["adapter"].as_object().into_iter().flatten().map(|(name, hash)| (name.clone(), hash));
-    let differs = |(name, then): &(String, &Value)| {
-        let now = std::fs::read(description.with_file_name(name)).map(|bytes| info::hash(&bytes));
-        then.as_str().zip(now.ok()).is_some_and(|(then, now)| then != now)
+    let differs = |(name, recorded): &(String, &Value)| {
+        let current = std::fs::read(description.with_file_name(name)).map(|bytes| info::hash(&bytes));
+        recorded.as_str().zip(current.ok()).is_some_and(|(recorded, current)| recorded != current)
     };
-    own.into_iter().chain(adapter).filter(differs).map(|(name, _)| name).collect()
+    description_hash.into_iter().chain(adapter).filter(differs).map(|(name, _)| name).collect()
 }
 
-/// The versions and images that the run had.
-fn needs(record: &RunFile) -> Vec<String> {
+/// Notes on the versions and images that a replay needs.
+fn replay_requirements(record: &RunFile) -> Vec<String> {
     let needs_of = |bin: &Option<PathBuf>, system: &SystemIdentity| {
         let images = system.image_hashes().map(|(name, hash)| format!("the image {name} {hash:.19}"));
         let program = system.version().map(str::to_owned).or(bin.as_ref().map(|bin| bin.display().to_string()));
@@ -112,10 +122,11 @@ fn needs(record: &RunFile) -> Vec<String> {
     needs
 }
 
-/// A page whose commands work in the unpacked archive; `None` if the run's own page tells more, or there can't be one.
+/// A report whose commands work in the unpacked archive; `None` if the run's own report shows more, or none can be
+/// built.
 fn page(run: &Path) -> Option<String> {
     let history = History::open(run).ok()?;
     let verdict = history.judge(&history.options().ok()?).ok()?;
-    let is_telling = Exit::from(&verdict) == Exit::Violation || !run.join(REPORT).exists();
-    is_telling.then(|| page_for(&history, &verdict, run, &Invocation::in_archive()).ok())?
+    let is_needed = Exit::from(&verdict) == Exit::Violation || !run.join(REPORT).exists();
+    is_needed.then(|| page_for(&history, &verdict, run, &Invocation::in_archive()).ok())?
 }

@@ -1,4 +1,4 @@
-//! `temblor new system --from`: the description of a system, from its compose file (`harness/docs/compose.md`).
+//! `temblor new system --from`: the description of a system, from its Compose file (`harness/docs/compose.md`).
 //!
 //! Nothing is written until the result has been parsed as a description.
 
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 
-use super::system::{argument, filled, list, test_keys};
+use super::system::{fill_template, shell_word, test_keys, toml_strings};
 use super::write_all;
 use crate::cli::NewSystemArgs;
 use crate::cli::commands::{answer, schema};
@@ -15,10 +15,10 @@ use crate::host::exit::{Exit, usage};
 use crate::host::paths::seen_from;
 use crate::host::text::{counted, suggested};
 use crate::systems::compose::checks::Workload;
+use crate::systems::compose::host_files::{COPIES, HostFiles};
+use crate::systems::compose::notes::Notes;
 use crate::systems::compose::project::Project;
-use crate::systems::compose::remarks::Remarks;
-use crate::systems::compose::sources::{COPIES, Sources};
-use crate::systems::compose::{Translation, project, resolve, texts, translate};
+use crate::systems::compose::{Translation, parse, resolve, texts, translate};
 use crate::systems::daemons::Description;
 
 const CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
@@ -27,11 +27,11 @@ const CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
 pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, variables: &[String]) -> Result<Exit> {
     let name = &args.name;
     let folder = args.folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
-    let mut remarks = Remarks::default();
-    let resolved = resolve::resolved(from, variables, &mut remarks)?;
-    let mut sources = Sources::new(from, &folder)?;
+    let mut notes = Notes::default();
+    let resolved = resolve::resolved(from, variables, &mut notes)?;
+    let mut host_files = HostFiles::new(from, &folder)?;
     let refused = |why: String| usage(format!("{}: {why}", texts::one_line(&from.display().to_string())));
-    let project = project::read(resolved).map_err(|why| refused(texts::one_line(&why)))?;
+    let project = parse::read(resolved).map_err(|why| refused(texts::one_line(&why)))?;
     let workload = match test {
         None => Workload::Checks,
         Some(test) if project.service(test).is_some() => Workload::Service(test.to_owned()),
@@ -40,19 +40,19 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
             Workload::Command(test_keys(&folder, test)?)
         }
     };
-    let translation = translate(name, project, &workload, &mut sources, remarks);
+    let translation = translate(name, project, &workload, &mut host_files, notes);
     let translation = translation.map_err(|why| refused(texts::one_line(&why)))?;
     if let Err(mistake) = Description::parse(&translation.text, None) {
-        let place = mistake.span.and_then(|span| translation.text.get(span)).unwrap_or_default();
-        let why = texts::one_line(&format!("{} (at `{place}`)", mistake.message));
+        let excerpt = mistake.span.and_then(|span| translation.text.get(span)).unwrap_or_default();
+        let why = texts::one_line(&format!("{} (at `{excerpt}`)", mistake.message));
         return Err(refused(format!("the generated description is not valid: {why}")));
     }
-    write(name, &folder, &translation, &sources)?;
-    answer(&report(&argument(&folder.join(format!("{name}.toml"))), &translation))?;
+    write(name, &folder, &translation, &host_files)?;
+    answer(&report(&shell_word(&folder.join(format!("{name}.toml"))), &translation))?;
     Ok(Exit::Clean)
 }
 
-/// Refuses a single word that is no program, since it was meant as a service.
+/// Rejects a single word that is not a program, since the user probably meant a service.
 fn check_command(test: &str, project: &Project) -> Result<(), String> {
     let is_word = test.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     if !is_word || crate::host::programs::find(test).is_some() {
@@ -63,22 +63,22 @@ fn check_command(test: &str, project: &Project) -> Result<(), String> {
 }
 
 /// Writes all files, or none.
-fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources) -> Result<()> {
-    let regressions = list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]);
-    let campaign = filled(CAMPAIGN, &[("%NAME%", name.to_owned()), ("%REGRESSIONS%", regressions)]);
+fn write(name: &str, folder: &Path, translation: &Translation, host_files: &HostFiles) -> Result<()> {
+    let regressions = toml_strings(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]);
+    let campaign = fill_template(CAMPAIGN, &[("%NAME%", name.to_owned()), ("%REGRESSIONS%", regressions)]);
     let files = [
         (format!("{name}.toml"), translation.text.clone(), false),
         ("campaign.toml".to_owned(), campaign, false),
         ("description.schema.json".to_owned(), schema::DESCRIPTION.to_owned(), false),
     ];
     let copies = folder.join(COPIES);
-    if sources.has_copies() && copies.symlink_metadata().is_ok() {
+    if host_files.has_copies() && copies.symlink_metadata().is_ok() {
         let why = format!("{} already exists and will not be overwritten; choose another directory", copies.display());
         return Err(usage(why));
     }
     let was_there = folder.exists();
     write_all(folder, files.to_vec())?;
-    sources.copy(&copies).map_err(|why| {
+    host_files.copy(&copies).map_err(|why| {
         // The first failure is the one to report.
         let _ = fs::remove_dir_all(if was_there { &copies } else { folder });
         files.iter().for_each(|(file, ..)| drop(fs::remove_file(folder.join(file))));
@@ -86,7 +86,7 @@ fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources
     })
 }
 
-fn report(description: &str, Translation { sizes, remarks, .. }: &Translation) -> String {
+fn report(description: &str, Translation { sizes, notes, .. }: &Translation) -> String {
     let roles = Vec::from_iter(sizes.iter().map(|(role, size)| format!("{role} ({})", counted(size, "node", "nodes"))));
     format!(
         "Wrote {description} with {}.\n\n\
@@ -94,6 +94,6 @@ fn report(description: &str, Translation { sizes, remarks, .. }: &Translation) -
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 10m\n",
         roles.join(", "),
-        remarks.printed()
+        notes.printed()
     )
 }

@@ -1,4 +1,5 @@
-//! `temblor new system --launch`: runs the user's launcher once, and writes a description for the servers that it starts.
+//! `temblor new system --launch`: runs the user's launcher once, and writes a description for the servers that it
+//! starts.
 
 mod servers;
 
@@ -10,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 
 use super::system::{
-    SYSTEM_CAMPAIGN, adapter, argument, common_files, fill_files, list, placed_in, regressions_path, target_folder,
-    test_keys, words_of,
+    SYSTEM_CAMPAIGN, adapter, common_files, fill_files, regressions_path, relocate_path, shell_word, split_command,
+    target_folder, test_keys, toml_strings,
 };
 use super::write_all;
 use crate::cli::args::new::SystemFlags;
@@ -27,10 +28,10 @@ use servers::{Group, groups};
 const DESCRIPTION: &str = include_str!("../../templates/launcher/description.toml");
 const ETCD: &str = include_str!("../../templates/launcher/etcd.toml");
 const PORT_CHECK: &str = include_str!("../../templates/launcher/port-check.toml");
-/// A launcher that needs more than this gets a limit of its own.
+/// A launcher that takes longer than this gets an explicit `limit`.
 const SLOW: Duration = Duration::from_secs(15);
 
-/// What judges the servers.
+/// The client that checks the servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Client<'a> {
     Test(&'a str),
@@ -43,7 +44,7 @@ enum Client<'a> {
 pub(super) fn system(args: &NewSystemArgs, flags: &SystemFlags) -> Result<Exit> {
     let folder = target_folder(args);
     let path = vacant_path(&folder, &args.name)?;
-    let command = words_of(flags.launch.as_deref().unwrap_or_default());
+    let command = split_command(flags.launch.as_deref().unwrap_or_default());
     note(&format!(
         "running `{}` once, in a private copy of the project",
         harmless(flags.launch.as_deref().unwrap_or_default())
@@ -92,7 +93,8 @@ pub(super) fn vacant_path(folder: &Path, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Calls `survey` with a folder for its machine's files, which lies in the new one meanwhile, and with the `PATH` of its command.
+/// Calls `survey` with a temporary folder for its machine's files, inside `folder`, and with the `PATH` for its
+/// command.
 pub(super) fn run_once<T>(folder: &Path, survey: impl FnOnce(&Path, String) -> Result<T>) -> Result<T> {
     let is_new = !folder.exists();
     fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
@@ -124,8 +126,8 @@ fn choose(groups: Vec<Group>, chosen: &[String]) -> Result<(Vec<Group>, Vec<Grou
 }
 
 fn launcher_keys(command: &[String], folder: &Path, survey: &Survey) -> Result<String> {
-    let mut keys = format!("launcher.command = [{}]\n", list(command));
-    writeln!(keys, "launcher.folder = {}", list(&[placed_in(folder, ".")?]))?;
+    let mut keys = format!("launcher.command = [{}]\n", toml_strings(command));
+    writeln!(keys, "launcher.folder = {}", toml_strings(&[relocate_path(folder, ".")?]))?;
     if survey.has_exited {
         keys += "launcher.wait = \"exit\"\n";
     }
@@ -144,7 +146,7 @@ fn role_keys(position: usize, group: &Group, client: Client<'_>) -> String {
         keys += &port_check(group).map_or(String::new(), |check| format!("ready = {check}\n"));
     }
 
-    let patterns = list(&group.patterns);
+    let patterns = toml_strings(&group.patterns);
     let patterns = if group.patterns.len() == 1 { patterns } else { format!("[{patterns}]") };
     keys += &format!("\n[[{role}process]]\nname = \"{}\"\nstarted-as = {patterns}\n", group.name);
     if let Some(ports) = group.ports() {
@@ -216,7 +218,7 @@ fn listing(servers: &[Group], others: &[Group]) -> String {
 }
 
 fn next_steps(path: &Path, client: Client<'_>, name: &str) -> String {
-    let description = argument(path);
+    let description = shell_word(path);
     let judged = match client {
         Client::Test(_) => "which runs your test on them.".to_owned(),
         Client::Etcd => "with temblor's adapter for etcd.".to_owned(),

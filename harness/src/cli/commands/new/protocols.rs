@@ -1,10 +1,11 @@
-//! `temblor new system` for a replicated log, a broadcast, a broker, a work queue, an election or a singleton. Daemons are checked from their log lines.
+//! `temblor new system` for a replicated log, a broadcast, a broker, a work queue, an election or a singleton. Daemons
+//! are checked from their log lines.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::system::{argument, filled, list, placed, port};
+use super::system::{fill_template, port, relocate_command, shell_word, toml_strings};
 use super::write_all;
 use crate::cli::NewSystemArgs;
 use crate::cli::args::new::Protocol;
@@ -37,18 +38,18 @@ const LIBRARY: &[(&str, &str, bool)] = &[
 /// Creates the files, and prints what to do with them.
 pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs, protocol: Protocol) -> Result<Exit> {
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
-    let (command, programs) = placed(command, &folder)?;
+    let (command, programs) = relocate_command(command, &folder)?;
     let default_port = if protocol == Protocol::Broker { 1883 } else { 7000 };
     let values = [
         ("%NAME%", name.clone()),
-        ("%REGRESSIONS%", list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()])),
-        ("%PROGRAMS%", list(&programs)),
-        ("%COMMAND%", list(&command)),
+        ("%REGRESSIONS%", toml_strings(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()])),
+        ("%PROGRAMS%", toml_strings(&programs)),
+        ("%COMMAND%", toml_strings(&command)),
         ("%PORT%", port(&command).unwrap_or(default_port).to_string()),
     ];
-    let fill = |text: &str| filled(text, &values);
+    let fill = |text: &str| fill_template(text, &values);
 
-    let own = match protocol {
+    let protocol_files = match protocol {
         Protocol::ReplicatedLog if command.is_empty() => LIBRARY,
         Protocol::ReplicatedLog => DAEMON,
         Protocol::Broadcast => BROADCAST,
@@ -57,11 +58,11 @@ pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs
         Protocol::WorkQueue => WORK_QUEUE,
         Protocol::Singleton => SINGLETON,
     };
-    let files = own.iter().chain(SHARED);
+    let files = protocol_files.iter().chain(SHARED);
     write_all(&folder, files.map(|(file, text, is_program)| (fill(file), fill(text), *is_program)).collect())?;
 
     let [description, source, venv, publisher] =
-        [LIBRARY[0].0, LIBRARY[1].0, ".venv", BROKER[1].0].map(|file| argument(&folder.join(fill(file))));
+        [LIBRARY[0].0, LIBRARY[1].0, ".venv", BROKER[1].0].map(|file| shell_word(&folder.join(fill(file))));
     let advice = if command.is_empty() {
         format!(
             "{source} is a working example for PySyncObj.\nReplace its calls with those of your library, or try it as it is:\n  python3 -m venv {venv} && {venv}/bin/pip install pysyncobj"
@@ -73,7 +74,7 @@ pub(super) fn system(NewSystemArgs { name, folder, command, .. }: &NewSystemArgs
              \x20 {publisher}   how a message is published"
         )
     } else if protocol == Protocol::WorkQueue {
-        let producer = argument(&folder.join(WORK_QUEUE[1].0));
+        let producer = shell_word(&folder.join(WORK_QUEUE[1].0));
         format!(
             "These two files are a working example for a list in Redis. Put in your queue:\n\
              \x20 {description}   the server, and the line that a worker logs for each job\n\

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::system::{argument, filled, list, test_keys_and_variable};
+use super::system::{fill_template, shell_word, test_keys_and_variable, toml_strings};
 use super::write_all;
 use crate::cli::NewSystemArgs;
 use crate::cli::commands::{answer, schema};
@@ -44,12 +44,12 @@ pub(super) fn system(
         ("%NAME%", name.clone()),
         ("%SERVER%", server.to_owned()),
         ("%CLIENTS%\n", clients),
-        ("%REGRESSIONS%", list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()])),
+        ("%REGRESSIONS%", toml_strings(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()])),
     ];
-    let fill = |text: &str| filled(text, &values);
+    let fill = |text: &str| fill_template(text, &values);
     let files = FILES.iter().chain(ADAPTER.iter().filter(|_| test.is_none()));
     write_all(&folder, files.map(|(file, text, is_program)| (fill(file), fill(text), *is_program)).collect())?;
-    let [description, source] = [FILES[0].0, ADAPTER[0].0].map(|file| argument(&folder.join(fill(file))));
+    let [description, source] = [FILES[0].0, ADAPTER[0].0].map(|file| shell_word(&folder.join(fill(file))));
     let advice = match test {
         Some(_) => "Your tests get the server from $AWS_ENDPOINT_URL and the bucket from $S3_BUCKET.".to_owned(),
         None => format!("{source} contains a working example. Replace it with calls to your library."),
@@ -65,15 +65,18 @@ pub(super) fn system(
 
 /// The entries that run a command before, during and after the faults.
 fn tests(folder: &Path, test: &str) -> Result<String> {
-    let (keys, own) = test_keys_and_variable(folder, test)?;
-    let own = own.map(|variable| format!("{variable}\n")).unwrap_or_default();
+    let (keys, variable_line) = test_keys_and_variable(folder, test)?;
+    let variable_line = variable_line.map(|variable| format!("{variable}\n")).unwrap_or_default();
     let entries = [
         ("before", "a failure here is a setup error"),
         ("during", "the workload: failures count only with `judges = true` or `fail-on`"),
         ("after", "a failure here is a violation"),
     ];
-    let entry = |(when, remark)| {
-        format!("\n{:<41} # {remark}\nwhen = \"{when}\"\n{keys}\n\n[test.environment]\n{own}{VARIABLES}", "[[test]]")
+    let entry = |(when, comment)| {
+        format!(
+            "\n{:<41} # {comment}\nwhen = \"{when}\"\n{keys}\n\n[test.environment]\n{variable_line}{VARIABLES}",
+            "[[test]]"
+        )
     };
     Ok(entries.map(entry).concat())
 }

@@ -1,4 +1,5 @@
-//! `temblor new system --test --server`: runs the user's suite once, and writes a description for the servers that it starts.
+//! `temblor new system --test --server`: runs the user's suite once, and writes a description for the servers that it
+//! starts.
 
 use std::fmt::Write as _;
 
@@ -6,7 +7,8 @@ use anyhow::Result;
 
 use super::launcher::{run_once, vacant_path};
 use super::system::{
-    SYSTEM_CAMPAIGN, argument, common_files, fill_files, list, regressions_path, target_folder, test_keys, words_of,
+    SYSTEM_CAMPAIGN, common_files, fill_files, regressions_path, shell_word, split_command, target_folder, test_keys,
+    toml_strings,
 };
 use super::write_all;
 use crate::cli::NewSystemArgs;
@@ -18,8 +20,9 @@ use crate::runner::execution::block_on;
 use crate::testbed::launcher::{DataFolder, Pattern};
 
 const DESCRIPTION: &str = include_str!("../../templates/launcher/suite.toml");
-/// A suite gets this multiple of its time as its limit, if that is more than the usual one, in minutes.
+/// A suite's time limit is this multiple of the time that its trial run took.
 const SLOWDOWN: u64 = 5;
+/// The shortest time limit of a suite, in minutes.
 const USUAL_LIMIT: u64 = 5;
 
 pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[String]) -> Result<Exit> {
@@ -31,8 +34,9 @@ pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[Strin
     let path = vacant_path(&folder, &args.name)?;
 
     note(&format!("running `{}` once, in a private copy of the project", harmless(test)));
-    let survey = run_once(&folder, |logs, path| block_on(survey_suite(words_of(test), patterns, logs, path)))?;
-    let (mut keys, mut listing) = (String::new(), String::new());
+    let survey = run_once(&folder, |logs, path| block_on(survey_suite(split_command(test), patterns, logs, path)))?;
+    let mut keys = String::new();
+    let mut listing = String::new();
     let mut names = Vec::new();
     for (pattern, servers) in patterns.iter().zip(&survey.servers) {
         let mut name = name_of(pattern);
@@ -40,7 +44,8 @@ pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[Strin
             name += &format!("-{}", char::from(b'a' + (names.len() % 26) as u8));
         }
         keys += &role_keys(&name, names.is_empty(), pattern, servers);
-        let (starts, example) = (counted(servers.starts, "time", "times"), harmless(&servers.example.join(" ")));
+        let starts = counted(servers.starts, "time", "times");
+        let example = harmless(&servers.example.join(" "));
         writeln!(
             listing,
             "The suite started {name} {starts}, at most {} at once:\n  {}",
@@ -59,7 +64,7 @@ pub(super) fn system(args: &NewSystemArgs, test: Option<&str>, patterns: &[Strin
     ];
     write_all(&folder, fill_files(&common_files(DESCRIPTION, SYSTEM_CAMPAIGN), &values))?;
 
-    let description = argument(&path);
+    let description = shell_word(&path);
     answer(&format!(
         "{listing}\nWrote {description}, which finds crashes and failed restarts.\n\
          To find more, see its comments on `survives`, `leader` and `fail-on`.\n\n\
@@ -94,7 +99,7 @@ fn role_keys(name: &str, is_first: bool, pattern: &str, servers: &SuiteServers) 
         "{table}{:<45} # the most servers at once\n\n[[{prefix}process]]\nname = \"{name}\"\nstarted-as = {}\n\
          {data_folder:<45} # for disk faults\n{:<45} # strings that must not be logged\n{leader:<45} # what a new leader logs\n",
         format!("nodes = {}", servers.most),
-        list(&[pattern.to_owned()]),
+        toml_strings(&[pattern.to_owned()]),
         "forbidden = [\"<crashes>\"]",
     )
 }

@@ -1,7 +1,6 @@
-//! `temblor new system` and its variants: write the starter files for testing the user's own system.
+//! `temblor new system`: writes the starter files for testing the user's own system, which are a description, usually
+//! an adapter, and a campaign file.
 //!
-//! The *description* is a TOML file that says how a node starts and what the system promises. The *adapter* is a
-//! program that turns temblor's requests into client calls, and `campaign.toml` configures a series of runs.
 //! Placeholders such as `%NAME%` are filled in here. Those such as `{here}`, the description's folder, stay for a run.
 
 use std::path::{Path, PathBuf};
@@ -81,7 +80,7 @@ pub(super) fn adapter(language: AdapterLanguage) -> Template {
 pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     let NewSystemArgs { name, lang, command, .. } = args;
     let folder = target_folder(args);
-    let (command, programs) = placed(command, &folder)?;
+    let (command, programs) = relocate_command(command, &folder)?;
     let Template { files, build, program } = adapter(*lang);
     let regressions = regressions_path(&folder)?;
     let description = format!("{name}.toml");
@@ -93,8 +92,8 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
         ("%ADAPTER%", program.replace("%NAME%", name)),
         ("%NAME%", name.clone()),
         ("%REGRESSIONS%", regressions),
-        ("%PROGRAMS%", list(&programs)),
-        ("%COMMAND%", list(&command)),
+        ("%PROGRAMS%", toml_strings(&programs)),
+        ("%COMMAND%", toml_strings(&command)),
         ("%PORT%", port(&command).unwrap_or(8080).to_string()),
     ];
     if let Some(test) = test {
@@ -104,9 +103,9 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     write_all(&folder, fill_files(&[&common, files, REPLICA_FILES].concat(), &values))?;
 
     let (source_file, ..) = files[0];
-    let description = argument(&folder.join(description));
-    let source = argument(&folder.join(filled(source_file, &values)));
-    let campaign = argument(&folder.join(CAMPAIGN_FILE));
+    let description = shell_word(&folder.join(description));
+    let source = shell_word(&folder.join(fill_template(source_file, &values)));
+    let campaign = shell_word(&folder.join(CAMPAIGN_FILE));
     let build = build_step(&folder, build);
     let nodes = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
     let nodes = if is_cluster(&command) { "" } else { nodes };
@@ -153,8 +152,8 @@ pub fn library(args: &NewSystemArgs) -> Result<Exit> {
     }
     write_all(&folder, texts)?;
 
-    let description = argument(&folder.join(description));
-    let source = argument(&folder.join(filled(source_file, &values)));
+    let description = shell_word(&folder.join(description));
+    let source = shell_word(&folder.join(fill_template(source_file, &values)));
     let build = build_step(&folder, build);
     answer(&format!(
         "{source} contains a working example. Replace it with calls to your library.\n\n\
@@ -165,7 +164,7 @@ pub fn library(args: &NewSystemArgs) -> Result<Exit> {
 }
 
 /// Creates the files for a store that shell commands initialize, load and check. Each command comes with its step.
-pub(super) fn of_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> Result<Exit> {
+pub(super) fn with_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> Result<Exit> {
     let name = &args.name;
     let folder = target_folder(args);
 
@@ -189,7 +188,7 @@ pub(super) fn of_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> 
     files.extend(fill_files(&common_files(&description, LIBRARY_CAMPAIGN), &values));
     write_all(&folder, files)?;
 
-    let description = argument(&folder.join(format!("{name}.toml")));
+    let description = shell_word(&folder.join(format!("{name}.toml")));
     answer(&format!(
         "Record the workload and run your check on a sample of its crash states:\n  temblor explore {description}\n"
     ))?;
@@ -199,7 +198,7 @@ pub(super) fn of_commands(args: &NewSystemArgs, commands: &[(&str, String)]) -> 
 /// A script in `folder` that runs the user's command in the store's data directory.
 fn step_script(folder: &Path, command: &str) -> Result<String> {
     // A relative path means nothing in the data directory, so a local program is found through `$PROJECT`.
-    let project = argument(&seen_from(folder, Path::new("."))?);
+    let project = shell_word(&seen_from(folder, Path::new("."))?);
     let program = command.split_whitespace().next().unwrap_or_default();
     let is_local = program.contains('/') && Path::new(program).is_relative() && Path::new(program).is_file();
     let command = format!("{}{}", if is_local { "\"$PROJECT\"/" } else { "" }, command.trim_start());
@@ -207,7 +206,7 @@ fn step_script(folder: &Path, command: &str) -> Result<String> {
 }
 
 /// Creates the files as a copy of the bundled system `model`.
-pub(super) fn like(args: &NewSystemArgs, model: &str) -> Result<Exit> {
+pub(super) fn copy_bundled(args: &NewSystemArgs, model: &str) -> Result<Exit> {
     let name = &args.name;
     let folder = target_folder(args);
     let Some((_, description)) = bundled().find(|(name, _)| *name == model) else {
@@ -218,7 +217,7 @@ pub(super) fn like(args: &NewSystemArgs, model: &str) -> Result<Exit> {
 
     // Cut the campaign's template before its faults and length, because the system's own defaults suit it better.
     let campaign = SYSTEM_CAMPAIGN.split("# Each kind of fault").next().unwrap_or_default();
-    let campaign = filled(campaign, &[("%NAME%", name.clone()), ("%REGRESSIONS%", regressions_path(&folder)?)]);
+    let campaign = fill_template(campaign, &[("%NAME%", name.clone()), ("%REGRESSIONS%", regressions_path(&folder)?)]);
     let faults = Description::parse(description, None).map(|parsed| parsed.nemesis.join(",")).unwrap_or_default();
 
     let mut files = vec![
@@ -229,7 +228,7 @@ pub(super) fn like(args: &NewSystemArgs, model: &str) -> Result<Exit> {
     files.extend(files_of(model).map(|(file, text)| (file.to_owned(), text.to_owned(), text.starts_with("#!"))));
     write_all(&folder, files)?;
 
-    let path = argument(&folder.join(format!("{name}.toml")));
+    let path = shell_word(&folder.join(format!("{name}.toml")));
     answer(&format!(
         "{path} is a copy of {model}, with its adapter next to it. Edit them, then run:\n  temblor run {path}\n"
     ))?;
@@ -249,13 +248,13 @@ fn with_test(
     let ready = port(command).map_or_else(|| format!("# {}", ready_check(8080)), ready_check);
     let localhost = port(command).map_or("# localhost = [8080]".to_owned(), |port| format!("localhost = [{port}]"));
     let is_cluster = is_cluster(command);
-    let own = [
+    let test_values = [
         ("%LOCALHOST%", format!("{localhost:<41}")),
         ("%TEST%", keys),
         ("%READY%", ready),
         ("%NODES%", if is_cluster { "3" } else { "1" }.to_owned()),
     ];
-    let values = [&own, values].concat();
+    let values = [&test_values, values].concat();
 
     let common = common_files(include_str!("../../templates/system/tests.toml"), SYSTEM_CAMPAIGN);
     let mut files = Vec::new();
@@ -263,18 +262,18 @@ fn with_test(
         // A single node can't be partitioned.
         let text =
             if is_cluster { text.to_owned() } else { text.replace("\"partition\", ", "").replace("partition,", "") };
-        files.push((filled(name, &values), filled(&text, &values), is_executable));
+        files.push((fill_template(name, &values), fill_template(&text, &values), is_executable));
     }
     write_all(folder, files)?;
 
-    let description = argument(&folder.join(description));
-    let lacks = if port(command).is_some() {
+    let description = shell_word(&folder.join(description));
+    let ready_hint = if port(command).is_some() {
         ""
     } else {
         "\ntemblor found no port in your command, so add a `ready` check to that file."
     };
     answer(&format!(
-        "Wrote {description}, which starts {} and runs your test.{lacks}\n\n\
+        "Wrote {description}, which starts {} and runs your test.{ready_hint}\n\n\
          Run it first without faults, then search for bugs:\n\
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 10m\n",
@@ -294,12 +293,12 @@ pub(super) fn target_folder(args: &NewSystemArgs) -> PathBuf {
 
 /// The path from `folder` to `./regressions`, where failures are saved, as a TOML string.
 pub(super) fn regressions_path(folder: &Path) -> Result<String> {
-    Ok(list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]))
+    Ok(toml_strings(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]))
 }
 
 /// The line of the instructions that builds the adapter; empty if it needs no build.
 fn build_step(folder: &Path, build: &str) -> String {
-    if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(folder)) }
+    if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", shell_word(folder)) }
 }
 
 /// The keys of a `[[test]]` that runs the user's command in the current folder, for a description in `folder`.
@@ -310,17 +309,17 @@ pub(super) fn test_keys(folder: &Path, test: &str) -> Result<String> {
 
 /// Like [`test_keys`], but returns the entry for `environment` separately. Only pytest needs one, to report its cases.
 pub(super) fn test_keys_and_variable(folder: &Path, test: &str) -> Result<(String, Option<&'static str>)> {
-    let words = words_of(test);
+    let words = split_command(test);
     let keys = format!(
         "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
-        list(&words),
-        list(&[placed_in(folder, ".")?])
+        toml_strings(&words),
+        toml_strings(&[relocate_path(folder, ".")?])
     );
     Ok((keys, test.contains("pytest").then_some("PYTEST_ADDOPTS = \"--junitxml={junit}\"")))
 }
 
 /// The words of a command line. Special characters and a leading assignment need a shell.
-pub(super) fn words_of(command: &str) -> Vec<String> {
+pub(super) fn split_command(command: &str) -> Vec<String> {
     let is_plain = command.chars().all(|c| c.is_alphanumeric() || " -_./:=,@+{}".contains(c));
     let words = Vec::from_iter(command.split_whitespace().map(str::to_owned));
     let needs_shell = !is_plain || words.first().is_none_or(|word| word.contains('='));
@@ -331,30 +330,30 @@ pub(super) fn words_of(command: &str) -> Vec<String> {
 pub(super) fn fill_files(files: &[TemplateFile<'_>], values: &[(&str, String)]) -> Vec<(String, String, bool)> {
     files
         .iter()
-        .map(|(name, text, is_executable)| (filled(name, values), filled(text, values), *is_executable))
+        .map(|(name, text, is_executable)| (fill_template(name, values), fill_template(text, values), *is_executable))
         .collect()
 }
 
 /// Replaces the placeholders of a template. The values are the user's text, so they are not searched again.
-pub(super) fn filled(template: &str, values: &[(&str, String)]) -> String {
+pub(super) fn fill_template(template: &str, values: &[(&str, String)]) -> String {
     let Some(((placeholder, value), others)) = values.split_first() else { return template.to_owned() };
-    template.split(placeholder).map(|part| filled(part, others)).collect::<Vec<_>>().join(value)
+    template.split(placeholder).map(|part| fill_template(part, others)).collect::<Vec<_>>().join(value)
 }
 
 /// A path as one word for a shell, which no program takes for an option.
-pub(super) fn argument(path: &Path) -> String {
+pub(super) fn shell_word(path: &Path) -> String {
     let path = path.display().to_string();
     quoted(&if path.starts_with('-') { format!("./{path}") } else { path })
 }
 
 /// Rewrites the paths in a command for a description in `folder`, because a node starts in a directory of its own.
 /// Returns the command, and the program and script that it runs.
-pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, Vec<String>)> {
+pub(super) fn relocate_command(command: &[String], folder: &Path) -> Result<(Vec<String>, Vec<String>)> {
     let mut command = command.to_vec();
     let mut programs = Vec::new();
     if let Some(program) = command.first_mut() {
         if program.contains('/') {
-            *program = placed_in(folder, program)?;
+            *program = relocate_path(folder, program)?;
         }
         programs.push(program.clone());
     }
@@ -362,7 +361,7 @@ pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, 
     // An interpreter's first operand is its script: `python3 -u server.py`, `java -jar server.jar`.
     let operand = command.iter_mut().skip(1).find(|word| !word.starts_with('-'));
     if let Some(script) = operand.filter(|word| is_script(word)) {
-        *script = placed_in(folder, script)?;
+        *script = relocate_path(folder, script)?;
         programs.push(script.clone());
     }
     Ok((command, programs))
@@ -376,7 +375,7 @@ fn is_script(word: &str) -> bool {
 }
 
 /// Rewrites a path from the command line for a description in `folder`. An absolute one stays as it is.
-pub(super) fn placed_in(folder: &Path, path: &str) -> Result<String> {
+pub(super) fn relocate_path(folder: &Path, path: &str) -> Result<String> {
     if Path::new(path).is_absolute() {
         return Ok(path.to_owned());
     }
@@ -395,7 +394,7 @@ pub(super) fn port(command: &[String]) -> Option<u16> {
 }
 
 /// Words as a list in TOML, without its brackets.
-pub(super) fn list(words: &[String]) -> String {
+pub(super) fn toml_strings(words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(|word| toml::Value::from(word.as_str()).to_string()).collect();
     words.join(", ")
 }

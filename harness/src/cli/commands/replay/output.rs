@@ -9,7 +9,7 @@ use crate::host::exit::Exit;
 use crate::host::terminal::{answer, answer_json, note};
 use crate::store::diff::Difference;
 
-/// The results so far.
+/// Prints a replay's text at once, and collects its fields for `--json`.
 pub(super) struct Output {
     is_json: bool,
     worst: Option<Verdict>,
@@ -54,8 +54,8 @@ impl Output {
             return Ok(());
         }
         self.fact("exit", exit.code());
-        let mut whole = serde_json::to_value(&self.worst)?;
-        whole["replay"] = self.facts.into();
-        answer_json(&whole.to_string())
+        let mut document = serde_json::to_value(&self.worst)?;
+        document["replay"] = self.facts.into();
+        answer_json(&document.to_string())
     }
 }

@@ -14,55 +14,60 @@ pub(super) struct Cost {
     /// Messages, or packets between machines.
     unit: &'static str,
     frames: u64,
-    /// `None` where services took part, whose messages have no size here.
+    /// The size of the frames; `None` if services took part, because their messages have no known size.
     bytes: Option<u64>,
     requests: u64,
-    /// What each of them is, with its article.
-    what: &'static str,
+    /// What the cost is divided by, such as "per broadcast".
+    per: &'static str,
     /// Reads that Maelstrom would not have asked for.
-    extra: u64,
+    extra_reads: u64,
 }
 
 impl Cost {
-    /// `None` for a run without requests or without messages between nodes. `temblor test` counts as Maelstrom does: everything
-    /// that clients do, with one last read for each node.
+    /// The cost of a run; `None` if it had no requests, or no messages between nodes. `temblor test` counts as
+    /// Maelstrom does: everything that clients do, with one last read for each node.
     pub(super) fn of(args: &RunArgs, plan: &Plan, run: &RunRecord) -> Option<Self> {
         let verdict = run.verdict();
         let Traffic { mut frames, bytes, are_packets } = run.facts().traffic()?;
         if args.wishes.may_miss {
-            // There a service is a server too.
+            // Maelstrom counts a service as a server too.
             frames += 2 * run.facts().served;
         }
-        let asked =
-            verdict.statistics.iter().flat_map(|statistics| statistics.availability.values().map(|of| of.asked));
-        let mut extra = 0;
-        let (requests, what) = match verdict.counts.broadcasts {
+        let asked = verdict
+            .statistics
+            .iter()
+            .flat_map(|statistics| statistics.availability.values().map(|counts| counts.asked));
+        let mut extra_reads = 0;
+        let (requests, per) = match verdict.counts.broadcasts {
             _ if args.wishes.may_miss => {
                 let asked = requests(verdict).asked;
                 if plan.workload == "broadcast" {
-                    // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no messages.
-                    extra = asked.saturating_sub((plan.operations.len() + plan.nodes.len()) as u64);
+                    // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no
+                    // messages.
+                    extra_reads = asked.saturating_sub((plan.operations.len() + plan.nodes.len()) as u64);
                 }
-                (asked - extra, "per operation (msgs-per-op)")
+                (asked - extra_reads, "per operation (msgs-per-op)")
             }
             broadcasts @ 1.. => (broadcasts, "per broadcast"),
             _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "per request"),
         };
         let unit = if are_packets { "packets" } else { "messages" };
         let bytes = (!args.wishes.may_miss).then_some(bytes);
-        (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, what, extra })
+        (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, per, extra_reads })
     }
 }
 
 impl std::fmt::Display for Cost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { unit, frames, bytes, requests, what, extra } = self;
+        let Self { unit, frames, bytes, requests, per, extra_reads } = self;
         let tenths = frames * 10 / requests;
         let size = bytes.map_or(String::new(), |bytes| format!(" and {} bytes", bytes / requests));
-        write!(f, "{}.{} {unit}{size} {what}, {frames} in total", tenths / 10, tenths % 10)?;
-        match extra {
+        write!(f, "{}.{} {unit}{size} {per}, {frames} in total", tenths / 10, tenths % 10)?;
+        match extra_reads {
             0 => Ok(()),
-            extra => write!(f, "; excluding {} spent polling for the final state", counted(extra, "read", "reads")),
+            extra_reads => {
+                write!(f, "; excluding {} spent polling for the final state", counted(extra_reads, "read", "reads"))
+            }
         }
     }
 }
@@ -79,9 +84,9 @@ pub(super) fn available(verdict: &Verdict) -> String {
 
 /// How many requests there were, and how many succeeded.
 fn requests(verdict: &Verdict) -> Availability {
-    let of_all = verdict.statistics.iter().flat_map(|statistics| statistics.availability.values());
-    let (asked, ok) = of_all.fold((0, 0), |(asked, ok), of| (asked + of.asked, ok + of.ok));
-    // Of registers there are no statistics by kind of request.
+    let by_request = verdict.statistics.iter().flat_map(|statistics| statistics.availability.values());
+    let (asked, ok) = by_request.fold((0, 0), |(asked, ok), counts| (asked + counts.asked, ok + counts.ok));
+    // Registers have no statistics by kind of request.
     let (asked, ok) = if asked > 0 { (asked, ok) } else { (verdict.counts.invoked, verdict.counts.acknowledged) };
     Availability { asked, ok }
 }

@@ -26,7 +26,7 @@ use crate::store::ranking::broken;
 use crate::systems::System;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// The beginning run, with everything that is needed to repeat it.
+/// Announces a run, with everything that is needed to repeat it.
 pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
     let bug = args.bug.as_ref().map_or(String::new(), |bug| format!(", bug {bug}"));
     let roles = system.roles(&system.setting(plan.nodes.clone()));
@@ -38,7 +38,7 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
         "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
         system.name_in(plan),
         counted(plan.nodes.len(), unit, &format!("{unit}s")),
-        match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
+        match system.real().filter(|real| real.description.is_test_workload(&plan.workload)) {
             Some(real) if !real.description.has_tests() && real.description.has_replicas() =>
                 match real.compares_replicas(plan) {
                     true => "its replicas are compared".to_owned(),
@@ -55,7 +55,8 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
     note(&wrap(&text, 0));
 }
 
-/// The verdict, where its files are, and what comes next; of a scene of the lectures its picture.
+/// Prints a run's verdict, where its files are, and what to do next. For a scene of the lectures, it also draws the
+/// run.
 pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Result<()> {
     let FinishedRun { record, notes, cost, .. } = run;
     let folder = &record.folder;
@@ -65,7 +66,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         let history = History::open(folder.path())?.with_verdict(&record.judged);
         answer_json(&verdict_json::complete(&history, verdict)?.to_string())?;
     } else {
-        // The verdict matters more than these lines.
+        // Errors in these lines are ignored, so that they can't hide the verdict.
         let history = History::open(folder.path()).ok();
         let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
         let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
@@ -73,10 +74,11 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         let summary = match detail {
             // If the first violation is an expected one, a brief summary would hide the new one.
             Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, outages),
-            Detail::Brief | Detail::Full => summary::in_full(verdict, outages, run.promising.as_deref()),
+            Detail::Brief | Detail::Full => summary::in_full(verdict, outages, run.promises_line.as_deref()),
         };
         answer(&format!("{nodes}{}{summary}", messages::text(&record.judged)))?;
     }
+
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;
     if is_violation {
@@ -93,9 +95,11 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
     if args.wishes.may_miss {
         note(&available(verdict));
     }
+
     let scene = args.plan.as_deref().and_then(Path::to_str).and_then(lectures::find);
     if let (Some(scene), false) = (scene, args.judge.json) {
-        let (history, style) = (History::open(path)?, style(false));
+        let history = History::open(path)?;
+        let style = style(false);
         let picture = match is_violation {
             true => in_words(path, &history, verdict, false, style)?,
             false => scene::drawn(&history, verdict, Some(scene), style)?.unwrap_or_default(),
@@ -103,7 +107,7 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         return show(&format!("\n{picture}"), style);
     }
     if is_violation {
-        let known = broken(verdict).into_iter().map(|of| of.property.as_str());
+        let known = broken(verdict).into_iter().map(|property| property.property.as_str());
         let known: Vec<&str> = known.filter(|name| run.breaks.iter().any(|known| known == name)).collect();
         if !known.is_empty() {
             note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
@@ -118,23 +122,32 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
     Ok(())
 }
 
-/// Says why a system that is meant to fail has held, and names the next command if one makes sense.
+/// Explains an OK run of a system that is meant to fail, and suggests the next command if there is one.
 pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
-    if let Some(text) = run.unbroken.as_ref().filter(|_| run.exit == Exit::Clean) {
+    if run.exit != Exit::Clean {
+        return;
+    }
+    if let Some(text) = &run.unbroken_note {
         note(&format!("note:  {}", wrap(text, 7)));
     }
-    if let Some(command) = next(args, run.record.verdict()).filter(|_| run.exit == Exit::Clean) {
+    if let Some(command) = next(args, run.record.verdict()) {
         note(&format!("next:  {command}"));
     }
 }
 
-/// One of several runs in a line.
+/// Summarizes one run of a series in a line.
 pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> String {
     let verdict = record.verdict();
     let text = match &verdict.outcome {
         Outcome::Clean if excused_losses::of_run(verdict).is_none() => {
-            let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
-            let done = match verdict.properties.iter().find(|of| of.property == TESTS_PASS).filter(|_| requests == 0) {
+            let requests = verdict.counts.invoked;
+            let faults = verdict.counts.bites.values().sum::<u64>();
+            let done = match verdict
+                .properties
+                .iter()
+                .find(|property| property.property == TESTS_PASS)
+                .filter(|_| requests == 0)
+            {
                 Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
                 _ => counted(requests, "request", "requests"),
             };
@@ -147,7 +160,7 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
     format!("{}\n{outage}", wrap(&format!("seed {}: {text}", plan.seed), 2))
 }
 
-/// What the runs reached, unless that is nothing.
+/// Prints what the runs have covered, if anything.
 pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
     if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
         note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
@@ -159,7 +172,7 @@ pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
     reached.iter().for_each(|reached| reached.excused_exits.text(Path::new("")).lines().for_each(note));
 }
 
-/// A note within the width of a terminal. A path or a command stays in one line, so that it can be pasted.
+/// Wraps a note to the width of a terminal. A path or a command stays on one line, so that it can be pasted.
 pub(super) fn wrapped(note: &str) -> String {
     match note.split_once("its command was: ") {
         Some((before, command)) => format!("{}\n  {command}", wrap(&format!("{before}its command was:"), 0)),

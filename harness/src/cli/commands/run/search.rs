@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 use toml::{Table, Value};
 
-use super::super::campaign::{Detail, Written, absolute, begun, campaign, conduct};
+use super::super::campaign::{CampaignSource, Detail, absolute, campaign, prepare_new, run_campaign};
 use crate::cli::{CampaignArgs, RunArgs, SearchArgs, WishArgs};
 use crate::host::exit::Exit;
 use crate::host::terminal::note;
@@ -26,35 +26,39 @@ pub(super) fn resume(args: &RunArgs, search: &SearchArgs) -> Result<Exit> {
         note(&format!("{} has no effect: a resumed search keeps its system", args.system.algorithm));
     }
     campaign(
-        &CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..of_campaign(args, search) },
+        &CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..campaign_args(args, search) },
         Detail::of(search.verbose),
     )
 }
 
 /// Searches for bugs in a system.
 pub(super) fn search(args: &RunArgs, search: &SearchArgs, system: &System) -> Result<Exit> {
-    // So a mistake is reported in the words of the command line.
+    // Draw one plan first, so that a mistake is reported in terms of the command line, not of the campaign file.
     let mut wishes = WishArgs { time_limit: args.wishes.requests.and(args.wishes.time_limit), ..args.wishes.clone() };
     wishes.nemesis = system.with_upgrade(&wishes.nemesis, args.foreign().as_ref())?;
     generator::drawn(system, &wishes, args.executor, 0)?;
     let file = Tables::of(args, search, system)?.into_file();
-    let written =
-        Written { name: named("search", system), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
-    let args = CampaignArgs { seed: args.wishes.seed, ..of_campaign(args, search) };
-    conduct(&begun(&args, written)?.with_remembered_failures()?, &args, Detail::of(search.verbose))
+    let source = CampaignSource {
+        name: campaign_name("search", system),
+        text: toml::to_string(&file)?,
+        base: absolute(Path::new("."))?,
+    };
+    let args = CampaignArgs { seed: args.wishes.seed, ..campaign_args(args, search) };
+    run_campaign(&prepare_new(&args, source)?.with_remembered_failures()?, &args, Detail::of(search.verbose))
 }
 
-/// The name of the campaign of a verb.
-pub(super) fn named(verb: &str, system: &System) -> String {
+/// The name of the campaign that a subcommand generates for a system.
+pub(super) fn campaign_name(verb: &str, system: &System) -> String {
     let file = system.name().rsplit('/').next().unwrap_or_default().replace(".toml", "");
     format!("{verb}-{}", crate::host::paths::description_stem(&file).unwrap_or(&file).replace(' ', "-"))
 }
 
 /// A scenario that names a system, with the layer or the variant that the user has chosen.
 pub(super) fn scenario_of(system: &System, over: Option<&str>) -> Table {
-    // Without that word, a space in a path would begin the name of a variant.
-    let (algorithm, mut table) = (system.algorithm(), Table::new());
+    // Without an explicit variant, a space in a path would begin the name of one.
+    let algorithm = system.algorithm();
     let over = over.or(algorithm.contains(' ').then_some("default"));
+    let mut table = Table::new();
     set(
         &mut table,
         "algorithms",
@@ -63,17 +67,17 @@ pub(super) fn scenario_of(system: &System, over: Option<&str>) -> Table {
     table
 }
 
-fn of_campaign(args: &RunArgs, search: &SearchArgs) -> CampaignArgs {
+fn campaign_args(args: &RunArgs, search: &SearchArgs) -> CampaignArgs {
     CampaignArgs {
         jobs: search.jobs,
         out: args.out.clone(),
         json: args.judge.json,
-        ..of_shard(search.shard.as_deref())
+        ..shard_args(search.shard.as_deref())
     }
 }
 
-/// Shards need the same seed, so without one they take that of the day.
-pub(super) fn of_shard(shard: Option<&str>) -> CampaignArgs {
+/// The campaign's arguments for a shard. All shards need the same seed, so by default they derive it from the date.
+pub(super) fn shard_args(shard: Option<&str>) -> CampaignArgs {
     CampaignArgs {
         shard: shard.map(str::to_owned),
         seed_from: shard.map(|_| "date".to_owned()),

@@ -1,11 +1,9 @@
-//! `temblor up`: starts a real system's cluster, and keeps it running for a *script*: the user's command or shell.
+//! `temblor up`: starts a real system's cluster, and keeps it running for a [`Script`], which is the user's command or
+//! shell.
 //!
-//! The script runs as the system's only test, on a client *machine* (sandbox) of its own, and may inject faults with
-//! `temblor ctl`. A *relay* connects it to the user's terminal. The *live* plan that is executed has no requests or
-//! faults. The run's folder instead gets a *kept* plan with the script's faults, which runs without the script.
-//!
-//! A *real system* is an existing one, such as etcd, with a *description* file that says how to run it. `WishArgs` are
-//! the options for generating a plan. `beyond_model` allows faults that the system does not claim to tolerate.
+//! The script runs as the system's only test, on a client machine of its own, and may inject faults with `temblor ctl`.
+//! A [`Relay`] connects it to the user's terminal. The plan that is executed has no requests or faults. The run's
+//! folder instead gets a plan with the script's faults, which can be replayed without the script.
 
 use std::path::Path;
 
@@ -36,7 +34,7 @@ use crate::testbed::machines::control::CONTROL_INSIDE;
 
 /// The name of the script in the history and in logs, and that of the folder of its pipes.
 const NAME: &str = "script";
-/// The most requests in the plan that is kept.
+/// The most requests in the replayable plan.
 const OPERATIONS_MAX: u64 = 100_000;
 
 /// Runs the cluster until the script has ended.
@@ -112,14 +110,14 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
 
     // Create the run's folder, with a provisional plan. The user typed the script's command (`script.launch()`, `None`
     // for a shell), so it is remembered as trusted.
-    let plan = live_plan(&system, &args.wishes, script)?;
+    let plan = executed_plan(&system, &args.wishes, script)?;
     let runner = runner(args, system.clone(), launch)?;
     let spec = runner.spec(&plan, &args.out);
     let folder = open(&spec)?;
     if let Some(launch) = script.launch() {
         remember(&launch);
     }
-    folder.write("plan.json", kept_plan(&described, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
+    folder.write("plan.json", replayable_plan(&described, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
     // `temblor ctl` finds the cluster through this link.
     folder.make_latest()?;
 
@@ -133,12 +131,12 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     drop(relay);
     let execution = execution?;
 
-    // Now the script's faults are known, so the kept plan gets them.
+    // Now the script's faults are known, so the replayable plan gets them.
     let record = &execution.record;
     let folder = record.path();
     let ScriptedFaults { faults, length_us } =
         record.facts().scripted.clone().unwrap_or(ScriptedFaults { faults: Vec::new(), length_us: 1 });
-    record.folder.write("plan.json", kept_plan(&described, &plan, faults, length_us)?.to_json().as_bytes())?;
+    record.folder.write("plan.json", replayable_plan(&described, &plan, faults, length_us)?.to_json().as_bytes())?;
     if execution.exit() == Exit::Violation {
         // Rewrite the HTML report, which shows the plan.
         html::run::write(&History::open(folder)?, record.verdict(), folder, &Path::join(folder, REPORT))?;
@@ -147,7 +145,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
 }
 
 /// The plan without faults that lasts as long as the script does.
-fn live_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan> {
+fn executed_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan> {
     let nodes = system.node_names(wishes.nodes.unwrap_or(system.nodes()));
     system.check_nodes(&nodes)?;
     let setting = system.setting(nodes);
@@ -171,13 +169,13 @@ fn live_plan(system: &System, wishes: &WishArgs, script: &Script) -> Result<Plan
 
 /// An ordinary plan of the system with the faults of a script. Those that need the script's machine are left out.
 /// `length_us` is how long the script ran, or 1 if that is not known.
-fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u64) -> Result<Plan> {
+fn replayable_plan(system: &System, executed: &Plan, mut faults: Vec<Fault>, length_us: u64) -> Result<Plan> {
     // Draw a workload without faults, as long as the script ran. The last node is the script's machine.
     let length_us = length_us.clamp(1_000, TIME_MAX_US);
     let rate_max = u32::try_from(OPERATIONS_MAX * 1_000_000 / length_us).unwrap_or(u32::MAX);
     let options = WishArgs {
         nemesis: vec!["none".to_owned()],
-        nodes: Some(system.main_size(&live.nodes[..live.nodes.len() - 1])),
+        nodes: Some(system.main_size(&executed.nodes[..executed.nodes.len() - 1])),
         time_limit: Some(length_us),
         rate: system.rate().unwrap_or(50).min(rate_max),
         // These two only shape broadcast workloads: the answers in a chain, and the messages in a burst.
@@ -185,24 +183,23 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
         burst_size: 1,
         ..WishArgs::default()
     };
-    let mut plan = generator::drawn(system, &options, Executor::Processes, live.seed)?;
+    let mut plan = generator::drawn(system, &options, Executor::Processes, executed.seed)?;
 
     faults.retain_mut(|fault| adapt_fault(fault, system, &plan.nodes));
     plan.faults = faults;
-    plan.beyond_model = live.beyond_model;
+    plan.beyond_model = executed.beyond_model;
 
     // Keep the disk's profile, which says what survives a crash. A plan without one gets ext4 before Linux 5.6.
     if system.disk(&plan, Executor::Processes).is_some() {
-        plan.surroundings.disk = live.surroundings.disk;
+        plan.surroundings.disk = executed.surroundings.disk;
     }
     Ok(plan)
 }
 
 /// Adapts a script's fault to a cluster with only these nodes. Returns whether the fault still applies.
 fn adapt_fault(Fault { fault, on, .. }: &mut Fault, system: &System, nodes: &[String]) -> bool {
-    // `on` narrows a fault to a role (a kind of node) or a file. A fault that kills (`ends_lives`) and names no victim
-    // hits all nodes, so it was narrowed to the servers' role to spare the script's machine. Undo that if the system
-    // has no roles of its own.
+    // `on` narrows a fault to a role or a file. A fault that kills and names no victim hits all nodes, so it was
+    // narrowed to the servers' role to spare the script's machine. Undo that if the system has no roles of its own.
     let has_roles = system.real().is_some_and(|real| real.description.has_roles());
     let kills_all = fault.ends_lives() && fault.victims().is_empty();
     if kills_all && !has_roles {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
 use super::super::{answer, complain, note};
-use super::{End, GOING_ON, Outcome, SHRUNK, conclude, interrupted, keep, show, size};
+use super::{End, Outcome, RESUMING, SHRUNK, conclude, interrupted, save_plan, show, size};
 use crate::cli::ShrinkArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
@@ -32,14 +32,15 @@ pub(super) fn shrink(
 ) -> Result<Exit> {
     die_of_panics();
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    // One of the runs stays, so they are on its file system.
+    // One of the runs is moved to `--out` later, so they must be on its file system.
     let scratch = std::fs::create_dir_all(&args.out).and_then(|()| tempfile::tempdir_in(&args.out));
     let scratch = scratch.with_context(|| format!("failed to create a directory in {}", args.out.display()))?;
     let system = &runner.settings.system;
-    let (path, unwritten) = (past.folder.join(SHRUNK), Cell::new(None));
+    let path = past.folder.join(SHRUNK);
+    let write_error = Cell::new(None);
     let save = |best: &Plan, failed_with: &FailingFaults| {
         let written = Shrunk::write(&past.folder, best, &failure.property, &Progress::unconfirmed(failed_with));
-        unwritten.set(written.with_context(|| format!("failed to write {}", path.display())).err());
+        write_error.set(written.with_context(|| format!("failed to write {}", path.display())).err());
         note(&format!("so far: {}", size(best)));
     };
     let mut search = RealSearch::new(runner, scratch.path(), past, failure.clone(), budget, save)?;
@@ -50,23 +51,24 @@ pub(super) fn shrink(
     search.failed_with = earlier.failed_with.into();
     let first = match past.shrunk_plan(system) {
         Some(plan) if search.still_fails(&plan) => {
-            note(GOING_ON);
+            note(RESUMING);
             plan
         }
-        // It stays until there is something to replace it.
+        // The earlier `shrunk.json` stays until there is something to replace it.
         Some(_) => past.plan.clone(),
-        None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
+        None => save_plan(&path, &past.plan).map(|()| past.plan.clone())?,
     };
     let Smallest { plan: smallest, tried, lacked_time, evidence, needs, is_proven } =
         smallest_or_neighbour(&mut search, first, past);
     // Once a smaller plan has failed, an error no longer hides it.
-    unwritten.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
+    write_error.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
     let took = format!("{} and {:.1} s", counted(tried, "run", "runs"), budget.used().as_secs_f64());
     let end = if lacked_time || search.error.is_some() { End::OutOfTime } else { End::Done };
     conclude(&past.plan, &smallest, &took, end, &interrupts)?;
     if lacked_time {
         let (run, all) = search.needs(&smallest);
-        let (run, minutes) = (run.as_secs().max(1), all.as_secs().div_ceil(60));
+        let run = run.as_secs().max(1);
+        let minutes = all.as_secs().div_ceil(60);
         note(&wrap(
             &format!("each run takes about {run} s; run shrink again with --budget {minutes}m to resume from {SHRUNK}"),
             0,

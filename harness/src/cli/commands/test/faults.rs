@@ -1,4 +1,5 @@
-//! The faults of `temblor test`: Maelstrom accepts any for every run, so those that don't fit get a note and no refusal.
+//! Fits the faults of `temblor test` to the run. Maelstrom accepts any fault for every run, so one that doesn't fit
+//! gets a note instead of an error.
 
 use anyhow::Result;
 use temblor_workloads::draw::needs_peers;
@@ -14,7 +15,7 @@ use crate::systems::System;
 /// The most intervals in a run.
 const INTERVALS_MAX: u64 = 2_000;
 
-/// Fits faults and their interval to the run. Returns a note for each wish that can't be met.
+/// Fits faults and their interval to the run. Returns a note for each option that can't be met.
 pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs, is_search: bool) -> Vec<String> {
     let mut notes = Vec::new();
     wishes.nemesis.retain(|name| !name.trim().is_empty());
@@ -46,11 +47,14 @@ pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs, is_se
 
 /// The interval in us, and a note if faults can't keep to the requested one.
 fn interval(args: &TestArgs, wishes: &WishArgs) -> (u64, Option<String>) {
-    let (asked, length, periods) = (args.nemesis_interval, args.time_limit, 2 * wishes.nemesis.len() as u64);
+    let asked = args.nemesis_interval;
+    let length = args.time_limit;
+    let periods = 2 * wishes.nemesis.len() as u64;
+
     // The default leaves time after each fault.
-    let most = if wishes.nemesis_interval.is_some() { asked } else { length / periods };
-    let fitted = asked.min(most).max(length.div_ceil(INTERVALS_MAX));
-    let what = match fitted {
+    let longest = if wishes.nemesis_interval.is_some() { asked } else { length / periods };
+    let fitted = asked.min(longest).max(length.div_ceil(INTERVALS_MAX));
+    let effect = match fitted {
         _ if fitted != asked => format!("faults last about {} s", seconds(fitted)),
         // The first tenth of such a run is quiet.
         _ if asked.saturating_mul(periods - 1) > length - length / 10 => "faults are cut short".to_owned(),
@@ -58,18 +62,18 @@ fn interval(args: &TestArgs, wishes: &WishArgs) -> (u64, Option<String>) {
     };
     (
         fitted,
-        Some(format!("--nemesis-interval {} does not fit --time-limit {}: {what}", seconds(asked), seconds(length))),
+        Some(format!("--nemesis-interval {} does not fit --time-limit {}: {effect}", seconds(asked), seconds(length))),
     )
 }
 
 /// Ends the output with a line that says that there were no faults, if so. `temblor run` has some by default.
 pub(super) fn report_none(run: &RunArgs, system: &System, exit: Exit) -> Result<()> {
-    let is_quiet = match &run.plan {
+    let is_fault_free = match &run.plan {
         Some(path) => generator::read(system, &run.wishes, path).is_ok_and(|plan| plan.faults.is_empty()),
         None => run.wishes.nemesis == ["none"],
     };
     let line = match exit {
-        _ if !is_quiet => return Ok(()),
+        _ if !is_fault_free => return Ok(()),
         Exit::Clean => "OK, but no fault was injected (see --nemesis).",
         Exit::Violation => "VIOLATION, though no fault was injected.",
         _ => "No verdict, and no fault was injected.",

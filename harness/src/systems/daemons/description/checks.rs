@@ -1,11 +1,8 @@
-//! Validates a *description*, the TOML file of a system under test, and reports the first mistake.
+//! Validates a description, and reports the first mistake.
 //!
 //! This file fixes the order of all checks, most of which live beside the keys that they check. It checks the basic
-//! keys itself, and the names in `adapter.asks` (the supported workloads) and `[promises]` (the properties to check
-//! for each workload). `text` is always the TOML source, in which a [`Mistake`] is located.
-//!
-//! The *adapter* is the system's client. A workload is either *bundled* with temblor, or the description's *own*, from
-//! a `[workload.NAME]` table.
+//! keys itself, and the names in `adapter.asks` (the supported workloads) and `[promises]`. `text` is always the TOML
+//! source, in which a [`Mistake`] is located.
 
 use temblor_checkers::judge::Judge;
 use temblor_checkers::options::Options;
@@ -16,7 +13,7 @@ use super::Description;
 use crate::config::diagnostic::Mistake;
 use crate::config::search::ExpectedFailure;
 use crate::store::history::unknown_property;
-use crate::systems::daemons::mistakes::near;
+use crate::systems::daemons::mistakes::mistake_near;
 use crate::systems::daemons::promises::LOGS;
 
 impl Description {
@@ -25,7 +22,7 @@ impl Description {
         self.check_basic_keys(text)?;
         self.check_tests()?;
         self.check_replicas()?;
-        self.check_texts(text)?;
+        self.check_patterns(text)?;
         self.check_nodes(text)?;
         self.check_restarts(text)?;
         self.check_launcher(text)?;
@@ -44,11 +41,11 @@ impl Description {
     /// Checks `adapter.asks`, the bounds of nodes and versions, and `python-modules`.
     fn check_basic_keys(&self, text: &str) -> Result<(), Mistake> {
         // `pattern` is a regular expression. The error points at its first match in `text`.
-        let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
+        let refused = |pattern: &str, message: &str| Err(mistake_near(text, pattern, message.to_owned()));
         if self.adapter.asks.is_empty() {
             return refused(r"asks\s*=", "adapter.asks must list at least one workload");
         }
-        if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
+        if self.min_nodes.zip(self.max_nodes).is_some_and(|(min, max)| min > max) {
             return refused("min-nodes", "min-nodes is larger than max-nodes");
         }
         if self.version.is_empty() && (self.min_version.is_some() || self.max_version.is_some()) {
@@ -72,7 +69,7 @@ impl Description {
         for asked in self.adapter.asks.iter().chain(promised) {
             let name = asked.get_ref();
             // A workload that the description defines, or in which only its own tests run, is not a bundled one.
-            if self.own_workload(name).is_some() || self.is_of_tests(name) {
+            if self.own_workload(name).is_some() || self.is_test_workload(name) {
                 continue;
             }
 
@@ -87,8 +84,8 @@ impl Description {
     }
 
     fn unknown_workload_message(&self, asked: &str) -> String {
-        let own = self.workload.keys().map(|name| name.get_ref().as_str());
-        let known: Vec<&str> = own.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();
+        let user_defined = self.workload.keys().map(|name| name.get_ref().as_str());
+        let known: Vec<&str> = user_defined.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();
         match nearest(asked, known.iter().copied()) {
             Some(meant) => format!("unknown workload {asked}; did you mean {meant}?"),
             None => format!(
@@ -105,8 +102,7 @@ impl Description {
                 continue;
             }
             for property in properties {
-                // `Judge` is the history checker. It is built without a header here, only to see if it accepts the
-                // name.
+                // The judge is built without a header, only to see if it accepts the name.
                 let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
                 if let Err(error) = Judge::new(None, &options) {
                     return Err(Mistake::at(property, unknown_property(&error)));

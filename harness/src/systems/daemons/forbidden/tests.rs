@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::{Excuse, Forbidden, Hit, MemoryReport};
 use crate::store::crash_texts::Meaning;
 use crate::store::logged_errors::LoggedError;
-use crate::systems::daemons::{Claims, Extent, Sign};
+use crate::systems::daemons::{Extent, LogReader, Sign};
 
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/described/crashing/logs");
 
@@ -20,22 +20,22 @@ struct Findings {
 }
 
 impl Findings {
-    /// What a watcher finds in a log that is written in these pieces.
+    /// What a log reader finds in a log that is written in these pieces.
     fn of<'a>(pieces: impl IntoIterator<Item = &'a str>, forbidden: &Forbidden) -> Self {
         let mut file = tempfile::NamedTempFile::new().unwrap();
-        let mut watcher = Claims::new(file.path().to_owned(), Vec::new()).forbidding(forbidden.clone());
-        let mut signs = Vec::new();
+        let mut reader = LogReader::new(file.path().to_owned(), Vec::new()).forbidding(forbidden.clone());
+        let mut events = Vec::new();
         // The clock stands still, so no wait ends.
         let now = Instant::now();
         for piece in pieces {
             file.write_all(piece.as_bytes()).unwrap();
-            signs.extend(watcher.signs_at(Extent::Piece, None, now));
+            events.extend(reader.read_events_at(Extent::Piece, None, now));
         }
-        signs.extend(watcher.signs(Extent::All, None));
+        events.extend(reader.signs(Extent::All, None));
 
         let mut findings = Self::default();
-        for sign in signs {
-            match sign {
+        for event in events {
+            match event {
                 Sign::Hit(hit) => findings.hits.push(hit),
                 Sign::Error(error) => findings.errors.push(error),
                 _ => {}
@@ -216,14 +216,14 @@ fn a_trace_is_reported_once_it_has_stopped_growing() {
 
     for (text, wait_ms) in [(log.clone(), 100), (format!("{frames}\n"), 2_000)] {
         let mut file = tempfile::NamedTempFile::new().unwrap();
-        let mut watcher = Claims::new(file.path().to_owned(), vec!["won".to_owned()]).forbidding(crashes());
+        let mut reader = LogReader::new(file.path().to_owned(), vec!["won".to_owned()]).forbidding(crashes());
         writeln!(file, "{text}won").unwrap();
         let start = Instant::now();
-        let mut signs_after = |ms| watcher.signs_at(Extent::Piece, None, start + Duration::from_millis(ms));
+        let mut events_after = |ms| reader.read_events_at(Extent::Piece, None, start + Duration::from_millis(ms));
 
         // The lines after a trace don't wait for it.
-        assert!(signs_after(0).iter().any(|sign| matches!(sign, Sign::Fact(_))));
-        assert!(signs_after(wait_ms - 1).is_empty());
-        assert!(matches!(signs_after(wait_ms)[..], [Sign::Hit(_)]));
+        assert!(events_after(0).iter().any(|event| matches!(event, Sign::Fact(_))));
+        assert!(events_after(wait_ms - 1).is_empty());
+        assert!(matches!(events_after(wait_ms)[..], [Sign::Hit(_)]));
     }
 }

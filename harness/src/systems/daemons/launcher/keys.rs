@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
 use crate::systems::daemons::Description;
-use crate::systems::daemons::mistakes::near;
+use crate::systems::daemons::mistakes::mistake_near;
 use crate::systems::daemons::process::Process;
 use crate::systems::daemons::roles::{Role, some_duration};
 use crate::testbed::launcher::Pattern;
@@ -18,7 +18,7 @@ use crate::testbed::launcher::Pattern;
 const DEFAULT_WAIT: Wait = Wait::AtMost(Duration::from_secs(10));
 const DEFAULT_LIMIT: Duration = Duration::from_secs(60);
 /// The default number of nodes.
-const NODES: u16 = 3;
+const DEFAULT_NODES: u16 = 3;
 
 /// The key `launcher`: a command, or a table.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub(in crate::systems::daemons) struct Launcher {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
     Exit,
-    /// Until it exits or only waits, but no longer than this.
+    /// Until the launcher exits or only waits, but no longer than this.
     AtMost(Duration),
 }
 
@@ -55,7 +55,7 @@ struct Table {
 pub(in crate::systems::daemons) enum StartedAs {
     /// One pattern for all nodes of the role.
     All(String),
-    /// One for each.
+    /// One pattern for each node.
     Each(Vec<String>),
 }
 
@@ -100,7 +100,7 @@ impl StartedAs {
 }
 
 impl Process {
-    /// Whether the launcher starts it.
+    /// Whether a launcher or a suite starts the process.
     pub(in crate::systems::daemons) fn is_launched(&self) -> bool {
         self.started_as.is_some()
     }
@@ -126,7 +126,7 @@ impl Description {
                 None => continue,
             };
             let role = &mut self.roles[position];
-            let size = listed.or(role.nodes).unwrap_or(NODES);
+            let size = listed.or(role.nodes).unwrap_or(DEFAULT_NODES);
             role.min_nodes = Some(size);
             role.max_nodes = Some(size);
             role.nodes = Some(size);
@@ -135,12 +135,12 @@ impl Description {
 
     /// Checks the launcher and its processes. `text` is the source of the description.
     pub(in crate::systems::daemons) fn check_launcher(&self, text: &str) -> Result<(), Mistake> {
-        let refused = |key: &str, why: &str| Err(near(text, &format!(r"{key}\s*[=.\]]"), why.to_owned()));
+        let refused = |key: &str, why: &str| Err(mistake_near(text, &format!(r"{key}\s*[=.\]]"), why.to_owned()));
         for role in &self.roles {
             for (_, process) in self.processes_of(role) {
-                let most = role.max_nodes.or(role.nodes).unwrap_or(NODES);
-                if !process.ports.is_empty() && process.ports.len() < most.into() {
-                    return refused("ports", &format!("`ports` needs one port for each of the {most} nodes"));
+                let max_nodes = role.max_nodes.or(role.nodes).unwrap_or(DEFAULT_NODES);
+                if !process.ports.is_empty() && process.ports.len() < max_nodes.into() {
+                    return refused("ports", &format!("`ports` needs one port for each of the {max_nodes} nodes"));
                 }
                 if process.data_folder.is_some() && (!process.is_launched() || self.launcher.is_some()) {
                     return refused("data-folder", "`data-folder` is for a server that a [[test]] starts");
@@ -171,20 +171,20 @@ impl Description {
 
     fn check_launched(&self, role: &Role, text: &str) -> Result<(), Mistake> {
         let Some((process, started_as)) = self.launched_in(role) else { return Ok(()) };
-        let refused = |why: &str| Err(near(text, r"started-as\s*=", why.to_owned()));
+        let refused = |why: &str| Err(mistake_near(text, r"started-as\s*=", why.to_owned()));
         for pattern in started_as.patterns() {
-            let place = if pattern.trim().is_empty() { r"started-as\s*=".to_owned() } else { escape(pattern) };
-            Pattern::parse(pattern).map_err(|why| near(text, &place, why))?;
+            let source_pattern = if pattern.trim().is_empty() { r"started-as\s*=".to_owned() } else { escape(pattern) };
+            Pattern::parse(pattern).map_err(|why| mistake_near(text, &source_pattern, why))?;
             if matches!(started_as, StartedAs::Each(_)) && pattern.contains("<number>") {
-                return Err(near(
+                return Err(mistake_near(
                     text,
-                    &place,
+                    &source_pattern,
                     "in a list, each pattern is for one node, so it needs no <number>".to_owned(),
                 ));
             }
         }
         for removed in &process.on_restart.remove {
-            Pattern::check_arguments(removed).map_err(|why| near(text, r"remove\s*=", why))?;
+            Pattern::check_arguments(removed).map_err(|why| mistake_near(text, r"remove\s*=", why))?;
         }
 
         if started_as.patterns().is_empty() {

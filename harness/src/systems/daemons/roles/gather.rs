@@ -1,12 +1,8 @@
-//! Builds and validates the *roles* (kinds of nodes) of a *description*, the TOML file of a system under test.
+//! Builds and validates the roles of a description.
 //!
 //! Each `[role.NAME]` table becomes a [`Role`], and so do the keys at the top level. A role's files, preparations,
-//! processes (*daemons*) and actions move into the description's own lists, tagged with the role. The `after` keys give
-//! the order in which roles start. An *adapter* is a role's client, and its `asks` are the workloads that it supports.
-//!
-//! Parsing calls `gather_roles` once, with the TOML source as `text`, in which errors are located. The *main role* is
-//! the one whose size `--nodes` sets. A role waits until those in its `after` are ready, and those in its `after_start`
-//! have started; `earlier()` yields both.
+//! processes and actions move into the description's own lists, tagged with the role. The keys `after` and
+//! `after-start` give the order in which roles start.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +18,7 @@ use crate::host::sort::SortCold;
 use crate::systems::daemons::Description;
 use crate::systems::daemons::description::{Action, Adapter, File, Prepare, Process};
 use crate::systems::daemons::features::check_name;
-use crate::systems::daemons::mistakes::near;
+use crate::systems::daemons::mistakes::mistake_near;
 use crate::systems::daemons::nodes::ListedNode;
 use crate::systems::daemons::ready::Ready;
 
@@ -61,7 +57,7 @@ impl Description {
         let top = self.take_top_level(!tables.is_empty(), text)?;
         let has_top = top.is_some();
         self.roles.extend(top);
-        // `has_tests` and `places_of_tests` skip the entries of `test` that only send background requests, whereas
+        // `has_tests` and `targets_of_tests` skip the entries of `test` that only send background requests, whereas
         // `test` lacks a folder of Antithesis tests. So both are asked, here and below.
         for (name, table) in tables.clone() {
             check_table(&name, &table, has_top, self.has_tests() || !self.test.is_empty())?;
@@ -72,7 +68,7 @@ impl Description {
         // A test without `on` runs on a client machine, which is a node without daemons.
         let has_clients = self.roles.iter().any(|role| self.processes_of(role).next().is_none());
         let has_unplaced =
-            self.places_of_tests().any(|on| on.is_none()) || self.test.iter().any(|test| test.on.is_none());
+            self.targets_of_tests().any(|on| on.is_none()) || self.test.iter().any(|test| test.on.is_none());
         if !has_clients && has_unplaced {
             self.add_clients();
         }
@@ -103,18 +99,20 @@ impl Description {
 
     /// Checks that a set-up step doesn't await nodes that start only after it, which would be a deadlock.
     fn check_step(&self, step: &SetupStep) -> Result<(), Mistake> {
-        let (own_position, _) = self.place_of(step)?;
-        let own = &self.roles[own_position].name;
+        let (step_position, _) = self.target_of_step(step)?;
+        let step_role = &self.roles[step_position].name;
 
         // Collect the roles that wait for the step, directly or through others. Each round follows one more link.
         let mut blocked: Vec<&String> = Vec::new();
         for _ in 0..self.roles.len() {
-            let waits = |role: &&Role| role.after.contains(own) || role.earlier().any(|name| blocked.contains(&name));
+            let waits = |role: &&Role| {
+                role.after.contains(step_role) || role.dependencies().any(|name| blocked.contains(&name))
+            };
             blocked = self.roles.iter().filter(waits).map(|role| &role.name).collect();
         }
 
         for awaited in &step.awaits {
-            let (position, _) = self.place(Some(awaited))?;
+            let (position, _) = self.resolve_target(Some(awaited))?;
             let name = &self.roles[position].name;
             if blocked.contains(&name) {
                 return Err(Mistake::at(awaited, format!("{name} starts only after this step")));
@@ -125,7 +123,7 @@ impl Description {
 
     /// Moves the keys at the top level into a role. Returns `None` if only the `[role.NAME]` tables run anything.
     fn take_top_level(&mut self, has_tables: bool, text: &str) -> Result<Option<Role>, Mistake> {
-        // Without an `[adapter]` table, the field holds an empty stand-in.
+        // Without an `[adapter]` table, the field holds an empty value.
         let adapter = if self.adapter.is_given { Some(self.adapter.clone()) } else { None };
         if has_tables && adapter.is_none() && self.process.is_empty() {
             self.check_no_top_level_node_keys(text)?;
@@ -171,7 +169,7 @@ impl Description {
         let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(()) };
 
         let message = format!("{key} at the top level does not apply to any node; move it into a role");
-        Err(near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message))
+        Err(mistake_near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message))
     }
 
     /// Adds the role of a table, and moves its files, preparations, processes and actions into the description's lists.
@@ -223,7 +221,7 @@ impl Description {
 
     /// Adds `TESTS`, the workload in which no adapter gets requests, if the description has tests or no adapter.
     pub(in crate::systems::daemons) fn add_workload_of_tests(&mut self) {
-        if self.is_of_tests(TESTS) && self.adapter.asks.iter().all(|name| name.get_ref() != TESTS) {
+        if self.is_test_workload(TESTS) && self.adapter.asks.iter().all(|name| name.get_ref() != TESTS) {
             // The span is empty, because the name is not in the source.
             self.adapter.asks.push(Spanned::new(0..0, TESTS.to_owned()));
         }
@@ -253,7 +251,7 @@ impl Description {
         for _ in 0..roles.len() {
             let depths: BTreeMap<String, usize> = roles.iter().map(|role| (role.name.clone(), role.depth)).collect();
             for role in &mut roles {
-                role.depth = role.earlier().map(|name| depths[name] + 1).max().unwrap_or(0);
+                role.depth = role.dependencies().map(|name| depths[name] + 1).max().unwrap_or(0);
             }
         }
 
@@ -299,7 +297,7 @@ fn check_spelling(name: &Spanned<String>, table: &RoleTable, tables: &RoleTables
 /// Checks a role's name and size, and that something runs on it. `has_top` is whether the top level is a role too.
 fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tests: bool) -> Result<(), Mistake> {
     let text = check_name(name)?;
-    let refused = |what: String| Err(Mistake::at(name, what));
+    let refused = |message: String| Err(Mistake::at(name, message));
     if RESERVED.contains(&text) || text == TOP && has_top || text.len() > 48 || text.contains('_') {
         let rule = "it is used in hostnames, so use at most 48 letters, digits and -";
         return refused(format!(

@@ -1,4 +1,5 @@
-//! Converts one entry of a workload's `requests` from TOML into a [`RequestTemplate`] (`harness/docs/own-workloads.md`).
+//! Converts one entry of a workload's `requests` from TOML into a [`RequestTemplate`]
+//! (`harness/docs/own-workloads.md`).
 //!
 //! Any key can be a field of the request, and any string a constant. A typo would therefore be sent to the adapter
 //! unchanged, so this file rejects keys and strings that look like misspelt settings, ranges or placeholders.
@@ -34,6 +35,7 @@ pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mi
         let field = json(value, name == "type").map_err(|message| Mistake::at(key, message))?;
         fields.insert(name.clone(), field);
     }
+
     if !fields.contains_key("type") {
         return Err(Mistake::at(request, "this request has no `type`; write { type = \"NAME\", ... }"));
     }
@@ -43,9 +45,10 @@ pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mi
     Ok(template)
 }
 
-/// Checks the values of the settings `type`, `final`, `reads` and `weight`, and rejects keys that look like typos of them.
+/// Checks the values of the settings `type`, `final`, `reads` and `weight`, and rejects keys that look like typos of
+/// them.
 fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
-    let alike =
+    let similar_key =
         |known: &[&'static str]| nearest(key, known.iter().copied()).filter(|known| known.get(..1) == key.get(..1));
     let meant = match (key, value) {
         ("type", toml::Value::String(_)) | ("final" | "reads", toml::Value::Boolean(_)) => None,
@@ -55,11 +58,12 @@ fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
         ("weight", _) => return Err(format!("`weight` must be a whole number from 0 to {WEIGHT_MAX}")),
         ("readonly" | "read-only" | "read_only", toml::Value::Boolean(_)) => Some("reads"),
         ("finale" | "finals" | "finally" | "finl" | "fianl" | "read", toml::Value::Boolean(_)) => {
-            alike(&["final", "reads"])
+            similar_key(&["final", "reads"])
         }
-        (_, toml::Value::Integer(_)) => alike(&["weight"]),
+        (_, toml::Value::Integer(_)) => similar_key(&["weight"]),
         _ => None,
     };
+
     match meant {
         Some(meant) => Err(format!("`{key}` would be sent as a field; did you mean `{meant}`?")),
         None => Ok(()),
@@ -108,6 +112,7 @@ fn check_text(text: &str) -> Result<(), String> {
             return Err(format!("{text:?} is not a range; write two whole numbers, such as \"0..4\" ({LITERALLY})"));
         }
     }
+
     if let Some(name) = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
         && name != "number"
         && !name.is_empty()

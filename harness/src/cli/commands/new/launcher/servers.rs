@@ -1,4 +1,5 @@
-//! Finds the servers among the programs that listened in a survey, and the patterns that tell them apart.
+//! Finds the servers among the programs that listened during a trial run of a launcher, and the `started-as` patterns
+//! that tell them apart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -47,12 +48,12 @@ pub(super) fn groups(listeners: &[Listener]) -> Vec<Group> {
 }
 
 /// The process that has to move to a node with a listener: the listener itself, or one that manages it alone.
-fn server_of<'a>(listener: &'a Listener, all: &[Listener]) -> &'a (i32, Vec<String>) {
+fn server_of<'a>(listener: &'a Listener, listeners: &[Listener]) -> &'a (i32, Vec<String>) {
     let name = name_of(&listener.lineage[0].1);
     let manages_it = |(pid, command): &&(i32, Vec<String>)| {
-        let alike = all.iter().filter(|other| name_of(&other.lineage[0].1) == name);
+        let alike = listeners.iter().filter(|other| name_of(&other.lineage[0].1) == name);
         let started = alike.filter(|other| other.lineage[1..].iter().any(|(above, _)| above == pid)).count();
-        let listens = all.iter().any(|other| other.lineage[0].0 == *pid);
+        let listens = listeners.iter().any(|other| other.lineage[0].0 == *pid);
         CONTROL_PROGRAMS.contains(&file_name(&command[0])) || listens && started == 1
     };
     // The launcher itself comes last.
@@ -74,7 +75,7 @@ impl Group {
     fn new(name: String, mut servers: Vec<Server>) -> Self {
         servers.sort_by_key(|server| server.addresses.first().copied().map(|address| (address.port(), address.ip())));
         let words = Vec::from_iter(servers.iter().map(|server| tokens(server.command.iter().map(String::as_str))));
-        let patterns = [numbered(&words), listed(&words)]
+        let patterns = [numbered_pattern(&words), pattern_per_server(&words)]
             .into_iter()
             .flatten()
             .find_map(|patterns| Some((order_by(&patterns, &servers)?, patterns)));
@@ -82,7 +83,7 @@ impl Group {
             Some((order, patterns)) => {
                 Self { name, servers: order.into_iter().map(|at| servers[at].clone()).collect(), patterns }
             }
-            // A run takes such servers in the order of their starts.
+            // No pattern tells these servers apart, so a run assigns them in the order in which they start.
             None => Self { name, patterns: vec![pattern(&words, 0, None)], servers },
         }
     }
@@ -91,7 +92,8 @@ impl Group {
     pub fn ports(&self) -> Option<Vec<u16>> {
         let ports =
             self.servers.iter().map(|server| Some(server.addresses.first()?.port())).collect::<Option<Vec<_>>>()?;
-        let (lowest, highest) = (*ports.iter().min()?, *ports.iter().max()?);
+        let lowest = *ports.iter().min()?;
+        let highest = *ports.iter().max()?;
         (highest < FIRST_EPHEMERAL_PORT || ports.len() > 1 && usize::from(highest - lowest) <= 100 * ports.len())
             .then_some(ports)
     }
@@ -102,17 +104,17 @@ fn order_by(patterns: &[String], servers: &[Server]) -> Option<Vec<usize>> {
     let patterns = patterns.iter().map(|text| Pattern::parse(text).ok()).collect::<Option<Vec<_>>>()?;
     let mut order = BTreeMap::new();
     for (at, Server { command, .. }) in servers.iter().enumerate() {
-        let mut found = patterns
+        let mut numbers = patterns
             .iter()
             .zip(1..)
             .filter_map(|(pattern, nth)| pattern.find(&command[0], &command[1..]).map(|number| number.unwrap_or(nth)));
-        order.insert(found.next()?, at);
+        order.insert(numbers.next()?, at);
     }
     order.keys().copied().eq(1..=servers.len()).then(|| order.into_values().collect())
 }
 
 /// One pattern, if some argument counts the servers from 1.
-fn numbered(commands: &[Vec<&str>]) -> Option<Vec<String>> {
+fn numbered_pattern(commands: &[Vec<&str>]) -> Option<Vec<String>> {
     if commands.len() < 2 {
         return None;
     }
@@ -139,21 +141,23 @@ fn number_in(words: &[&str], before: &str, after: &str) -> Option<usize> {
 }
 
 /// One pattern for each server, if each has an argument of its own.
-fn listed(commands: &[Vec<&str>]) -> Option<Vec<String>> {
+fn pattern_per_server(commands: &[Vec<&str>]) -> Option<Vec<String>> {
     if commands.len() < 2 {
         return None;
     }
-    (0..commands.len()).map(|server| Some(pattern(commands, server, Some(own_argument(commands, server)?)))).collect()
+    (0..commands.len())
+        .map(|server| Some(pattern(commands, server, Some(unique_argument(commands, server)?))))
+        .collect()
 }
 
 /// An argument that only this server has, with its position. A port that may be random is the last choice.
-fn own_argument(commands: &[Vec<&str>], server: usize) -> Option<(usize, String)> {
+fn unique_argument(commands: &[Vec<&str>], server: usize) -> Option<(usize, String)> {
     let others = commands.iter().enumerate().filter(|(other, _)| *other != server);
     let of_others = BTreeSet::from_iter(others.flat_map(|(_, words)| words).map(|word| stable_part(word)));
 
     let words = commands[server].iter().map(|word| stable_part(word)).enumerate().skip(1);
-    let own = words.filter(|(_, word)| is_plain(word) && !word.starts_with('-') && !of_others.contains(word));
-    let (at, word) = own.min_by_key(|(_, word)| ends_with_ephemeral_port(word))?;
+    let unique = words.filter(|(_, word)| is_plain(word) && !word.starts_with('-') && !of_others.contains(word));
+    let (at, word) = unique.min_by_key(|(_, word)| ends_with_ephemeral_port(word))?;
     Some((at, word.to_owned()))
 }
 
@@ -162,25 +166,25 @@ fn ends_with_ephemeral_port(word: &str) -> bool {
 }
 
 /// The pattern for one server: its program, what all of them do, and its own argument with that one's option.
-fn pattern(commands: &[Vec<&str>], server: usize, own: Option<(usize, String)>) -> String {
+fn pattern(commands: &[Vec<&str>], server: usize, unique: Option<(usize, String)>) -> String {
     let words = &commands[server];
-    let mut kept = BTreeMap::from([(0, file_name(words[0]).to_owned())]);
+    let mut parts = BTreeMap::from([(0, file_name(words[0]).to_owned())]);
 
     let common = (1..words.len()).filter(|at| commands.iter().all(|other| other.contains(&words[*at])));
-    let subjects = common.filter(|at| is_subject(words[*at], words[at - 1]));
-    kept.extend(subjects.take(2).map(|at| (at, file_name(words[at]).to_owned())));
+    let subjects = common.filter(|at| names_function(words[*at], words[at - 1]));
+    parts.extend(subjects.take(2).map(|at| (at, file_name(words[at]).to_owned())));
 
-    if let Some((at, word)) = own {
+    if let Some((at, word)) = unique {
         if words[at - 1].starts_with('-') && is_plain(words[at - 1]) {
-            kept.insert(at - 1, words[at - 1].to_owned());
+            parts.insert(at - 1, words[at - 1].to_owned());
         }
-        kept.insert(at, word);
+        parts.insert(at, word);
     }
-    Vec::from_iter(kept.into_values()).join(" ")
+    Vec::from_iter(parts.into_values()).join(" ")
 }
 
 /// Whether an argument that follows `before` says what a program does: a script, a module or a subcommand.
-fn is_subject(word: &str, before: &str) -> bool {
+fn names_function(word: &str, before: &str) -> bool {
     if !is_plain(word) || word.starts_with('-') || word.contains(':') {
         return false;
     }
@@ -209,7 +213,8 @@ pub(super) fn file_name(path: &str) -> &str {
 mod tests {
     use super::{Listener, groups};
 
-    /// The patterns for listeners, each of which is a line: its port, and its lineage from itself up, as `pid command < pid command`.
+    /// The patterns for listeners, each of which is a line: its port, and its lineage from itself up, as
+    /// `pid command < pid command`.
     fn patterns(lines: &str) -> String {
         let process = |text: &str| {
             let mut words = text.split_whitespace();

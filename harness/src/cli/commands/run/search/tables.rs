@@ -1,4 +1,4 @@
-//! From the flags of a search to the tables of its campaign file.
+//! Translates the flags of a search to the tables of its campaign file.
 //!
 //! Every struct is taken apart without `..`, and an unused field is an error, so a forgotten flag does not compile.
 
@@ -86,7 +86,7 @@ impl Tables {
         set(&mut tables.scenario, "fanout", *fanout);
         set(&mut tables.scenario, "http", http.then_some(true));
         set(&mut tables.scenario, "init-timeout", Some(time(*init_timeout)));
-        tables.add_wishes(wishes, search, system)?;
+        tables.add_plan_options(wishes, search, system)?;
         if system.real().is_some() && wishes.workload.is_none() {
             set(&mut tables.scenario, "workloads", Some(system.workloads_for(require.as_deref().unwrap_or_default())));
         }
@@ -101,7 +101,7 @@ impl Tables {
         file
     }
 
-    fn add_wishes(&mut self, wishes: &WishArgs, flags: &SearchArgs, system: &System) -> Result<()> {
+    fn add_plan_options(&mut self, wishes: &WishArgs, flags: &SearchArgs, system: &System) -> Result<()> {
         let WishArgs {
             nemesis,
             beyond_model,

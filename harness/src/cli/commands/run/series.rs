@@ -1,13 +1,7 @@
 //! Makes the runs of `temblor run`, one by one or in parallel, and reports them in the order of their seeds.
 //!
-//! A run is *undecided* if it has no verdict, and its *doubt* is the kind of reason. One such reason is a *late* host,
-//! which was too busy to keep time. An *expected* failure is one that the user has declared. What a run has *reached*
-//! is its coverage, together with the failures and process exits that were tolerated. `answer` prints to stdout, and
-//! `note` to stderr.
-//!
-//! `run_all` hands `Runs` to a pool, which calls back the `Source` methods at the end of this file: `next` begins a
-//! run, `wants` says whether it may continue, and `finished` reports it through `report_in_order` and `add`.
-//! `Exit::Failed` is an error of temblor, not a violation.
+//! [`run_all`] hands [`Series`] to a pool, which calls its [`Source`] methods: `next` begins a run, `wants` decides
+//! whether it may continue, and `finished` reports it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,7 +36,7 @@ use crate::runner::execution::{ExecutedRun, open};
 use crate::runner::expected::sort;
 
 /// The runs so far.
-struct Runs<'a> {
+struct Series<'a> {
     args: &'a RunArgs,
     runner: &'a Runner,
     /// How many runs the user allows at once.
@@ -64,7 +58,7 @@ struct Runs<'a> {
     runs_with_excused_losses: u64,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
-    /// The sum of what the runs have reached.
+    /// The total coverage of the runs, with the failures and process exits that were tolerated.
     reached: Option<Reached>,
     undecided: UndecidedRuns,
     /// Whether no more runs are wanted.
@@ -83,10 +77,10 @@ struct OpenRun {
     finished: Option<Repeated<Finished>>,
 }
 
-/// Makes all runs and reports them. `many` has the flags for a series, such as `--jobs`.
-pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: &SearchArgs) -> Result<Exit> {
-    let jobs = if args.runs > 1 { many.jobs.unwrap_or(1) as usize } else { 1 };
-    let mut runs = Runs {
+/// Makes all runs and reports them. `search_args` has the flags for a series, such as `--jobs`.
+pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, search_args: &SearchArgs) -> Result<Exit> {
+    let jobs = if args.runs > 1 { search_args.jobs.unwrap_or(1) as usize } else { 1 };
+    let mut runs = Series {
         args,
         runner,
         jobs,
@@ -95,9 +89,9 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
         interrupts: Interrupts::listen().context("failed to listen for signals")?,
         // This tolerance lets at most one run in ten test nothing.
         tally: Tally::new(Tolerance::RUNS),
-        fails_untested: many.fail_untested,
-        fails_unexercised: many.fail_unexercised,
-        detail: Detail::of(many.verbose),
+        fails_untested: search_args.fail_untested,
+        fails_unexercised: search_args.fail_unexercised,
+        detail: Detail::of(search_args.verbose),
         promises: Promises::default(),
         runs_with_excused_losses: 0,
         shown: None,
@@ -119,7 +113,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: 
     runs.conclude()
 }
 
-impl<'a> Runs<'a> {
+impl<'a> Series<'a> {
     /// Draws the next plan, and creates its run's folder with `open`.
     fn begin(&mut self) -> Result<Job<'a, Repeated<Finished>>> {
         let Self { args, runner, policy, begun: at, .. } = *self;
@@ -138,8 +132,8 @@ impl<'a> Runs<'a> {
         // Otherwise the pool aborts the run through `stop`, which sets `is_stopped`.
         let signals = (self.jobs == 1).then(|| self.interrupts.clone());
         let mut first_folder = Some(folder);
-        Ok(Job::new(at, move |place| {
-            place.attempts(Request::new(policy), |stop| {
+        Ok(Job::new(at, move |slot| {
+            slot.attempts(Request::new(policy), |stop| {
                 let folder = first_folder.take().map_or_else(|| open(&runner.spec(&plan, &args.out)), Ok);
                 let finished = runner.run_in(&plan, folder, signals.as_ref().unwrap_or(stop));
                 (
@@ -193,7 +187,8 @@ impl<'a> Runs<'a> {
         let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
 
         self.count(&mut run, &class);
-        // The starts are hopeless once so many have failed that further runs would fail to start too.
+        // `Exit::Failed` is an error of temblor. The starts are hopeless once so many have failed that further ones
+        // would too.
         let cannot_go_on = run.exit == Exit::Failed || self.tally.starts.is_hopeless();
         if cannot_go_on || is_violation && !args.keep_going {
             self.is_over = true;
@@ -230,7 +225,8 @@ impl<'a> Runs<'a> {
     /// Adds the class and the coverage of a run to the totals.
     fn count(&mut self, run: &mut FinishedRun, class: &Class) {
         if let Some(why) = class.undecided().filter(|why| !why.why.is_empty()) {
-            // The reason for the missing verdict may itself be an expected failure. Count it under that failure's label.
+            // The reason for the missing verdict may itself be an expected failure. Count it under that failure's
+            // label.
             run.reached.get_or_insert_default().expected.extend(why.expected.clone().map(|label| (label, 1)));
             self.undecided.add(why, Some(run.record.path().display().to_string()));
         }
@@ -381,7 +377,7 @@ impl<'a> Runs<'a> {
     }
 }
 
-impl<'a> Source<'a> for Runs<'a> {
+impl<'a> Source<'a> for Series<'a> {
     type Output = Repeated<Finished>;
 
     fn next(&mut self, _: usize) -> Option<Job<'a, Self::Output>> {
@@ -423,7 +419,7 @@ fn in_words(tally: &Tally, runs: u64) -> String {
     ];
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
 
-    // Add the reason against a pass, unless it is the undecided runs, which the counts already show.
+    // Add the reason against a pass, unless it is the runs without a verdict, which the counts already show.
     let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::Undecided(_)));
     if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
         text += &format!("; inconclusive, because {objection}");

@@ -1,4 +1,5 @@
-//! The files of the host that a compose file names. Only those below its folder are read, and they are copied, never bound.
+//! Inspects and copies the host's files that a Compose file names. Only files below the Compose file's folder are read.
+//! They are always copied, never bind-mounted.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -20,25 +21,27 @@ const DEPTH_MAX: usize = 32;
 /// The largest file that is searched for fixed addresses.
 const TEXT_MAX: u64 = 256 << 10;
 
-/// The folder of the compose file, and what is to be copied from it.
+/// The folder of the Compose file, and the files that are to be copied from it.
 #[derive(Debug)]
-pub(crate) struct Sources {
-    /// That folder without links, and as it was named.
+pub(crate) struct HostFiles {
+    /// The Compose file's folder, with symbolic links resolved.
     base: PathBuf,
+    /// The Compose file's folder, as the user named it.
     named: PathBuf,
     /// The folder of the description.
     output: PathBuf,
-    /// By their paths from `base`.
+    /// The planned copies, by their paths relative to `base`.
     copies: BTreeMap<PathBuf, Entry>,
 }
 
-/// What is at a path.
+/// What a path of the host holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
-    Nothing,
+pub(crate) enum PathContent {
+    Missing,
     /// A folder with nothing but placeholders for git.
     Empty,
-    Something,
+    /// A file, or a folder with content.
+    Present,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,34 +50,35 @@ enum Entry {
     File { bytes: u64, mode: u32 },
 }
 
-impl Sources {
+impl HostFiles {
     pub fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
         let named = normalized(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
         let output = output.canonicalize().or_else(|_| absolute(output))?;
         Ok(Self { base: named.canonicalize()?, named, output, copies: BTreeMap::new() })
     }
 
-    /// A path from the folder of the compose file, if it is below that; else an absolute one, or one that begins with `~`.
+    /// Makes a path relative to the Compose file's folder, if it is below that. Any other result is absolute, or begins
+    /// with `~`.
     pub fn located(&self, path: &Path) -> PathBuf {
-        let whole = normalized(&self.named.join(path));
-        let below = whole.strip_prefix(&self.named).or_else(|_| whole.strip_prefix(&self.base));
-        below.map_or_else(|_| whole.clone(), Path::to_owned)
+        let full_path = normalized(&self.named.join(path));
+        let below = full_path.strip_prefix(&self.named).or_else(|_| full_path.strip_prefix(&self.base));
+        below.map_or_else(|_| full_path.clone(), Path::to_owned)
     }
 
-    /// Whether a located path is below the folder of the compose file.
+    /// Whether a located path is below the folder of the Compose file.
     pub fn is_inside(path: &Path) -> bool {
         path.is_relative() && !path.starts_with("~")
     }
 
-    pub fn look(&self, path: &Path) -> Found {
+    pub fn content_at(&self, path: &Path) -> PathContent {
         let path = self.base.join(path);
         let is_placeholder = |entry: io::Result<fs::DirEntry>| {
             entry.is_ok_and(|entry| [".gitkeep", ".keep", ".gitignore"].iter().any(|name| entry.file_name() == *name))
         };
         match fs::read_dir(&path).map(|mut entries| entries.all(is_placeholder)) {
-            Ok(true) => Found::Empty,
-            Err(_) if path.symlink_metadata().is_err() => Found::Nothing,
-            _ => Found::Something,
+            Ok(true) => PathContent::Empty,
+            Err(_) if path.symlink_metadata().is_err() => PathContent::Missing,
+            _ => PathContent::Present,
         }
     }
 
@@ -82,7 +86,7 @@ impl Sources {
         self.base.join(path).is_dir()
     }
 
-    /// The way from the description to the archive or OCI layout that an `image` names, if it names one.
+    /// The path from the description to the archive or OCI layout that `image` names, if it names one.
     pub fn image(&self, image: &str) -> Option<PathBuf> {
         let path = self.base.join(image);
         let has_ending = [".tar", ".tar.gz", ".tgz", ".tar.zst"].iter().any(|ending| image.ends_with(ending));
@@ -90,16 +94,17 @@ impl Sources {
         is_image.then(|| if image.starts_with('/') { Some(path) } else { seen_from(&self.output, &path).ok() })?
     }
 
-    /// That image, if it can be read. A run reports one that can't.
+    /// Opens the archive or OCI layout that `image` names, if it can be read. A run reports one that can't.
     pub fn open_image(&self, image: &str) -> Option<Arc<Image>> {
         self.image(image).and_then(|_| Image::open(&normalized(&self.base.join(image)).to_string_lossy()).ok())
     }
 
-    /// The content of a small text file below the folder of the compose file.
+    /// The content of a small text file below the folder of the Compose file.
     pub fn text(&self, path: &Path) -> Option<String> {
-        let real = self.base.join(path).canonicalize().ok().filter(|real| real.starts_with(&self.base))?;
-        real.metadata().ok().filter(|file| file.is_file() && file.len() <= TEXT_MAX)?;
-        fs::read_to_string(real).ok()
+        let canonical =
+            self.base.join(path).canonicalize().ok().filter(|canonical| canonical.starts_with(&self.base))?;
+        canonical.metadata().ok().filter(|file| file.is_file() && file.len() <= TEXT_MAX)?;
+        fs::read_to_string(canonical).ok()
     }
 
     /// Plans the copy of a file or a folder. If that fails, nothing of it is planned.
@@ -135,7 +140,8 @@ impl Sources {
     /// Makes the planned copies in a folder.
     pub fn copy(&self, folder: &Path) -> Result<(), String> {
         self.copies.iter().try_for_each(|(path, entry)| {
-            let (from, to) = (self.base.join(path), folder.join(path));
+            let from = self.base.join(path);
+            let to = folder.join(path);
             let copied = match *entry {
                 Entry::Folder => fs::create_dir_all(&to),
                 Entry::File { bytes, mode } => fs::create_dir_all(to.parent().unwrap_or(folder)).and_then(|()| {
@@ -152,8 +158,8 @@ impl Sources {
     fn walk(&self, path: &Path, copies: &mut BTreeMap<PathBuf, Entry>) -> Result<(), String> {
         let shown = format!("./{}", path.display());
         let failed = |error: io::Error| format!("failed to read {shown}: {error}");
-        let real = self.base.join(path).canonicalize().map_err(failed)?;
-        if !real.starts_with(&self.base) {
+        let canonical = self.base.join(path).canonicalize().map_err(failed)?;
+        if !canonical.starts_with(&self.base) {
             return Err(format!("{shown} is a symlink that points outside the Compose file's directory"));
         }
         if copies.len() >= ENTRIES_MAX || path.components().count() > DEPTH_MAX {
@@ -161,9 +167,9 @@ impl Sources {
                 "at {shown}, the copies exceed the limit of {ENTRIES_MAX} files or {DEPTH_MAX} levels"
             ));
         }
-        let metadata = real.metadata().map_err(failed)?;
+        let metadata = canonical.metadata().map_err(failed)?;
         if metadata.is_file() {
-            File::open(&real).map_err(failed)?;
+            File::open(&canonical).map_err(failed)?;
             let mode = metadata.permissions().mode() & 0o777 | 0o400;
             copies.insert(path.to_owned(), Entry::File { bytes: metadata.len(), mode });
             return Ok(());
@@ -172,7 +178,7 @@ impl Sources {
             return Err(format!("{shown} is a socket, a pipe or a device, which can't be copied"));
         }
         copies.insert(path.to_owned(), Entry::Folder);
-        for entry in fs::read_dir(&real).map_err(failed)? {
+        for entry in fs::read_dir(&canonical).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             if entry.file_name() != ".git" && entry.path() != self.output {
                 self.walk(&path.join(entry.file_name()), copies)?;

@@ -1,15 +1,14 @@
 //! `temblor hunt ALGORITHM`: runs random plans until a promise breaks or the time ends.
 //!
-//! The plans are like those of campaigns, without knowledge of any bug. So the result shows how long a mistake in an algorithm
-//! would survive.
+//! The plans are like those of campaigns, without knowledge of any bug. So the result shows how long a mistake in an
+//! algorithm would survive.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nix::sys::resource::UsageWho;
 
-use super::hunt::{save, system, trials};
-use super::{answer, note};
+use super::{answer, note, save, system, trials};
 use crate::cli::HuntArgs;
 use crate::config::options::Executor;
 use crate::host::exit::Exit;
@@ -22,8 +21,8 @@ use crate::runner::hunt::explore_typed;
 use crate::runner::trial::first_failure;
 use crate::systems::Subject;
 
-/// The most seeds of undecided runs to list.
-const NAMED: usize = 5;
+/// The most seeds to list of runs without a verdict.
+const LISTED_SEEDS_MAX: usize = 5;
 
 /// Searches for bugs in one algorithm.
 pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
@@ -31,12 +30,15 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
         die_of_panics();
     }
     let system = system(algorithm, args.over.as_deref(), None)?;
-    let (launch, folder) =
-        (system.launch(None)?, tempfile::tempdir().context("failed to create a directory for the nodes")?);
+    let launch = system.launch(None)?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = trials(args, Subject { system: &system, launch: &launch }, folder.path())?;
-    let (clock, budget) =
-        (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
-    let (mut runs, mut undecided, mut idle) = (0, Vec::new(), Vec::new());
+
+    let clock = SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF);
+    let budget = Duration::from_micros(args.budget);
+    let mut runs = 0;
+    let mut without_verdict = Vec::new();
+    let mut hardly_tested = Vec::new();
     let mut tally = Tally::new(Tolerance::HUNT);
     // With feedback, some plans are variants of earlier ones. Those can't be drawn from a seed alone (`is_of_seed`).
     let uses_feedback = true;
@@ -50,50 +52,50 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
             RunOutcome::Failed => {
                 let property =
                     first_failure(verdict).map_or_else(String::new, |failure| format!("{}, ", failure.property));
-                let of = format!("{} in {clock}", counted(runs, "plan", "plans"));
-                answer(&format!("VIOLATION: {}: {property}seed {seed}, {of}\n", system.name()))?;
+                let extent = format!("{} in {clock}", counted(runs, "plan", "plans"));
+                answer(&format!("VIOLATION: {}: {property}seed {seed}, {extent}\n", system.name()))?;
                 // A description is named by its path.
                 let name = system.name().rsplit('/').next().unwrap_or_default().replace(' ', "-");
                 save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
             }
             RunOutcome::Held | RunOutcome::Expected => {}
-            RunOutcome::Untested { .. } => idle.push((seed, reason(verdict))),
-            RunOutcome::Undecided(_) => undecided.push((seed, reason(verdict))),
+            RunOutcome::Untested { .. } => hardly_tested.push((seed, reason(verdict))),
+            RunOutcome::Undecided(_) => without_verdict.push((seed, reason(verdict))),
         }
         Ok(tally.failed == 0 && clock.spent() < budget)
     })?;
     if tally.failed > 0 {
         return Ok(Exit::Violation);
     }
-    // If too many runs tested little, they are why there is no verdict, so they are listed with the undecided ones.
+    // If too many runs tested little, they are why there is no verdict, so they are listed with the runs without one.
     if tally.objections().iter().any(|objection| !matches!(objection, Objection::Undecided(_))) {
-        undecided.append(&mut idle);
-    } else if !idle.is_empty() {
-        note(&format!("{} hardly tested", counted(idle.len(), "run was", "runs were")));
+        without_verdict.append(&mut hardly_tested);
+    } else if !hardly_tested.is_empty() {
+        note(&format!("{} hardly tested", counted(hardly_tested.len(), "run was", "runs were")));
     }
-    let (word, exit) =
+    let (label, exit) =
         if tally.exit() == Exit::Clean { ("OK", Exit::Clean) } else { ("INCONCLUSIVE", Exit::Inconclusive) };
-    let of = format!("no violation in {}, {clock}", counted(runs, "plan", "plans"));
-    answer(&format!("{word}: {}: {of}{}\n", system.name(), undecided_text(&undecided)))?;
+    let extent = format!("no violation in {}, {clock}", counted(runs, "plan", "plans"));
+    answer(&format!("{label}: {}: {extent}{}\n", system.name(), no_verdict_text(&without_verdict)))?;
     Ok(exit)
 }
 
-/// The undecided runs, as the end of a sentence.
-fn undecided_text(undecided: &[(u64, String)]) -> String {
-    let Some((_, first)) = undecided.first() else { return String::new() };
-    let seeds: Vec<String> = undecided.iter().take(NAMED).map(|(seed, _)| seed.to_string()).collect();
-    let more = if undecided.len() > NAMED { ", ..." } else { "" };
-    format!("; {} undecided, at seeds {}{more}; the first: {first}", undecided.len(), seeds.join(", "))
+/// The runs without a verdict, as the end of a sentence.
+fn no_verdict_text(runs: &[(u64, String)]) -> String {
+    let Some((_, first)) = runs.first() else { return String::new() };
+    let seeds: Vec<String> = runs.iter().take(LISTED_SEEDS_MAX).map(|(seed, _)| seed.to_string()).collect();
+    let more = if runs.len() > LISTED_SEEDS_MAX { ", ..." } else { "" };
+    format!("; {} undecided, at seeds {}{more}; the first: {first}", runs.len(), seeds.join(", "))
 }
 
 /// Saves the plan, or explains how to get it.
 fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan, is_of_seed: bool) -> Result<()> {
     let Some(folder) = &args.save else {
-        let again = match is_of_seed {
+        let hint = match is_of_seed {
             true => format!("--seed {} --save DIR finds it immediately and saves its plan", plan.seed),
             false => format!("--seed {} --save DIR finds it again and saves its plan", args.seed),
         };
-        note(&wrap(&again, 0));
+        note(&wrap(&hint, 0));
         return Ok(());
     };
     save(folder, name, plan)?;

@@ -1,8 +1,8 @@
-//! Turns a command of a description ([`Written`]) into a [`Program`] that the machine of a node ([`Site`]) can start.
+//! Turns a command of a description ([`CommandSpec`]) into a [`Program`] that a node's machine can start.
 //!
 //! A command runs in one of three places: among the host's files, in a new container if it has an `image`, or in the
-//! container of a running daemon if it has `in` (`harness/docs/images.md`). For a new container, this file also prepares
-//! the volumes, files and other mounts.
+//! container of a running daemon if it has `in` (`harness/docs/images.md`). For a new container, this file also
+//! prepares the volumes, files and other mounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use temblor_workloads::chance::of_bytes;
 
-use super::Real;
+use super::RealSystem;
 use super::containers::Placement;
 use super::description::File;
-use super::placeholders::Words;
+use super::placeholders::Placeholders;
 use crate::testbed::images::{
     Beside, Container, Image, Invocation, Mount, MountKind, OWN_PROGRAMS, WritableLayers, copy, resolve,
 };
@@ -24,19 +24,19 @@ use crate::testbed::machines::control::{SDK_VARIABLE, STOP_FAULTS};
 use crate::testbed::machines::{Program, seen_inside};
 
 /// The variables of a command that only have a meaning among the host's files.
-const OF_HOST: [&str; 4] = ["PATH", "VIRTUAL_ENV", "TEMBLOR_HERE", SDK_VARIABLE];
+const HOST_ONLY_VARIABLES: [&str; 4] = ["PATH", "VIRTUAL_ENV", "TEMBLOR_HERE", SDK_VARIABLE];
 
-/// The node on which programs run. Its paths are those of the host.
+/// The folders and placeholder values of the node for which programs are built. Its paths are those of the host.
 #[derive(Clone, Copy)]
-pub(super) struct Site<'a> {
-    pub real: &'a Real,
+pub(super) struct NodeContext<'a> {
+    pub real: &'a RealSystem,
     pub node: &'a str,
     /// The node's data directory.
     pub data: &'a Path,
     /// The run's folder for the logs of all nodes.
     pub logs: &'a Path,
     /// The values of the placeholders on this node.
-    pub words: &'a Words,
+    pub placeholders: &'a Placeholders,
     /// Whether the node is the first of its role.
     pub is_first: bool,
     /// Whether the node's data directory is new.
@@ -44,55 +44,55 @@ pub(super) struct Site<'a> {
 }
 
 /// A command as the description has it, with its placeholders not yet filled in.
-pub(super) struct Written<'a> {
+pub(super) struct CommandSpec<'a> {
     /// The command's name in logs.
     pub name: &'a str,
     pub command: &'a [String],
     pub environment: &'a BTreeMap<String, String>,
     pub placement: Placement<'a>,
-    pub life: Life<'a>,
+    pub retention: Retention<'a>,
 }
 
-/// What outlasts one start of a command in an image.
+/// Which of a container's files outlast one start of its command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Life<'a> {
+pub(super) enum Retention<'a> {
     /// Nothing is kept.
-    Once,
+    Discard,
     /// The command writes to the volumes of the daemon with this name, which are kept.
     Preparation(&'a str),
     /// The command's volumes and its writable layer are kept.
     Daemon,
     /// The writable layer is kept, and the container stays when the command ends.
-    Companion,
+    TestContainer,
 }
 
-impl<'a> Written<'a> {
+impl<'a> CommandSpec<'a> {
     /// A command that has no environment variables of its own, and of which nothing is kept.
     pub fn once(name: &'a str, command: &'a [String], placement: Placement<'a>) -> Self {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
-        Self { name, command, environment: &NONE, placement, life: Life::Once }
+        Self { name, command, environment: &NONE, placement, retention: Retention::Discard }
     }
 }
 
-impl Site<'_> {
+impl NodeContext<'_> {
     /// Builds the program for a command. `base` holds the environment variables that temblor itself sets.
-    pub fn program(&self, written: &Written<'_>, mut base: BTreeMap<String, String>) -> io::Result<Program> {
-        let Written { name, command, environment, placement, .. } = *written;
+    pub fn program(&self, spec: &CommandSpec<'_>, mut base: BTreeMap<String, String>) -> io::Result<Program> {
+        let CommandSpec { name, command, environment, placement, .. } = *spec;
         base.extend(self.volume_variables(&placement).map_err(to_io_error)?);
         if placement.is_on_host() {
-            return Ok(self.real.program(name, command, base, environment, self.words));
+            return Ok(self.real.program(name, command, base, environment, self.placeholders));
         }
         let inside = self.container_environment(&base, environment);
         let mut command = self.expand(command);
         let invocation = if let Some(image) = placement.image {
             let image = self.real.image(image).map_err(to_io_error)?;
             let entrypoint = placement.entrypoint.map(|entrypoint| self.expand(entrypoint));
-            command = whole_command(&image, entrypoint, command);
-            let container = self.build_container(&image, written, inside, &command).map_err(to_io_error)?;
+            command = with_entrypoint(&image, entrypoint, command);
+            let container = self.build_container(&image, spec, inside, &command).map_err(to_io_error)?;
             Invocation::New(Box::new(container))
         } else {
             let daemon = placement.within.expect("it is not on the host").get_ref().clone();
-            let folder = placement.folder.map(|folder| self.words.fill(folder));
+            let folder = placement.folder.map(|folder| self.placeholders.fill(folder));
             Invocation::Beside(Beside { daemon, environment: inside, folder, is_known: true })
         };
         let command = invocation.command(&std::env::current_exe()?, &command);
@@ -101,21 +101,25 @@ impl Site<'_> {
 
     /// Fills in the placeholders of a command, and spreads its lists over separate arguments.
     fn expand(&self, command: &[String]) -> Vec<String> {
-        command.iter().flat_map(|argument| self.words.spread(argument, |words| words.fill(argument))).collect()
+        command
+            .iter()
+            .flat_map(|argument| self.placeholders.spread(argument, |placeholders| placeholders.fill(argument)))
+            .collect()
     }
 
-    /// The environment of a command in a container: `base` without the host's paths, and then its `own` variables.
+    /// The environment of a command in a container: `base` without the host's paths, and then its `overrides`
+    /// variables.
     fn container_environment(
         &self,
         base: &BTreeMap<String, String>,
-        own: &BTreeMap<String, String>,
+        overrides: &BTreeMap<String, String>,
     ) -> BTreeMap<String, String> {
         let mut environment = base.clone();
-        environment.retain(|name, _| !OF_HOST.contains(&name.as_str()));
+        environment.retain(|name, _| !HOST_ONLY_VARIABLES.contains(&name.as_str()));
         if let Some(path) = environment.get_mut("ANTITHESIS_STOP_FAULTS") {
             *path = format!("{OWN_PROGRAMS}/{STOP_FAULTS}");
         }
-        environment.extend(own.iter().map(|(name, value)| (name.clone(), self.words.fill(value))));
+        environment.extend(overrides.iter().map(|(name, value)| (name.clone(), self.placeholders.fill(value))));
         environment
     }
 
@@ -123,29 +127,29 @@ impl Site<'_> {
     fn build_container(
         &self,
         image: &Image,
-        written: &Written<'_>,
+        spec: &CommandSpec<'_>,
         environment: BTreeMap<String, String>,
         command: &[String],
     ) -> Result<Container> {
-        let Written { name, placement, life, .. } = *written;
+        let CommandSpec { name, placement, retention, .. } = *spec;
         let description = &self.real.description;
-        let data = Vec::from_iter(placement.data.iter().map(|path| self.words.fill(path)));
+        let data = Vec::from_iter(placement.data.iter().map(|path| self.placeholders.fill(path)));
         let account = image.account(placement.user, image.config.volumes.iter().chain(&data))?;
         let mut container = Container::of(image, account);
         container.environment.extend(environment);
         if let Some(folder) = placement.folder {
-            container.folder = self.words.fill(folder);
+            container.folder = self.placeholders.fill(folder);
         }
         if let Some(signal) = placement.stop_signal {
             container.stop_signal = signal.to_owned();
         }
         container.has_init = placement.has_init;
-        container.mounts.extend(self.prepare_mounts(image, written, &data)?);
-        if matches!(life, Life::Daemon | Life::Companion) {
+        container.mounts.extend(self.prepare_mounts(image, spec, &data)?);
+        if matches!(retention, Retention::Daemon | Retention::TestContainer) {
             let layer = WritableLayers::of(self.logs, self.node).layer(name, image, &container.mounts)?;
             container.name = Some(name.to_owned());
             container.layer = Some(self.inside(&layer));
-            container.stays = life == Life::Companion;
+            container.stays = retention == Retention::TestContainer;
         }
         if description.antithesis.is_some() {
             container.move_voidstar(image);
@@ -160,13 +164,14 @@ impl Site<'_> {
         Ok(container)
     }
 
-    /// Prepares a command's mounts: tmpfs folders, volumes of other nodes, its own volumes, and the description's files.
+    /// Prepares a command's mounts: tmpfs folders, volumes of other nodes, its own volumes, and the description's
+    /// files.
     ///
     /// `data` lists the paths that are volumes in addition to those of the image.
-    fn prepare_mounts(&self, image: &Image, written: &Written<'_>, data: &[String]) -> Result<Vec<Mount>> {
-        let Written { name, placement, .. } = *written;
+    fn prepare_mounts(&self, image: &Image, spec: &CommandSpec<'_>, data: &[String]) -> Result<Vec<Mount>> {
+        let CommandSpec { name, placement, .. } = *spec;
         let mut mounts = Vec::new();
-        let in_memory = Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.words.fill(path))));
+        let in_memory = Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.placeholders.fill(path))));
         for path in &in_memory {
             mounts.push(self.mount(Path::new(""), path, MountKind::Memory));
         }
@@ -174,7 +179,7 @@ impl Site<'_> {
             mounts.push(self.volume_mount(volume)?);
         }
 
-        let owner = self.volume_owner(written);
+        let owner = self.volume_owner(spec);
         let root = self.data.join(owner.unwrap_or(name));
         let mut volumes: BTreeSet<PathBuf> = BTreeSet::new();
         if owner.is_some() {
@@ -188,7 +193,7 @@ impl Site<'_> {
 
         let layers = WritableLayers::of(self.logs, self.node);
         for file in placement.files {
-            let path = PathBuf::from(self.words.fill(&file.path));
+            let path = PathBuf::from(self.placeholders.fill(&file.path));
             if !volumes.contains(&path) {
                 let copy = layers.copy(of_bytes(format!("{name} {file:?}").as_bytes()))?;
                 if !copy.exists() {
@@ -204,46 +209,52 @@ impl Site<'_> {
     }
 
     /// The name of the daemon whose volumes a command uses; `None` if it gets no volumes on the node's disk.
-    fn volume_owner<'a>(&self, written: &Written<'a>) -> Option<&'a str> {
+    fn volume_owner<'a>(&self, spec: &CommandSpec<'a>) -> Option<&'a str> {
         // Programs that were written for the host know nothing of the image's volumes.
         if !self.real.in_image.is_empty() {
             return None;
         }
-        match written.life {
-            Life::Daemon => Some(written.name),
-            Life::Preparation(daemon) => Some(daemon),
-            Life::Once | Life::Companion => None,
+        match spec.retention {
+            Retention::Daemon => Some(spec.name),
+            Retention::Preparation(daemon) => Some(daemon),
+            Retention::Discard | Retention::TestContainer => None,
         }
     }
 
     /// Mounts the run's folder and the description's folder, each only if the container's commands may refer to it.
     fn mount_mentioned_folders(&self, container: &mut Container, command: &[String]) {
         let logs = self.inside(self.logs);
-        let here = PathBuf::from(self.words.fill("{here}"));
+        let description_folder = PathBuf::from(self.placeholders.fill("{here}"));
         // The run's folder may lie below the description's. Mask it with NUL, so that it doesn't count as both.
         let texts = command.iter().chain(container.environment.values()).chain([&container.folder]);
         let texts = Vec::from_iter(texts.map(|text| text.replace(&*logs.to_string_lossy(), "\0")));
         let is_mentioned = |path: &str| texts.iter().any(|text| text.contains(path));
-        let others_use = |placeholder: &str| self.real.description.has_commands_within(placeholder);
+        let others_use = |placeholder: &str| self.real.description.is_used_in_containers(placeholder);
         if is_mentioned("\0") || container.has_control || others_use("{data}") {
             container.mounts.push(Mount { source: logs.clone(), target: logs.clone(), kind: MountKind::Writable });
         }
-        if !here.starts_with(&logs) && (is_mentioned(&format!("{}/", here.display())) || others_use("{here}")) {
-            container.mounts.push(Mount { source: here.clone(), target: here, kind: MountKind::ReadOnly });
+        if !description_folder.starts_with(&logs)
+            && (is_mentioned(&format!("{}/", description_folder.display())) || others_use("{here}"))
+        {
+            container.mounts.push(Mount {
+                source: description_folder.clone(),
+                target: description_folder,
+                kind: MountKind::ReadOnly,
+            });
         }
     }
 
     /// Creates a new volume below `root`, with what the image has at `path`. The disk treats that content as durable.
     fn fill_volume(&self, image: &Image, path: &Path, root: &Path) -> io::Result<()> {
-        let place = resolve(root, path)?;
-        if !self.is_new || place.exists() {
+        let host_path = resolve(root, path)?;
+        if !self.is_new || host_path.exists() {
             return Ok(());
         }
-        fs::create_dir_all(&place)?;
+        fs::create_dir_all(&host_path)?;
         if let Some(folder) = image.find(path)
             && folder.is_dir()
         {
-            copy(&folder, &place)?;
+            copy(&folder, &host_path)?;
         }
         Ok(())
     }
@@ -255,13 +266,13 @@ impl Site<'_> {
         }
         match &file.source {
             Some(source) => {
-                let source = self.words.fill(&self.real.own_words().fill(source));
+                let source = self.placeholders.fill(&self.real.static_placeholders().fill(source));
                 let failed = |error: io::Error| io::Error::other(format!("failed to copy {source}: {error}"));
                 copy(Path::new(&source), path).map_err(failed)?;
             }
             None => {
                 let text = format!("{}{}", file.text, if self.is_first { "" } else { &file.others });
-                fs::write(path, self.real.with_chosen(&text, self.words))?;
+                fs::write(path, self.real.fill_with_replacements(&text, self.placeholders))?;
             }
         }
         if let Some(mode) = file.mode {
@@ -281,11 +292,11 @@ impl Site<'_> {
     }
 }
 
-impl Real {
+impl RealSystem {
     /// Checks that a command can start in this image, as far as that is known beforehand.
     pub(super) fn check_start(&self, image: &Image, placement: &Placement<'_>, command: &[String]) -> Result<()> {
         image.account(placement.user, [].iter())?;
-        let command = whole_command(image, placement.entrypoint.map(<[String]>::to_vec), command.to_vec());
+        let command = with_entrypoint(image, placement.entrypoint.map(<[String]>::to_vec), command.to_vec());
         let Some(program) = command.first() else {
             bail!("the image {} has no default command; set `command`", image.name)
         };
@@ -310,7 +321,7 @@ impl Real {
 /// Joins the entrypoint and the command, with the image's defaults for both.
 ///
 /// As in Docker, overriding the entrypoint also discards the image's default command.
-fn whole_command(image: &Image, entrypoint: Option<Vec<String>>, command: Vec<String>) -> Vec<String> {
+fn with_entrypoint(image: &Image, entrypoint: Option<Vec<String>>, command: Vec<String>) -> Vec<String> {
     let command = if entrypoint.is_none() && command.is_empty() { image.config.command.clone() } else { command };
     let entrypoint = entrypoint.unwrap_or_else(|| image.config.entrypoint.clone());
     entrypoint.into_iter().skip_while(String::is_empty).chain(command).collect()
