@@ -18,9 +18,9 @@ fn create(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).open(path)
 }
 
-/// Damages the files of a node like a fault. Returns the evidence, and records in `synced` what is durable afterwards.
+/// Applies a disk fault to the files of a node. Returns the evidence, and records in `synced` what is durable
+/// afterwards.
 fn inflict(kind: &Kind, disk: &mut dyn Disk, synced: &mut Synced) -> Vec<Value> {
-    let (reported, is_complete) = (&synced.reported, synced.is_complete);
-    let is_reported = |file: &str| is_complete || reported.contains(file);
+    let is_reported = |file: &str| synced.is_complete || synced.reported.contains(file);
     faults::inflict(kind, disk, Syncs { durable: &mut synced.bytes, is_reported: &is_reported })
 }

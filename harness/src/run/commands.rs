@@ -1,4 +1,4 @@
-//! The conductor's only exit: the released [`Order`]s, and what they can't express.
+//! The commands that the conductor sends to its executor: the public [`Order`]s, and those that `Order` can't express.
 
 use serde_json::Value;
 use temblor_workloads::plan::Aim;
@@ -14,7 +14,7 @@ use crate::testbed::machines::control::JobId;
 pub(crate) enum Command {
     /// An order, with the aim of its fault.
     Order(Order, Option<Box<Aim>>),
-    /// Start or cancel a job on the machine of a node.
+    /// Start or cancel a command on the machine of a node.
     Job { job: JobId, node: usize, admin: Admin },
     /// Answer a script, once all orders and their consequences are carried out.
     Reply { connection: u64, line: Value },
@@ -26,7 +26,7 @@ pub(crate) enum Command {
     Probe(Vec<usize>),
     /// Judge the history so far, and report what the demand still waits for.
     Preview,
-    /// Tell the person who follows the run.
+    /// Show a progress message to the user.
     News(String),
 }
 
@@ -64,11 +64,7 @@ impl Outbox {
         self.0.push(command.into());
     }
 
-    pub fn extend(&mut self, orders: impl IntoIterator<Item = Order>) {
-        self.0.extend(orders.into_iter().map(Command::from));
-    }
-
-    /// The orders among them.
+    /// The commands that are orders.
     pub fn iter(&self) -> impl Iterator<Item = &Order> {
         self.0.iter().filter_map(|command| if let Command::Order(order, _) = command { Some(order) } else { None })
     }
@@ -77,7 +73,7 @@ impl Outbox {
 impl Conductor<'_> {
     /// The orders for the executor. Their causes have already been written.
     pub fn orders(&mut self) -> Vec<Order> {
-        // Only descriptions have jobs and scripts, and no public function gives a conductor one.
+        // Only real systems have other commands than orders, and no public function gives a conductor a description.
         self.commands().into_iter().filter_map(Command::into_order).collect()
     }
 

@@ -1,8 +1,7 @@
-//! The conductor: the state machine that interprets the plan (the timed operations and faults) of one run.
+//! The state of the conductor, and the dispatch of events and timers to the handlers in the sibling modules.
 //!
-//! A run starts the nodes, plays the plan (the main phase), heals all faults, lets the system settle (the drain) and
-//! makes its final reads. The conductor does no I/O on nodes: an executor gives it events and the time, and carries out
-//! its orders. This file holds the state and dispatches events and timers to the handlers in the sibling modules.
+//! A run starts the nodes, plays the main phase, heals all faults, drains, and makes its final reads. The executor
+//! gives the conductor events and the time, and carries out its orders.
 //!
 //! Each event is handled completely: it is recorded, and its consequences (a request, a signal) become orders, which
 //! the executor gets once the record is written. So an `invoke` is always in the history before its request leaves.
@@ -21,15 +20,14 @@ use temblor_workloads::workloads::{self, Workload};
 
 use super::commands::Outbox;
 use super::connections::Connections;
-use super::coverage::behaviours::Sightings;
+use super::coverage::behaviours::Coverage;
 use super::coverage::reached::Reached;
 use super::inputs::InputLog;
-use super::jobs::JobTimers;
+use super::machine_commands::CommandTimers;
 use super::nemesis::Nemesis;
 use super::nodes::offers::Offers;
 use super::nodes::state::{ClusterNode, Stage};
 use super::order::{Event, Lateness, Signalled};
-use super::own_tests::OwnTests;
 use super::phases::obligations::Obligations;
 use super::phases::state::Phases;
 use super::recorder::{Recorder, Type};
@@ -37,6 +35,7 @@ use super::requests::Requests;
 use super::schedule::{Schedule, ScheduleEntry, position};
 use super::scripts::Scripts;
 use super::triggers::Triggers;
+use super::user_tests::UserTests;
 use crate::run::client_op::Asked;
 use crate::store::excused_exits::Stop;
 use crate::store::logged_errors::LoggedErrors;
@@ -54,7 +53,7 @@ pub struct Task<'a> {
     pub bound_ms: u64,
     /// How long a node may take to answer `init`, its first request, in us.
     pub init_timeout_us: u64,
-    /// Whether the nodes are a *real system*: third-party servers, which don't report what their replicas hold.
+    /// Whether the nodes are a real system, whose servers don't report what their replicas hold.
     pub is_real: bool,
 }
 
@@ -68,7 +67,7 @@ pub struct Conductor<'a> {
     pub(super) phases: Phases,
     pub(super) requests: Requests,
     /// The user's own test commands.
-    pub(super) own_tests: OwnTests,
+    pub(super) user_tests: UserTests,
     pub(super) nemesis: Nemesis,
     pub(super) workload: &'static Workload,
     pub(super) schedule: Schedule,
@@ -81,26 +80,25 @@ pub struct Conductor<'a> {
     pub(super) connections: Connections,
     /// Counts of the elections, restarts, actions and named events, which show whether the faults tested anything.
     pub(super) reached: Reached,
-    /// How the system behaved, for the searches that choose further plans by coverage.
-    pub(super) sightings: Sightings,
+    /// The behaviours and steps that the run has shown, for searches.
+    pub(super) coverage: Coverage,
     /// The exits and crashes that faults have excused.
-    pub(super) stops: Vec<Stop>,
+    pub(super) excused_exits: Vec<Stop>,
     /// The programming errors in the logs, without the latest one of each node.
     pub(super) logged_errors: LoggedErrors,
     /// The faults that the user's scripts request while the run is under way.
     pub(super) scripts: Scripts,
     /// The kinds of events (deliveries, leaders) that nodes announced they would report, and those they did report.
     pub(super) offers: Offers,
-    /// The timers of jobs: commands on a node, such as set-up steps and readiness checks.
-    pub(super) job_timers: JobTimers,
+    /// The timers of the commands on machines, such as set-up steps and readiness checks.
+    pub(super) command_timers: CommandTimers,
     /// The record of the executor's inputs to the conductor.
     pub(super) input_log: InputLog,
     /// The roles, set-up steps and tests of the system.
     pub(super) layout: Layout,
     /// The cluster's membership as it is shown to the system's commands.
     pub(super) view: MemberView,
-    /// The latest claim to lead each role (group of like nodes), as `(rank, node)`. Claims are ranked by their terms,
-    /// or else by their order.
+    /// The latest claim to lead each role, as `(rank, node)`. Claims are ranked by their terms, or else by their order.
     pub(super) leaders: BTreeMap<usize, (u64, usize)>,
     /// The orders that the executor has yet to fetch.
     pub(super) orders: Outbox,
@@ -137,7 +135,7 @@ impl<'a> Conductor<'a> {
             nodes: std::iter::repeat_with(ClusterNode::default).take(nodes).collect(),
             phases: Phases::new(task.plan, workload),
             requests: Requests::new(&task, workload),
-            own_tests: OwnTests::default(),
+            user_tests: UserTests::default(),
             nemesis: Nemesis::default(),
             workload,
             schedule: Schedule::default(),
@@ -146,12 +144,12 @@ impl<'a> Conductor<'a> {
             triggers: Triggers::default(),
             connections: Connections::default(),
             reached: Reached::default(),
-            sightings: Sightings::default(),
-            stops: Vec::new(),
+            coverage: Coverage::default(),
+            excused_exits: Vec::new(),
             logged_errors: LoggedErrors::default(),
             scripts: Scripts::default(),
             offers: Offers::default(),
-            job_timers: JobTimers::default(),
+            command_timers: CommandTimers::default(),
             input_log: InputLog::default(),
             layout: Layout::uniform(nodes),
             view: MemberView::default(),
@@ -167,7 +165,7 @@ impl<'a> Conductor<'a> {
 
         match event {
             Event::Started(node) => self.record_node_start(node),
-            Event::NotStarted { node, why } => self.not_started(node, &why),
+            Event::NotStarted { node, why } => self.handle_failed_start(node, &why),
             // The node has answered `init`. If it reports its disk syncs, only the synced data counts as durable.
             Event::Ready { node, reports_syncs } => {
                 self.nodes[node].stage = Stage::Ready;
@@ -179,10 +177,10 @@ impl<'a> Conductor<'a> {
             // The node has refused `init`.
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
             Event::Said { node, said } => self.handle_output(node, said),
-            Event::Misbehaved { node, misdeed } => self.misbehaved(node, misdeed),
-            Event::Exited { node, status, why } => self.exited(node, &status, why),
+            Event::Misbehaved { node, misdeed } => self.handle_misbehaviour(node, misdeed),
+            Event::Exited { node, status, why } => self.handle_exit(node, &status, why),
             // This client's request could not be sent.
-            Event::Unsent { client, why } => self.unsent(client, why),
+            Event::Unsent { client, why } => self.fail_unsent(client, why),
             // These events report the progress of a fault, which the nemesis tracks by its id.
             Event::Stopped(Signalled { fault, .. })
             | Event::Inspected { fault, .. }
@@ -195,9 +193,9 @@ impl<'a> Conductor<'a> {
             | Event::Restored { fault, .. }
             | Event::Impaired { fault, .. }
             | Event::Administered { fault, .. } => self.with_nemesis(|nemesis, cx| nemesis.on_event(fault, &event, cx)),
-            // A simulated disk takes too much memory. The run ends, and the system is not blamed.
+            // A served disk takes too much memory. The run ends, and the system is not blamed.
             Event::Overflowed { node, what } => self.end_by_harness(&format!("the disk of {} {what}", self.name(node))),
-            // A network message that an entry of the plan waits for has been seen.
+            // A frame that an entry of the plan waits for has been seen.
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
             // The executor has measured how long the harness and the nodes waited for a CPU.
             Event::Weighed(lateness) => self.handle_lag_report(lateness),
@@ -222,13 +220,13 @@ impl<'a> Conductor<'a> {
         self.recorder.node(self.name(node), "start", &value);
     }
 
-    /// Advances the clock and handles one schedule entry or job timer that is due. Returns whether there was one.
+    /// Advances the clock and handles one schedule entry or command timer that is due. Returns whether there was one.
     pub(super) fn handle_due(&mut self, now_ns: u64) -> bool {
         self.set_time(now_ns);
 
         // Triggers, lag samples, tests and background load have their own deadlines, outside the schedule.
         self.end_overdue_waits();
-        self.sample_lateness();
+        self.sample_lag();
         if !self.layout.tests.is_empty() {
             self.advance_scripts();
             self.advance_tests();
@@ -237,7 +235,7 @@ impl<'a> Conductor<'a> {
             self.advance_background();
         }
 
-        let Some(due) = self.schedule.pop(now_ns) else { return self.wake_job() };
+        let Some(due) = self.schedule.pop(now_ns) else { return self.fire_command_timer() };
         self.run_schedule_entry(due);
         self.dispatch_queued_operations();
         true
@@ -245,15 +243,15 @@ impl<'a> Conductor<'a> {
 
     /// The time at which the conductor next has work to do without an event, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        let test_ns = if self.layout.tests.is_empty() { None } else { self.own_tests.next_test_ns(self.now_ns) };
+        let test_ns = if self.layout.tests.is_empty() { None } else { self.user_tests.next_test_ns(self.now_ns) };
         let background_ns =
-            if self.layout.background.is_empty() { None } else { self.own_tests.next_background_ns(self.now_ns) };
+            if self.layout.background.is_empty() { None } else { self.user_tests.next_background_ns(self.now_ns) };
 
         [
             self.schedule.next_ns(),
             self.triggers.next_ns(),
             self.phases.next_sample_ns(),
-            self.job_timers.next_ns(),
+            self.command_timers.next_ns(),
             test_ns,
             background_ns,
         ]
@@ -324,10 +322,9 @@ impl<'a> Conductor<'a> {
             // A rule makes a node broadcast in reaction to a delivery.
             ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
-                self.ask(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));
+                self.send_request(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));
             }
 
-            // A probe is a write that is not in the plan, and tests whether the node serves.
             ScheduleEntry::Probe(node) => self.probe(node),
             ScheduleEntry::Read(node, asked) => self.read(node, asked),
             ScheduleEntry::Release(client) => self.resume_client(client),
@@ -336,12 +333,12 @@ impl<'a> Conductor<'a> {
             // A client that backed off because its node was down may send again.
             ScheduleEntry::Rested => self.requests.end_backoff(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
-            ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.lift(id, cx)),
+            ScheduleEntry::Lift(id) => self.with_nemesis(|nemesis, cx| nemesis.heal(id, cx)),
             // A running fault is due to change its state, as a flapping link does.
             ScheduleEntry::Turn(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
             // A slow request stays open until its timeout, but another client may step in meanwhile.
             ScheduleEntry::Overdue(client, msg_id) => self.mark_overdue(client, msg_id),
-            ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
+            ScheduleEntry::Timeout(client, msg_id) => self.handle_timeout(client, msg_id),
         }
     }
 }

@@ -1,10 +1,10 @@
-//! The connections between the nodes of a real system: which kinds there are, and when a client has connected again.
+//! Tracks the connections between the nodes of a real system: which kinds there are, and when a client has reconnected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_workloads::setting::ConnectionKind;
 
-use super::conductor::Conductor;
+use crate::systems::daemons::Layout;
 use crate::testbed::machines::traffic::{ConnectionReport, Route};
 
 /// The most routes to remember. A server that picks its ports at random has no end of them.
@@ -38,14 +38,12 @@ impl Connections {
             |route: &Route| route.client == node && route.port.is_some() && (port.is_none() || route.port == port);
         self.latest_ns.iter().any(|(route, time_ns)| is_meant(route) && *time_ns >= self.disturbed_ns)
     }
-}
 
-impl Conductor<'_> {
     /// The kinds of connection that the run has had.
-    pub(super) fn connection_kinds(&self) -> BTreeSet<ConnectionKind> {
+    pub fn kinds(&self, layout: &Layout) -> BTreeSet<ConnectionKind> {
         let mut ports: BTreeMap<(&str, &str), BTreeSet<Option<u16>>> = BTreeMap::new();
-        for route in self.connections.latest_ns.keys() {
-            let [client, server] = [route.client, route.server].map(|node| self.layout.role(node));
+        for route in self.latest_ns.keys() {
+            let [client, server] = [route.client, route.server].map(|node| layout.role(node));
             if !client.is_spared && !server.is_spared {
                 ports.entry((&client.name, &server.name)).or_default().insert(route.port);
             }

@@ -47,8 +47,8 @@ pub struct Envelope<'a> {
     pub body: &'a RawValue,
 }
 
-/// The fields of a body that matter to the controller. Bodies for peers may have any form, so a field of the wrong type counts as
-/// missing.
+/// The fields of a body that matter to the controller. Bodies for peers may have any form, so a field of the wrong type
+/// counts as missing.
 #[derive(Debug, Deserialize)]
 pub struct Body<'a> {
     /// The body's type.
@@ -117,7 +117,7 @@ pub(crate) fn is_client_or_service(name: &str) -> bool {
 pub struct Init<'a> {
     /// Always `init`.
     pub r#type: &'static str,
-    /// 1.
+    /// Always 1.
     pub msg_id: u64,
     /// The node's own name.
     pub node_id: &'a str,
@@ -131,9 +131,9 @@ pub struct Init<'a> {
 /// The extensions that `init` offers.
 #[derive(Debug, Serialize)]
 pub struct Extensions<'a> {
-    /// The number of this life.
+    /// The number of this incarnation.
     pub incarnation: u32,
-    /// The seed of all random choices in this life.
+    /// The seed of all random choices in this incarnation.
     pub seed: u64,
     /// The requested indications.
     pub observe: &'a [&'a str],
@@ -153,7 +153,7 @@ pub struct Transport<'a> {
     pub framing: Option<&'static str>,
 }
 
-/// The message that tells a plain node its neighbours; `None` if clients don't broadcast, because then it needs none.
+/// The message that gives a node its neighbours; `None` if clients don't broadcast, because then it needs none.
 pub fn topology(plan: &Plan) -> Option<Value> {
     let is_due = workloads::of_plan(plan).asks == Ask::Broadcast;
     is_due.then(|| json!({ "type": "topology", "msg_id": 2, "topology": plan.topology.neighbours(&plan.nodes) }))

@@ -1,12 +1,13 @@
-//! The conductor's only entry. It does no IO, so a new conductor that gets the same inputs writes the same history.
+//! The inputs that an executor gives the conductor. Nothing else changes its state, so a new conductor that gets the
+//! same inputs writes the same history.
 
 use temblor_checkers::logs::Owed;
 use temblor_workloads::plan::Call;
 
 use super::conductor::Conductor;
 use super::order::{Event, Order, Outcome};
-use super::own_tests::suite::SuiteEvent;
 use super::schedule::ScheduleEntry;
+use super::user_tests::suite::SuiteEvent;
 use crate::store::logged_errors::LoggedError;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::Hit;
@@ -21,8 +22,9 @@ pub(crate) enum Input {
     /// In place of `Begin`: the launcher has not started the servers, for this reason.
     LaunchFailed(String),
     Event(Event),
-    /// Handle one entry that is due, or all of them.
+    /// Handle one entry that is due.
     Wake,
+    /// Handle all entries that are due.
     WakeAll,
     /// End the phase if it is over.
     Look,
@@ -55,7 +57,7 @@ pub(crate) enum Input {
         node: usize,
         count: u64,
     },
-    /// An entry that waited for such an input is due after this delay.
+    /// An entry that waited for a node's n-th input is due after this delay.
     Follow {
         delay_ns: u64,
         due: ScheduleEntry,
@@ -64,7 +66,7 @@ pub(crate) enum Input {
         job: JobId,
         outcome: Outcome,
     },
-    /// What the execution whose end comes next has left in files.
+    /// The result files of the execution whose end comes next.
     TestFiles {
         execution: u32,
         junit: Option<Box<Junit>>,
@@ -150,7 +152,7 @@ pub(crate) struct TimedInput {
     pub input: Input,
 }
 
-/// What the sender of an input learns at once.
+/// The immediate result of an input.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
     /// Whether an entry was due, or a phase was over.
@@ -184,7 +186,8 @@ impl Conductor<'_> {
         self.apply(now_ns, Input::Look).has_advanced
     }
 
-    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
+    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at
+    /// once.
     pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
         self.apply(now_ns, Input::Interrupt(reason.to_owned()));
     }
@@ -199,7 +202,7 @@ impl Conductor<'_> {
         self.apply(now_ns, Input::NodeStep { node, count }).cuts
     }
 
-    /// Does this after a delay, in ns.
+    /// Schedules an entry that [`Self::within_input`] has returned, after its delay in ns.
     pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
         self.apply(now_ns, Input::Follow { delay_ns, due });
     }
@@ -209,7 +212,9 @@ impl Conductor<'_> {
         if let Some(log) = &mut self.input_log.0 {
             log.push(TimedInput { now_ns, input: input.clone() });
         }
-        let (mut applied, recorded) = (Applied::default(), self.input_count());
+        let recorded = self.input_count();
+
+        let mut applied = Applied::default();
         match input {
             Input::Begin => self.begin_run(now_ns),
             Input::LaunchFailed(reason) => self.launch_failed(now_ns, &reason),
@@ -227,32 +232,34 @@ impl Conductor<'_> {
             Input::Reread(node) => self.phases.note_reread(node),
             Input::Owed(owed) => self.handle_owed(now_ns, owed),
             Input::Offered { node, reports } => self.offers.add(node, reports),
-            Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
-            Input::NewExecutor => self.start_the_others(),
+            Input::Dispatch => self.with_user_tests(|tests, cx| tests.excuse_executions(cx)),
+            Input::NewExecutor => self.restart_other_nodes(),
             Input::NodeStep { node, count } => {
                 let leads = self.cluster().leader_of(0) == Some(node);
                 applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
             }
             Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
-            Input::JobEnded { job, outcome } => self.job_ended(now_ns, job, outcome),
+            Input::JobEnded { job, outcome } => self.handle_command_outcome(now_ns, job, outcome),
             Input::TestFiles { execution, junit, has_torn_assertion } => {
-                self.own_tests.add_files(execution, junit, has_torn_assertion)
+                self.user_tests.add_files(execution, junit, has_torn_assertion)
             }
             Input::Suite(event) => self.handle_suite_event(now_ns, event),
-            Input::Traffic(exchanges) => self.exchanged(&exchanges),
+            Input::Traffic(exchanges) => self.handle_traffic(&exchanges),
             Input::Connections(report) => self.connections.add(report),
-            Input::Call(notice) => self.noticed_call(now_ns, notice),
-            Input::SharedSocket => self.own_tests.note_bypass(),
-            Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
-            Input::ForbiddenLine { node, hit } if self.layout.has_suite => self.server_logged(now_ns, node, hit),
-            Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),
-            Input::LoggedError { node, error } => self.take_logged_error(now_ns, node, error),
+            Input::Call(notice) => self.handle_call_notice(now_ns, notice),
+            Input::SharedSocket => self.user_tests.note_bypass(),
+            Input::LogLine { node, line } => self.handle_log_line(now_ns, node, &line),
+            Input::ForbiddenLine { node, hit } if self.layout.has_suite => {
+                self.handle_server_log_line(now_ns, node, hit)
+            }
+            Input::ForbiddenLine { node, hit } => self.handle_forbidden_line(now_ns, node, hit),
+            Input::LoggedError { node, error } => self.handle_logged_error(now_ns, node, error),
             Input::LastError { node, error } => self.set_error(node, error),
-            Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
-            Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),
-            Input::FilesIntact(node) => self.files_intact(now_ns, node),
+            Input::SdkLine { node, process, line } => self.handle_sdk_line(now_ns, node, &process, &line),
+            Input::DiskCalls { node, call, path, times } => self.handle_disk_calls(now_ns, node, (call, &path), times),
+            Input::FilesIntact(node) => self.record_files_intact(now_ns, node),
             Input::Unread { node, requests } => self.nodes[node].unread = requests,
-            Input::ExitCause { node, daemon } => self.blame_daemon(node, daemon),
+            Input::ExitCause { node, daemon } => self.set_exit_cause(node, daemon),
             Input::DaemonExited { node, exit } => self.daemon_exited(now_ns, node, exit),
             Input::DaemonRestarted { node, daemon } => self.daemon_restarted(now_ns, node, daemon),
             Input::CheckFailed { node, how, is_unhealthy: false } => self.check_failed(now_ns, node, how),
@@ -261,10 +268,10 @@ impl Conductor<'_> {
                 self.nemesis.on_daemon_terminated(node, &daemon, &status);
                 self.note_termination(node, &daemon, &status);
             }
-            Input::Request { connection, line } => self.requested(now_ns, connection, &line),
-            Input::Disconnected { connection } => self.disconnected(now_ns, connection),
+            Input::Request { connection, line } => self.handle_script_line(now_ns, connection, &line),
+            Input::Disconnected { connection } => self.handle_disconnect(now_ns, connection),
         }
-        self.follow_stretch();
+        self.track_fault_free_period();
         assert_eq!(self.input_count(), recorded, "an input within another would be replayed twice");
         applied
     }
@@ -274,7 +281,7 @@ impl Conductor<'_> {
         self.input_log.0.get_or_insert_default();
     }
 
-    /// How many it has recorded.
+    /// The number of inputs recorded so far.
     pub(super) fn input_count(&self) -> usize {
         self.input_log.0.as_ref().map_or(0, Vec::len)
     }
@@ -284,7 +291,8 @@ impl Conductor<'_> {
         self.input_log.0.take()
     }
 
-    /// Takes inputs of the past, whose commands were carried out then. Returns how often they have cut the power.
+    /// Replays earlier inputs, and discards their commands, which were carried out then. Returns how often those have
+    /// cut the power.
     pub(crate) fn replay(&mut self, inputs: &[TimedInput]) -> u64 {
         let mut cuts = 0;
         for TimedInput { now_ns, input } in inputs {

@@ -1,7 +1,7 @@
 //! The logic of a run, independent of how its nodes run: requests, faults, the history, and the end.
 //!
-//! The [`conductor`] decides, and sends [`order`]s to its executor ([`crate::executor`]) for everything that it can't do itself.
-//! Nothing here does IO or reads a clock, so tests need no real run.
+//! The [`conductor`] decides, and sends [`order`]s to its executor ([`crate::executor`]) for everything that it can't
+//! do itself. Nothing here does I/O or reads a clock, so tests need no real run.
 
 pub mod client_op;
 pub(crate) mod commands;
@@ -11,12 +11,11 @@ pub(crate) mod continuation;
 pub(crate) mod coverage;
 pub mod envelope;
 pub(crate) mod inputs;
-mod jobs;
+mod machine_commands;
 pub(crate) mod nemesis;
 pub mod node_output;
 pub(crate) mod nodes;
 pub mod order;
-pub(crate) mod own_tests;
 pub(crate) mod phases;
 pub mod recorder;
 pub(crate) mod requests;
@@ -25,6 +24,7 @@ mod scripts;
 pub mod services;
 mod triggers;
 mod truncate;
+pub(crate) mod user_tests;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "released names")]

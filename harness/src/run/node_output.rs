@@ -1,6 +1,5 @@
-//! Parses and validates the JSON messages of nodes: replies to clients, and *indications*, the events that a node
-//! reports about itself (such as a delivery). `raw` is always the text of a message's body, and `body` its common
-//! fields.
+//! Parses and validates the JSON messages of nodes: replies to clients, and [`Indication`]s. `raw` is always the text
+//! of a message's body, and `body` its common fields.
 //!
 //! A history must not contain anything that the checker can't parse, or anything that a node wrote in the harness's
 //! name: by reporting its own `start`, a node could hide a duplicate. Refused lines are recorded as invalid.
@@ -81,7 +80,7 @@ impl Reply {
     }
 }
 
-/// An event that a node reports.
+/// An event that a node reports about itself, such as a delivery.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Indication {
     /// The node accepted a message for broadcast.

@@ -1,11 +1,7 @@
-//! The interface between the *conductor*, which interprets a run's plan without I/O, and its *executor*, which runs the
-//! nodes as real processes or in virtual time.
+//! The interface between the conductor and its executor.
 //!
 //! The conductor sends an [`Order`] for everything that it can't do itself, and gets all results and other events as an
-//! [`Event`]. *Frames*, the messages between nodes, are the executor's own business and need no orders.
-//!
-//! A node of a real system is a *machine* (a sandbox) with *daemons* (server processes). The system's *description* is
-//! the file that defines its commands. A *life* lasts from a start of a node to its exit.
+//! [`Event`]. The executor forwards frames by itself, without orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +21,11 @@ pub type Places = Vec<(usize, usize)>;
 /// An order for the executor. Nodes are identified by their positions in the plan, faults by their ids.
 #[derive(Clone, Debug)]
 pub enum Order {
-    /// Start a node, and introduce it to the others.
+    /// Start a node, and send it `init`.
     Start {
         /// The node.
         node: usize,
-        /// The life that begins.
+        /// The incarnation that begins.
         life: Life,
     },
     /// Send a client's request to a node.
@@ -73,7 +69,7 @@ pub enum Order {
         /// The affected links.
         links: Places,
     },
-    /// End the effect of a fault on these links.
+    /// Heal a fault on these links.
     Calm {
         /// The fault.
         fault: u32,
@@ -154,9 +150,9 @@ pub enum Order {
         /// The node's misbehaviour, in words that follow its name.
         what: String,
     },
-    /// Begin to measure how long the harness and the nodes wait for a processor.
+    /// Begin to measure the lag: how long the harness and the nodes wait for a processor.
     Watch,
-    /// Report the waits since the last [`Order::Watch`], as [`Event::Weighed`].
+    /// Report the lag since the last [`Order::Watch`], as [`Event::Weighed`].
     Weigh,
 }
 
@@ -171,7 +167,7 @@ pub enum Admin {
         /// The other node that its command may name.
         peer: usize,
     },
-    /// Kill the command that was started for the same fault or job.
+    /// Kill the command that was started under the same id.
     Cancel,
     /// Send SIGTERM to the daemons.
     Terminate,
@@ -228,10 +224,10 @@ pub enum Outcome {
     },
 }
 
-/// A new life of a node.
+/// A new incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Life {
-    /// The number of the life, from 1.
+    /// The number of the incarnation, from 1.
     pub incarnation: u32,
     /// The seed of its random choices.
     pub seed: u64,
@@ -326,7 +322,7 @@ pub enum Event {
     },
     /// The result of continuing a node.
     Continued(Signalled),
-    /// The effects of a link fault or a reset.
+    /// The hits of a link fault or a reset.
     Bitten {
         /// The fault.
         fault: u32,
@@ -389,7 +385,7 @@ pub enum Event {
     },
     /// The frame at this position in the list of [`Order::LookOut`] has been seen.
     Seen(usize),
-    /// The lateness since the executor began to watch.
+    /// The lag since the last [`Order::Watch`].
     Weighed(Lateness),
     /// Something suspended the harness itself for a moment; the text says how temblor noticed.
     Halted(&'static str),
@@ -421,7 +417,8 @@ pub struct Signalled {
     pub relay: Option<&'static str>,
 }
 
-/// How long harness and nodes had to wait for a processor; they are not to blame for being late.
+/// The lag on the host: how long the harness and the nodes had to wait for a processor. They are not to blame for being
+/// late by that much.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lateness {
     /// The largest delay of the harness, in ns.
@@ -440,7 +437,7 @@ impl Lateness {
         self.harness_ns >= span_ns / 10 || self.node_ns.max(self.crowd_ns) >= span_ns / 3
     }
 
-    /// The lateness without `crowd_ns`, for nodes that have been up for a while: all their processes can be measured.
+    /// The lag without `crowd_ns`, for nodes that have been up for a while: all their processes can be measured.
     pub fn of_settled_nodes(self) -> Self {
         Self { crowd_ns: 0, ..self }
     }

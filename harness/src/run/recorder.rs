@@ -1,8 +1,8 @@
 //! The recorder: appends ops to a history as they happen.
 //!
-//! Ops are collected while a batch of input is handled, and written with a single write(2), before any consequence (a request,
-//! a fault) leaves. Written data survives a SIGKILL of the controller in the page cache. In virtual time, a run has no effects
-//! outside, so more ops may be collected.
+//! Ops are collected while a batch of input is handled, and written with a single write(2), before any consequence (a
+//! request, a fault) leaves. Written data survives a SIGKILL of the controller in the page cache. In virtual time, a
+//! run has no effects outside, so more ops may be collected.
 
 use std::io::{self, Write};
 
@@ -20,9 +20,9 @@ use crate::run::truncate;
 
 /// Writes one history.
 pub struct Recorder {
-    /// `None`: everything stays in the buffer.
+    /// The history file; `None` keeps everything in the buffer.
     file: Option<Box<dyn Write>>,
-    /// The most bytes that may wait.
+    /// The most bytes that may wait in the buffer.
     piece: usize,
     buffer: Vec<u8>,
     index: u64,
@@ -33,21 +33,21 @@ pub struct Recorder {
     server: Option<String>,
     /// Whether an op of the nemesis has ended as `ok`.
     pub(super) has_effect: bool,
-    /// The ids of those that had one, if anybody asks.
+    /// The ids of the faults that had an effect. Only the runs of real systems track them.
     pub(super) effective: Option<std::collections::BTreeSet<u32>>,
     pub(super) hits: Hits,
     pub(crate) has_late_replies: bool,
     pub(crate) blame: Option<crate::store::record::facts::Blame>,
 }
 
-/// A completion's or an indication's type.
+/// The type of an op.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// Asked for.
+    /// The operation was requested.
     Invoke,
-    /// It happened.
+    /// The operation took effect.
     Ok,
-    /// It definitely had no effect.
+    /// The operation definitely had no effect.
     Fail,
     /// An indication, or an unknown outcome.
     Info,
@@ -71,13 +71,13 @@ pub struct ClientOp<'a> {
     pub client: u32,
     /// The node that gets the request.
     pub node: &'a str,
-    /// For what.
+    /// The operation and its arguments.
     pub asked: Asked,
 }
 
 impl Recorder {
-    /// Begins a history with its first line. It is written to `file` in pieces of at least this size; without a file it stays
-    /// in memory.
+    /// Begins a history with its first line. It is written to `file` in pieces of at least this size; without a file it
+    /// stays in memory.
     ///
     /// # Errors
     /// The first line can't be written.
@@ -85,17 +85,16 @@ impl Recorder {
         Self::begin_with(file, piece, &header.with_checksum())
     }
 
-    /// The same with this value in the first line.
+    /// Like [`Self::begin`], with this value in the first line.
     pub(crate) fn begin_with(file: Option<Box<dyn Write>>, piece: usize, first: &impl Serialize) -> io::Result<Self> {
-        let (buffer, failure) = (Vec::with_capacity(64 << 10), None);
         let mut recorder = Self {
             file,
             piece,
-            buffer,
+            buffer: Vec::with_capacity(64 << 10),
             index: 0,
             now_ns: 0,
             last_ns: 0,
-            failure,
+            failure: None,
             server: None,
             has_effect: false,
             effective: None,
@@ -104,8 +103,8 @@ impl Recorder {
             blame: None,
         };
         recorder.begin_op();
-        recorder.string("nemesis");
-        recorder.line(Type::Info, "run", first);
+        recorder.write_string("nemesis");
+        recorder.finish_line(Type::Info, "run", first);
         recorder.flush();
         match recorder.failure.take() {
             Some(error) => Err(error),
@@ -128,16 +127,16 @@ impl Recorder {
         self.client_in(&Plan::default(), kind, request, error);
     }
 
-    /// The same in a run of this plan, which has the fields of some requests.
+    /// Like [`Self::client`], for a run whose plan has the fields of some requests.
     pub(super) fn client_in(&mut self, plan: &Plan, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
         self.begin_client(plan, kind, &Map::new(), request);
-        self.text("}");
+        self.write_raw("}");
         if let Some((code, text)) = error {
-            self.text(",\"error\":[");
-            self.string(&truncate::text(code));
-            self.text(",");
-            self.string(&truncate::text(text));
-            self.text("]");
+            self.write_raw(",\"error\":[");
+            self.write_string(&truncate::text(code));
+            self.write_raw(",");
+            self.write_string(&truncate::text(text));
+            self.write_raw("]");
         }
         self.end_client();
     }
@@ -145,12 +144,12 @@ impl Recorder {
     /// Records an op of a client that sends none of the plan's requests. Its value fits in a line.
     pub(super) fn any_client(&mut self, client: u32, kind: Type, f: &str, value: &Value, error: Option<(&str, &str)>) {
         self.begin_op();
-        self.number(client.into());
-        self.line(kind, f, value);
+        self.write_integer(client.into());
+        self.finish_line(kind, f, value);
         if let Some((code, text)) = error {
             self.buffer.truncate(self.buffer.len() - "}\n".len());
-            self.entry("error", &serde_json::json!([code, truncate::text(text)]));
-            self.text("}\n");
+            self.write_field("error", &serde_json::json!([code, truncate::text(text)]));
+            self.write_raw("}\n");
         }
     }
 
@@ -159,7 +158,8 @@ impl Recorder {
         self.returned_in(&Plan::default(), request, Some(name), value);
     }
 
-    /// The same in a run of this plan. Without a name, the value is an object whose fields all are results.
+    /// Like [`Self::returned`], for a run whose plan has the fields of some requests. Without a name, the value is an
+    /// object whose fields all are results.
     pub(super) fn returned_in(&mut self, plan: &Plan, request: ClientOp<'_>, name: Option<&str>, value: &Value) {
         let value = match (request.asked.request_type().record, value, name) {
             (Record::List, Value::Array(list), Some(name)) => self.last_part(request, name, list),
@@ -172,28 +172,30 @@ impl Recorder {
             (None, Value::Object(fields)) => fields,
             (None, _) => Map::new(),
         };
+
         self.begin_client(plan, Type::Ok, &results, request);
-        results.iter().for_each(|(name, value)| self.entry(name, value));
-        self.text("}");
+        results.iter().for_each(|(name, value)| self.write_field(name, value));
+        self.write_raw("}");
         self.end_client();
     }
 
-    /// The same as [`Recorder::last_part`] for a result with a list of rows and a number. A long value leaves its row readable.
+    /// Like [`Recorder::last_part`], for a result with a list of rows and a number. A long value leaves its row
+    /// readable.
     fn last_rows(&mut self, request: ClientOp<'_>, result: &Value, rows: &str, number: &str) -> Value {
-        let mut kept = Map::from_iter(result[number].as_u64().map(|value| (number.to_owned(), value.into())));
+        let mut fields = Map::from_iter(result[number].as_u64().map(|value| (number.to_owned(), value.into())));
         if let Some(list) = result[rows].as_array() {
             let list: Vec<Value> = list.iter().map(truncate::row).collect();
-            kept.insert(rows.to_owned(), self.last_part(request, rows, &list));
+            fields.insert(rows.to_owned(), self.last_part(request, rows, &list));
         }
-        Value::Object(kept)
+        Value::Object(fields)
     }
 
     fn end_client(&mut self) {
         if let Some(node) = self.server.take() {
-            self.text(",\"served_by\":");
-            self.string(&node);
+            self.write_raw(",\"served_by\":");
+            self.write_string(&node);
         }
-        self.text("}\n");
+        self.write_raw("}\n");
     }
 
     /// Writes all parts of a list except the last, which it returns.
@@ -208,30 +210,30 @@ impl Recorder {
             }
             let value = serde_json::json!({ "client": request.client, "node": request.node, name: part });
             self.begin_op();
-            self.string("nemesis");
-            self.line(Type::Info, "part", &value);
+            self.write_string("nemesis");
+            self.finish_line(Type::Info, "part", &value);
         }
     }
 
     /// Writes the first part of a client's line, up to the fields of the reply.
     fn begin_client(&mut self, plan: &Plan, kind: Type, results: &Map<String, Value>, request: ClientOp<'_>) {
         self.begin_op();
-        self.number(u64::from(request.client));
-        self.text(",\"type\":\"");
-        self.text(kind.text());
-        self.text("\",\"f\":\"");
-        self.text(request.asked.f());
-        self.text("\",\"value\":{\"node\":");
-        self.string(request.node);
+        self.write_integer(u64::from(request.client));
+        self.write_raw(",\"type\":\"");
+        self.write_raw(kind.text());
+        self.write_raw("\",\"f\":\"");
+        self.write_raw(request.asked.f());
+        self.write_raw("\",\"value\":{\"node\":");
+        self.write_string(request.node);
         match request.asked.message() {
             Some(message) => {
-                self.text(",\"message\":");
-                self.number(message);
+                self.write_raw(",\"message\":");
+                self.write_integer(message);
             }
             None => {
                 let value = request.asked.value_in(plan);
                 let asked = value.as_object().into_iter().flatten().filter(|(key, _)| !results.contains_key(*key));
-                asked.for_each(|(key, value)| self.entry(key, value));
+                asked.for_each(|(key, value)| self.write_field(key, value));
             }
         }
     }
@@ -239,49 +241,49 @@ impl Recorder {
     /// Records that a node broadcast a message.
     pub fn broadcast(&mut self, node: &str, message: u64) {
         self.begin_indication(node, "broadcast");
-        self.number(message);
-        self.text("}\n");
+        self.write_integer(message);
+        self.write_raw("}\n");
     }
 
     /// Records a delivery, with its position if the node has a delivery log.
     pub fn delivery(&mut self, node: &str, message: u64, position: Option<u64>) {
         self.begin_indication(node, "deliver");
         match position {
-            None => self.number(message),
+            None => self.write_integer(message),
             Some(position) => {
-                self.text("{\"message\":");
-                self.number(message);
-                self.text(",\"pos\":");
-                self.number(position);
-                self.text("}");
+                self.write_raw("{\"message\":");
+                self.write_integer(message);
+                self.write_raw(",\"pos\":");
+                self.write_integer(position);
+                self.write_raw("}");
             }
         }
-        self.text("}\n");
+        self.write_raw("}\n");
     }
 
     /// Writes a node's line up to the value.
     fn begin_indication(&mut self, node: &str, f: &str) {
         self.begin_op();
-        self.string(node);
-        self.text(",\"type\":\"info\",\"f\":\"");
-        self.text(f);
-        self.text("\",\"value\":");
+        self.write_string(node);
+        self.write_raw(",\"type\":\"info\",\"f\":\"");
+        self.write_raw(f);
+        self.write_raw("\",\"value\":");
     }
 
     /// Records any other indication of a node.
     pub fn node(&mut self, node: &str, f: &str, value: &impl Serialize) {
         self.begin_op();
-        self.string(node);
-        self.rest(Type::Info, f, value);
+        self.write_string(node);
+        self.finish_line_shortened(Type::Info, f, value);
     }
 
     /// Records an op of the nemesis.
     pub fn nemesis(&mut self, kind: Type, f: &str, value: &impl Serialize) {
         self.begin_op();
-        self.string("nemesis");
+        self.write_string("nemesis");
         // A `resume` succeeds also after a pause that stopped nothing.
         self.has_effect |= kind == Type::Ok && f != "resume";
-        self.rest(kind, f, value);
+        self.finish_line_shortened(kind, f, value);
     }
 
     /// Records an op of a fault, with its evidence and the reason if it missed.
@@ -307,8 +309,8 @@ impl Recorder {
     pub(super) fn late_reply(&mut self, value: &Value) {
         self.has_late_replies = true;
         self.begin_op();
-        self.string("nemesis");
-        self.line(Type::Info, "late-reply", value);
+        self.write_string("nemesis");
+        self.finish_line(Type::Info, "late-reply", value);
     }
 
     /// Writes the collected ops, if there are enough for a piece.
@@ -318,8 +320,8 @@ impl Recorder {
         }
     }
 
-    /// Writes the collected ops. After an error, which [`Recorder::failure`] returns, nothing more is written, so the file ends
-    /// with a complete history or with one incomplete line.
+    /// Writes the collected ops. After an error, which [`Recorder::failure`] returns, nothing more is written, so the
+    /// file ends with a complete history or with one incomplete line.
     pub fn flush(&mut self) {
         let Some(file) = &mut self.file else { return };
         if self.failure.is_none()
@@ -351,53 +353,53 @@ impl Recorder {
 
     fn begin_op(&mut self) {
         self.last_ns = self.last_ns.max(self.now_ns);
-        self.text("{\"index\":");
-        self.number(self.index);
-        self.text(",\"time\":");
-        self.number(self.last_ns);
-        self.text(",\"process\":");
+        self.write_raw("{\"index\":");
+        self.write_integer(self.index);
+        self.write_raw(",\"time\":");
+        self.write_integer(self.last_ns);
+        self.write_raw(",\"process\":");
         self.index += 1;
     }
 
-    fn rest(&mut self, kind: Type, f: &str, value: &impl Serialize) {
+    fn finish_line_shortened(&mut self, kind: Type, f: &str, value: &impl Serialize) {
         let begin = self.buffer.len();
-        let value_begin = self.line(kind, f, value);
+        let value_begin = self.finish_line(kind, f, value);
         if !truncate::is_plain(&self.buffer[value_begin..]) {
             self.buffer.truncate(begin);
             let value = serde_json::to_value(value).expect("values of ops are plain data");
-            self.line(kind, f, &truncate::shortened(value));
+            self.finish_line(kind, f, &truncate::shortened(value));
         }
     }
 
-    /// The rest of a line of any length, and the beginning of its value.
-    fn line(&mut self, kind: Type, f: &str, value: &impl Serialize) -> usize {
-        self.text(",\"type\":\"");
-        self.text(kind.text());
-        self.text("\",\"f\":");
-        self.string(f);
-        self.text(",\"value\":");
+    /// Writes the rest of a line, whatever its length. Returns the offset of its value in the buffer.
+    fn finish_line(&mut self, kind: Type, f: &str, value: &impl Serialize) -> usize {
+        self.write_raw(",\"type\":\"");
+        self.write_raw(kind.text());
+        self.write_raw("\",\"f\":");
+        self.write_string(f);
+        self.write_raw(",\"value\":");
         let begin = self.buffer.len();
         serde_json::to_writer(&mut self.buffer, value).expect("values of ops are plain data");
-        self.text("}\n");
+        self.write_raw("}\n");
         begin
     }
 
-    fn entry(&mut self, key: &str, value: &Value) {
-        self.text(",");
-        self.string(key);
-        self.text(":");
+    fn write_field(&mut self, key: &str, value: &Value) {
+        self.write_raw(",");
+        self.write_string(key);
+        self.write_raw(":");
         serde_json::to_writer(&mut self.buffer, value).expect("values of ops are plain data");
     }
 
-    fn text(&mut self, text: &str) {
+    fn write_raw(&mut self, text: &str) {
         self.buffer.extend_from_slice(text.as_bytes());
     }
 
-    fn string(&mut self, text: &str) {
+    fn write_string(&mut self, text: &str) {
         serde_json::to_writer(&mut self.buffer, text).expect("a string is always JSON");
     }
 
-    fn number(&mut self, number: u64) {
+    fn write_integer(&mut self, number: u64) {
         write_number(&mut self.buffer, number);
     }
 }

@@ -1,12 +1,11 @@
 //! The timer queue of a run: the plan's operations and faults, and internal timers such as time-outs.
 //!
-//! An entry of the plan is due at a time, or some time after an *anchor*: an event such as a delivery, an election, a
-//! *frame* (a message between nodes) or a node's nth *input* (any event that it handles). An anchor fires only once. A
-//! plan may be divided into *scenes*, whose entries are queued only when their scene begins. A *rule* of the plan makes
-//! a node broadcast when it delivers a certain message.
+//! An entry of the plan is due at a time, or some time after its [`Anchor`]: an event such as a delivery, an election,
+//! a frame or a node's nth input. An anchor fires only once. The entries of a scene are queued only when the scene
+//! begins. A rule of the plan makes a node broadcast when it delivers a certain message.
 //!
 //! The run's event loop takes due entries with `pop`, and reports events through `delivered`, `led`, `fault_ended`,
-//! `frame_seen` and `within_input`. `drop_plan` ends the *main phase*, in which the plan is played.
+//! `frame_seen` and `within_input`. `drop_plan` ends the main phase.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque};

@@ -6,7 +6,7 @@
 //! | service | promise | its freedom |
 //! | --- | --- | --- |
 //! | `lin-kv` | linearizable | none |
-//! | `seq-kv` | sequential | a request that changes nothing sees one of the last 32 states, though none older than the node has seen |
+//! | `seq-kv` | sequential | a request that changes nothing sees one of the last 32 states, monotonically per node |
 //! | `lww-kv` | the last writer wins, in the end | there are three copies; each request is for one of them |
 //! | `lin-tso` | timestamps rise | they leave some out |
 
@@ -20,13 +20,13 @@ use temblor_workloads::chance::mix;
 pub(crate) use calls::{Call, Calls};
 
 /// The number of later states after which an old one is not visible any more.
-const STATES: u64 = 32;
+const VISIBLE_STATES: u64 = 32;
 /// The number of copies in `lww-kv`.
 const COPIES: u64 = 3;
 /// The approximate number of requests between two synchronisations of `lww-kv`.
-const MERGED: u64 = 8;
+const MERGE_INTERVAL: u64 = 8;
 
-/// Their names.
+/// The names of the services.
 pub const NAMES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
 /// All services of a run.
@@ -75,12 +75,14 @@ impl Services {
         let kind = body.get("type").and_then(Value::as_str).unwrap_or_default();
         let key = body.get("key").map(Value::to_string).unwrap_or_default();
         let request = Request { kind, key, body };
+
         let answered = match service {
-            "lin-kv" => self.linearizable.change(&request, self.requests),
+            "lin-kv" => self.linearizable.apply(&request, self.requests),
             "seq-kv" => self.sequentially(node, &request, chance),
             "lww-kv" => self.eventually(&request, chance),
             _ => self.timestamp(&request, chance),
         };
+
         let in_reply_to = body.get("msg_id")?.clone();
         let mut reply = answered.unwrap_or_else(|(code, text)| json!({ "type": "error", "code": code, "text": text }));
         reply["in_reply_to"] = in_reply_to;
@@ -97,22 +99,22 @@ impl Services {
 
     fn sequentially(&mut self, node: usize, request: &Request<'_>, chance: u64) -> Result<Value, Refusal> {
         let store = &mut self.sequential;
-        let oldest = self.seen.get(&node).copied().unwrap_or(0).max(store.state.saturating_sub(STATES - 1));
+        let oldest = self.seen.get(&node).copied().unwrap_or(0).max(store.state.saturating_sub(VISIBLE_STATES - 1));
         let state = oldest + chance % (store.state - oldest + 1);
         // Whatever leaves an old state as it is can be ordered there, even a write or a cas that succeeds.
-        let past = store.look(request, state);
+        let past = store.reply_at_state(request, state);
         let changes =
             past.is_ok() && request.written().is_some_and(|new| store.value(&request.key, state) != Some(new));
-        let answered = if changes { store.change(request, self.requests) } else { past };
+        let answered = if changes { store.apply(request, self.requests) } else { past };
         self.seen.insert(node, if changes { store.state } else { state });
         answered
     }
 
     fn eventually(&mut self, request: &Request<'_>, chance: u64) -> Result<Value, Refusal> {
-        if (chance >> 32).is_multiple_of(MERGED) {
+        if (chance >> 32).is_multiple_of(MERGE_INTERVAL) {
             self.merge();
         }
-        self.copies[(chance % COPIES) as usize].change(request, self.requests)
+        self.copies[(chance % COPIES) as usize].apply(request, self.requests)
     }
 
     /// Each copy gets the latest value of each key.
@@ -121,8 +123,9 @@ impl Services {
         for copy in &self.copies {
             merged.state = merged.state.max(copy.state);
             for (key, values) in &copy.values {
-                let known = merged.values.get(key).and_then(|values| values.last()).map_or(0, |(state, _)| *state);
-                if let Some(last) = values.last().filter(|(state, _)| *state > known) {
+                let merged_state =
+                    merged.values.get(key).and_then(|values| values.last()).map_or(0, |(state, _)| *state);
+                if let Some(last) = values.last().filter(|(state, _)| *state > merged_state) {
                     merged.values.insert(key.clone(), vec![last.clone()]);
                 }
             }
@@ -132,7 +135,7 @@ impl Services {
 }
 
 impl Request<'_> {
-    /// The value that it writes if it succeeds.
+    /// The value that the request writes if it succeeds.
     fn written(&self) -> Option<&Value> {
         match self.kind {
             "write" => Some(&self.body["value"]),
@@ -148,7 +151,7 @@ impl Store {
     }
 
     /// The reply from the state with this number, which does not change.
-    fn look(&self, request: &Request<'_>, state: u64) -> Result<Value, Refusal> {
+    fn reply_at_state(&self, request: &Request<'_>, state: u64) -> Result<Value, Refusal> {
         let value = self.value(&request.key, state);
         let absent = || (20, format!("there is no key {}", request.key));
         match request.kind {
@@ -169,14 +172,14 @@ impl Store {
     }
 
     /// The reply from the last state, and the next state if the request creates one; its number is at least `next`.
-    fn change(&mut self, request: &Request<'_>, next: u64) -> Result<Value, Refusal> {
-        let answer = self.look(request, self.state)?;
+    fn apply(&mut self, request: &Request<'_>, next: u64) -> Result<Value, Refusal> {
+        let answer = self.reply_at_state(request, self.state)?;
         let Some(written) = request.written() else { return Ok(answer) };
         self.state = next.max(self.state + 1);
         let values = self.values.entry(request.key.clone()).or_default();
         values.push((self.state, written.clone()));
         // The last old value may still be visible.
-        let over = values.iter().filter(|(since, _)| since + STATES <= self.state).count();
+        let over = values.iter().filter(|(since, _)| since + VISIBLE_STATES <= self.state).count();
         values.drain(..over.saturating_sub(1));
         Ok(answer)
     }

@@ -7,7 +7,7 @@ use temblor_workloads::plan::Plan;
 use super::conductor::{Conductor, Task};
 use super::node_output::{Answer, Indication, NodeOutput, Reply};
 use super::order::{Event, Lateness, Order, OutgoingRequest};
-use super::phases::EXTENSIONS_MAX;
+use super::phases::EXTRA_TIMES_MAX;
 use super::recorder::Recorder;
 use crate::run::client_op::Asked;
 
@@ -22,7 +22,7 @@ fn history_of(is_real: bool, faults: &str, play: impl FnOnce(&mut Conductor<'_>)
     history_with(is_real, &format!(r#""faults":[{faults}]"#), play)
 }
 
-/// The same for a plan with these fields.
+/// Like `history`, for a plan with these fields.
 fn history_with(is_real: bool, fields: &str, play: impl FnOnce(&mut Conductor<'_>)) -> String {
     let plan =
         format!(r#"{{"format":1,"algorithm":"eager","seed":7,"nodes":["n1","n2"],"length_us":500000,{fields}}}"#);
@@ -94,7 +94,7 @@ fn a_node_is_blamed_for_its_silence_only_where_it_had_a_processor() {
     assert!(!excused.contains(r#""f":"silent""#) && excused.contains(r#""late_us":400000"#), "{excused}");
     // A crowd may have held up the scripts that start a node, but not for ever.
     let crowded = silent(Lateness { crowd_ns: 400 * MS, ..Lateness::default() }, false);
-    let waited = format!("\"time\":{}", u64::from(EXTENSIONS_MAX + 1) * 1_000 * MS);
+    let waited = format!("\"time\":{}", u64::from(EXTRA_TIMES_MAX + 1) * 1_000 * MS);
     assert!(crowded.contains(r#""f":"silent""#) && crowded.contains(&waited), "{crowded}");
     // A real system that never starts has broken no promise: most often its description is wrong.
     let real = silent(Lateness::default(), true);
@@ -199,7 +199,7 @@ fn who_had_no_processor_for_its_introduction_is_not_blamed_for_the_last_reads() 
         [0, 1].into_iter().for_each(|node| conductor.react(0, Event::Started(node)));
         // Busy for as long as there is patience, and then no more.
         let mut lateness =
-            std::iter::repeat_n(Lateness { node_ns: 400 * MS, ..Lateness::default() }, EXTENSIONS_MAX as usize + 1);
+            std::iter::repeat_n(Lateness { node_ns: 400 * MS, ..Lateness::default() }, EXTRA_TIMES_MAX as usize + 1);
         for now_ns in (100..2_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
             if conductor.orders().iter().any(|order| matches!(order, Order::Weigh)) {
@@ -236,14 +236,14 @@ fn a_request_that_nodes_never_support_is_named_with_their_error() {
         introduce(conductor);
         let refusals = [(Asked::Generate(1), 10), (Asked::Echo(1), 10), (Asked::Echo(2), 11)];
         for (asked, code) in refusals {
-            conductor.ask(0, asked);
+            conductor.send_request(0, asked);
             let sent = conductor.orders().into_iter().find_map(|order| match order {
                 Order::Ask { request, .. } => Some(request),
                 _ => None,
             });
             let OutgoingRequest { client, msg_id, .. } = sent.unwrap();
             let reply = Reply::Refused(code, "not here".to_owned());
-            conductor.answered(0, Answer { client, in_reply_to: msg_id, reply });
+            conductor.handle_reply(0, Answer { client, in_reply_to: msg_id, reply });
         }
         conductor.note_errors();
         assert_eq!(conductor.report.notes, ["the nodes refused every generate (1 in all): not here"]);
@@ -270,12 +270,12 @@ fn a_users_node_may_lose_a_request_under_faults_however_short_the_drain() {
     let fields = r#""settle_us":1000,"faults":[{"id":1,"when":{"at_us":9},"fault":{"kill":{"node":"n2"}}}]"#;
     history_with(false, fields, |conductor| {
         introduce(conductor);
-        (1..=2).for_each(|message| conductor.ask(0, Asked::Broadcast(message)));
+        (1..=2).for_each(|message| conductor.send_request(0, Asked::Broadcast(message)));
         let [(_, lost), (client, later)] = conductor.requests.clients().unanswered(None)[..] else {
             panic!("two are open")
         };
         assert!(conductor.is_missed(&lost));
-        conductor.answered(0, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
+        conductor.handle_reply(0, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
         assert!(!conductor.is_missed(&lost));
     });
 }

@@ -1,4 +1,4 @@
-//! Entries of the plan that wait for the next event of some kind. Each wait ends at its bound at the latest.
+//! Holds the entries of the plan that wait for the next event of some kind. Each wait has a time limit.
 
 use std::collections::BTreeMap;
 
@@ -10,9 +10,9 @@ use super::schedule::{Schedule, ScheduleEntry};
 /// The entries that wait for their events.
 #[derive(Debug, Default)]
 pub(super) struct Triggers {
-    /// By the entry that waits.
+    /// The wait of each entry.
     open: BTreeMap<ScheduleEntry, Wait>,
-    /// When all that ended waits have begun is over, in ns.
+    /// When the last fault that an event has triggered is over, in ns.
     busy_until_ns: u64,
     /// The ids of the faults whose event never came.
     pub untriggered: Vec<u32>,
@@ -21,11 +21,11 @@ pub(super) struct Triggers {
 #[derive(Debug)]
 struct Wait {
     event: String,
-    /// The node at which it counts; `None` for any.
+    /// The node at which the event counts; `None` for any.
     node: Option<usize>,
     until_ns: u64,
     delay_ns: u64,
-    /// The bursts of packets since it began.
+    /// The bursts of packets since the wait began.
     bursts: u32,
 }
 
@@ -40,14 +40,16 @@ impl Triggers {
         self.open.values().any(|wait| wait.event.starts_with("packets:"))
     }
 
-    /// Whether no entry waits, and those that did are over.
+    /// Whether no entry waits, and the faults that did are over.
     pub fn are_over(&self, now_ns: u64) -> bool {
         self.open.is_empty() && now_ns >= self.busy_until_ns
     }
 
     /// Schedules the entries that wait for this event at this node.
     pub fn fire(&mut self, event: &str, node: usize, now_ns: u64, plan: &Plan, schedule: &mut Schedule) {
-        self.end_waits(now_ns, plan, schedule, |wait| wait.node.is_none_or(|its| its == node) && wait.event == event);
+        self.end_waits(now_ns, plan, schedule, |wait| {
+            wait.node.is_none_or(|awaited| awaited == node) && wait.event == event
+        });
     }
 
     fn end_waits(&mut self, now_ns: u64, plan: &Plan, schedule: &mut Schedule, is_over: impl Fn(&Wait) -> bool) {
@@ -75,7 +77,9 @@ impl Conductor<'_> {
         if !self.schedule.waited.insert(entry) {
             return false;
         }
-        let (node, until_ns) = (node.as_ref().map(|name| self.cluster().meant(name)), self.now_ns + within_us * 1_000);
+
+        let node = node.as_ref().map(|name| self.cluster().resolve_name(name));
+        let until_ns = self.now_ns + within_us * 1_000;
         self.triggers
             .open
             .insert(entry, Wait { event: event.clone(), node, until_ns, delay_ns: delay_us * 1_000, bursts: 0 });
@@ -83,7 +87,7 @@ impl Conductor<'_> {
     }
 
     /// Ends the waits for this event.
-    pub(super) fn happened(&mut self, event: &str, node: usize) {
+    pub(super) fn fire_event(&mut self, event: &str, node: usize) {
         if ![WRITE, STARTS, READY, OPERATIONS_DONE].contains(&event) {
             self.record_step(node, event, 1);
         }
@@ -95,7 +99,7 @@ impl Conductor<'_> {
         self.triggers
             .open
             .values_mut()
-            .filter(|wait| wait.node.is_none_or(|its| its == node))
+            .filter(|wait| wait.node.is_none_or(|awaited| awaited == node))
             .for_each(|wait| wait.bursts += 1);
         self.end_waits(|wait| Behaviour::parse(&wait.event) == Some(Behaviour::Burst(wait.bursts)));
     }
@@ -108,7 +112,7 @@ impl Conductor<'_> {
 
     /// Ends the waits for the events that `fits` accepts.
     pub(super) fn trigger_matching_waits(&mut self, node: usize, fits: impl Fn(&str) -> bool) {
-        self.end_waits(|wait| wait.node.is_none_or(|its| its == node) && fits(&wait.event));
+        self.end_waits(|wait| wait.node.is_none_or(|awaited| awaited == node) && fits(&wait.event));
     }
 
     /// Ends the waits that have reached their bounds.

@@ -1,14 +1,14 @@
 //! Shortens values for a history, so that no line is too long or nested too deeply for its readers.
 //!
-//! Replies may have up to 16 MiB, and the evidence of a fault lists every link. A long list from a reply continues in further
-//! lines; any other long value is shortened, because no checker looks at the rest.
+//! Replies may have up to 16 MiB, and the evidence of a fault lists every link. A long list from a reply continues in
+//! further lines; any other long value is shortened, because no checker looks at the rest.
 
 use std::io::{self, Write};
 
 use serde_json::Value;
 
 /// The most bytes of a list in one line. Readers accept lines up to 1 MiB.
-const PART: usize = 256 << 10;
+const PART_MAX: usize = 256 << 10;
 /// The longest value in a line, in bytes, except for such lists.
 const VALUE_MAX: usize = 64 << 10;
 /// The longest value that is never shortened, in bytes. Its request has room beside it.
@@ -16,7 +16,7 @@ const EXACT_MAX: usize = 640 << 10;
 /// The deepest nesting of a value in a line.
 const DEPTH_MAX: usize = 64;
 /// The number of characters to keep of a longer text.
-const SHOWN: usize = 200;
+const EXCERPT_CHARS: usize = 200;
 
 /// Shortens a text if necessary.
 pub fn text(text: &str) -> String {
@@ -30,7 +30,7 @@ pub fn whole(value: &Value) -> Value {
 
 /// A short list, such as an event of a watch, with a unique text in place of each value that is long or nested.
 pub fn row(row: &Value) -> Value {
-    let is_plain = |value: &Value| value.is_number() || size(value) <= SHOWN && depth(value) == 0;
+    let is_plain = |value: &Value| value.is_number() || size(value) <= EXCERPT_CHARS && depth(value) == 0;
     let cell = |value: &Value| if is_plain(value) { value.clone() } else { excerpt(&value.to_string()).into() };
     row.as_array().into_iter().flatten().map(cell).collect()
 }
@@ -48,7 +48,7 @@ pub fn part(items: &[Value]) -> usize {
     let mut bytes = 0;
     let fit = items.iter().take_while(|item| {
         bytes += size(item) + 1;
-        bytes <= PART
+        bytes <= PART_MAX
     });
     fit.count().max(1).min(items.len())
 }
@@ -82,7 +82,7 @@ fn fits(value: &Value) -> bool {
 
 /// The beginning of a text, with its length and hash.
 fn excerpt(text: &str) -> String {
-    let begin: String = text.chars().take(SHOWN).collect();
+    let begin: String = text.chars().take(EXCERPT_CHARS).collect();
     let hash = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3);
     let hash = text.bytes().fold(0xCBF2_9CE4_8422_2325, hash);
     format!("{begin}... ({} bytes, hash {hash:016x})", text.len())

@@ -1,12 +1,8 @@
-//! Runs *jobs* on the nodes of a real system: operator commands, tests, and signals to single daemons.
+//! Runs operator commands and tests on the machines of a real system, and signals single daemons.
 //!
-//! Each such node is a *machine*, a set of namespaces whose first process takes requests over a control channel. This
-//! file turns the jobs of the conductor (the plan's interpreter) into requests, and the responses into its inputs. The
-//! command lines come from the system's *description*, the file that says how to run it.
-//!
-//! `administer` sends a job and returns. The event loop later passes the answer to `handle_response`, which gives it to
-//! the conductor with `apply`. `Admin` says what to do, and `JobId` says for whom, such as a fault or the n-th
-//! execution of a test. *Daemons* are the server processes of a real system, such as etcd.
+//! The event loop sends each command to the machine's supervisor with `administer`, which returns at once. It later
+//! passes the supervisor's response to `handle_response`, which reports it to the conductor. [`Admin`] specifies what
+//! to run. The command's id identifies who gets the result, such as a fault or the n-th execution of a test.
 
 use std::io;
 
@@ -26,17 +22,19 @@ use crate::testbed::machines::control::{DaemonOrder, JobId, Request, Response};
 const LINES: usize = 20;
 
 impl ProcessExecutor<'_> {
-    /// Sends a job to a node's machine. If that is impossible, the job ends as refused.
+    /// Sends a command to a node's machine. If that is impossible, the command ends as refused.
     pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
         // A killed daemon may lose log lines. `confirm_kill` records that gap once the machine has responded.
         if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
         }
         self.node_handles[node].is_terminating |= admin == Admin::Terminate;
+
         // The servers are up by the first test. See whether tests can reach them without the network.
         if job == JobId::Test(1) {
-            self.look_for_shared_socket();
+            self.detect_shared_socket();
         }
+
         let is_test = matches!(admin, Admin::Test { .. });
         let request = self.request_for(job, node, admin).and_then(|mut request| {
             if let Request::Test { job: JobId::Test(id), program, .. } = &mut request
@@ -56,7 +54,7 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Translates a job into a request for the control channel.
+    /// Translates a command into a request for the control channel.
     fn request_for(&self, job: JobId, node: usize, admin: Admin) -> io::Result<Request> {
         let run = |which, peer| self.admin_command(job, &which, node, peer);
         match (admin, job) {
@@ -116,7 +114,7 @@ impl ProcessExecutor<'_> {
         Ok(Request::Test { job, program, folder })
     }
 
-    /// If a finished job was a test, reports its assertions and JUnit results. Returns the end of the job's output.
+    /// If a finished command was a test, reports its assertions and JUnit results. Returns the end of its output.
     fn collect_test_results(&mut self, job: JobId, node: usize, output: String) -> String {
         let JobId::Test(id) = job else { return output };
         self.end_suite(Some(id));
@@ -133,12 +131,10 @@ impl ProcessExecutor<'_> {
             output
         };
         // The conductor gets the test's assertions, packets and remote calls before it learns that the test has ended.
-        // Assertions come from the files of the Antithesis SDK. `forget_sdk` removes this test's files, and returns
-        // whether one ended in the middle of a line.
         self.read_sdk(node, Extent::All);
         self.read_traffic();
         self.read_remote_calls();
-        let has_torn_assertion = self.forget_sdk(node, id);
+        let has_torn_assertion = self.sdk.remove_execution(node, id);
 
         // A JUnit report is only kept if it is damaged or has a failed case.
         let path = junit(&logs, id);
@@ -146,7 +142,7 @@ impl ProcessExecutor<'_> {
         if junit.as_ref().is_some_and(|junit| junit.failed().next().is_none() && junit.damage.is_none()) {
             let _ = std::fs::remove_file(&path).or_else(|_| std::fs::remove_dir_all(&path));
         }
-        self.apply(Input::TestFiles { execution: id, junit, has_torn_assertion });
+        self.report(Input::TestFiles { execution: id, junit, has_torn_assertion });
         output
     }
 
@@ -159,12 +155,12 @@ impl ProcessExecutor<'_> {
         let (job, outcome) = match response {
             // Unlike `Ended`, this exit is covered by the daemon's restart policy.
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
-            // After `Request::Close`: the library's process (`life`) may now exit without ending the machine.
+            // After `Request::Close`: the library's process may now exit without ending the machine.
             Response::Closing => {
                 if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin)
-                    && let Some(life) = &self.node_handles[node].life
+                    && let Some(process) = &self.node_handles[node].process
                 {
-                    life.input.close();
+                    process.input.close();
                 }
                 return;
             }
@@ -172,10 +168,10 @@ impl ProcessExecutor<'_> {
             Response::Ran { job: JobId::Probe(id), status, output } => {
                 return self.probe_ended(node, id, status.as_deref(), &output);
             }
-            Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
+            Response::Restarted { daemon } => return self.report(Input::DaemonRestarted { node, daemon }),
             // `is_terminated`: the daemon ended after SIGTERM, not by itself.
             Response::Ended { daemon, status, is_terminated: true } => {
-                return self.apply(Input::DaemonTerminated { node, daemon, status });
+                return self.report(Input::DaemonTerminated { node, daemon, status });
             }
             Response::Ended { daemon, status, .. } => {
                 // The machine exits next, and this daemon is then reported as the cause.
@@ -197,11 +193,11 @@ impl ProcessExecutor<'_> {
                 (JobId::Fault(fault), Outcome::Terminated { statuses, is_complete })
             }
         };
-        self.apply(Input::JobEnded { job, outcome });
+        self.report(Input::JobEnded { job, outcome });
         self.share_control();
     }
 
     fn refuse(&mut self, job: JobId, why: String) {
-        self.apply(Input::JobEnded { job, outcome: Outcome::Refused(why) });
+        self.report(Input::JobEnded { job, outcome: Outcome::Refused(why) });
     }
 }

@@ -1,10 +1,10 @@
-//! Connects the conductor (the plan's interpreter) with the *call proxy*.
+//! Connects the conductor with the call proxy.
 //!
-//! A *call fault* hits one remote call between the nodes of a real system, such as an HTTP request, instead of packets.
+//! A call fault hits one remote call between the nodes of a real system, such as an HTTP request, instead of packets.
 //! For that, the link between the two nodes must be diverted through a proxy that recognizes calls.
 //!
-//! Only real systems (`launch.real`, such as etcd) on the packet network have this proxy. `divert_links` runs once,
-//! `order_call` for each of the conductor's orders, and `read_remote_calls` whenever the executor polls.
+//! `divert_links` runs once, `order_call` for each of the conductor's orders, and `read_remote_calls` whenever the
+//! executor polls.
 
 use anyhow::{Context, Result};
 use temblor_workloads::faults::Call;
@@ -20,9 +20,8 @@ impl ProcessExecutor<'_> {
     /// start.
     pub(super) fn divert_links(&self) -> Result<()> {
         let (Network::Packets(network), Some(real)) = (&self.network, &self.setup.launch.real) else { return Ok(()) };
-        // A user's script can request a call fault on any link, over the control `socket`. For that, the system's
-        // description file must list the fault (`Aim::split` drops its target), and no operator command may have its
-        // name.
+        // A user's script can request a call fault on any link, over the control `socket`. For that, the description
+        // must list the fault (`Aim::split` drops its target), and no operator command may have its name.
         let scripts_may_request = self.socket.is_some()
             && real.description.features().actions.iter().all(|action| action.name != Call::NAME)
             && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
@@ -45,7 +44,7 @@ impl ProcessExecutor<'_> {
             Network::Frames(_) => false,
         };
         if !is_accepted {
-            self.apply(Input::Call(CallNotice::Ended { id, hit: Err("the call proxy failed to start") }));
+            self.report(Input::Call(CallNotice::Ended { id, hit: Err("the call proxy failed to start") }));
         }
     }
 
@@ -53,7 +52,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn read_remote_calls(&mut self) {
         let Network::Packets(network) = &self.network else { return };
         for notice in network.call_notices() {
-            self.apply(Input::Call(notice));
+            self.report(Input::Call(notice));
         }
     }
 }

@@ -1,8 +1,4 @@
-//! Keeps copies of one node's in-memory disk during an ordinary run.
-//!
-//! *Screening* later starts the node alone on such copies, to find the crashes that are worth a run of the whole
-//! cluster. A *crash point* is a copy of the disk just before a sync or a change. A *scene* is one episode of faults in
-//! the plan.
+//! Copies one node's served disk during an ordinary run, so that screening can later start the node on the copies.
 //!
 //! The caller of a run passes in a `Capture`, and reads `captured` afterwards. The executor calls `advance_capture` on
 //! each turn of its loop and before each start of a node, and `capture_after` when a disk fault crashes a node.
@@ -76,8 +72,8 @@ impl ProcessExecutor<'_> {
                 // file exists, which means that the node is still being prepared.
                 let marker = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
                 disk.record(CrashPoints::after(&[], marker));
-                // The disk also takes none until it is told the period of the run; `Service` is normal operation.
-                // `false`: this is not the moment from which faults at "the nth disk call" count.
+                // The disk also takes none until it knows the period of the run. `false`: this is not the moment from
+                // which faults at "the nth disk call" count.
                 disk.set_progress(Progress { period: Some(Period::Service), ..Progress::default() }, false);
                 *begun = Some((node, disk.copy()));
             }

@@ -1,10 +1,10 @@
-//! One *life* of a node, from a start to the exit: the child process, its pipes, and the tasks that watch them.
+//! Starts one incarnation of a node: the child process, its pipes, and the tasks that watch them.
 //!
-//! For a real system (`launch.real`), the child is a *machine*: a supervisor in namespaces of its own that runs the
-//! system's daemons. It has a control channel besides stdin, stdout and stderr.
+//! For a real system, the child is the machine's supervisor. It has a control channel besides stdin, stdout and stderr.
 //!
 //! Complete lines of the node's output arrive as [`ControllerEvent::Output`], in batches. [`ControllerEvent::Exited`]
-//! follows after the process has ended *and* its output has been read to the end, so no line counts for the next life.
+//! follows once the process has ended and its output has been read to the end, so no line counts for the next
+//! incarnation.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -40,9 +40,9 @@ const SHOWN_MAX: usize = 4 << 10;
 /// How long to read the output of a dead process if another process holds its end open.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// Which node to start, and where its files go.
+/// The node to start, and the paths of its files.
 #[derive(Clone, Debug)]
-pub struct LifeSetup {
+pub struct NodePaths {
     /// The node's position.
     pub node: usize,
     /// The node's data directory.
@@ -51,7 +51,7 @@ pub struct LifeSetup {
     pub stderr: PathBuf,
 }
 
-impl LifeSetup {
+impl NodePaths {
     /// The node's name, for its log.
     fn name(&self) -> String {
         self.stderr.file_stem().unwrap_or_default().to_string_lossy().into_owned()
@@ -72,25 +72,25 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts the node's program or, given a `sandbox` (a machine's network, disk and clock), its machine. Call this
-    /// within a `LocalSet` on the thread of the *controller*, the loop that executes the run and receives `events`.
+    /// Starts the node's program or, given a `sandbox`, its machine. Call this within a `LocalSet` on the thread that
+    /// receives `events`.
     pub fn start(
         launch: &Launch,
-        place: &LifeSetup,
+        paths: &NodePaths,
         sandbox: Option<Sandbox<'_>>,
         events: mpsc::Sender<ControllerEvent>,
     ) -> io::Result<Self> {
-        std::fs::create_dir_all(&place.data)?;
+        std::fs::create_dir_all(&paths.data)?;
         let mut command = match sandbox {
             Some(sandbox) => sandbox.command()?,
             None => command(launch),
         };
         // Only a machine gets a control channel: a pipe for requests, and a task that forwards the responses.
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
-        let connected = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
+        let connected = channel.map(|channel| connect(channel, paths.node, events.clone())).transpose()?;
         let (control, responses) = connected.unzip();
-        configure_node(&mut command, launch, place);
-        // Create a *family*, which tracks all descendants of the process, even those that leave its process group.
+        configure_node(&mut command, launch, paths);
+        // The family tracks all descendants of the process, even those that leave its process group.
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
         let raw = child.id().expect("a child that was just started has a pid");
@@ -99,14 +99,14 @@ impl NodeProcess {
         let stdout = child.stdout.take();
         let stderr = child.stderr.take().expect("stderr was asked to be a pipe");
         let input = InputPipe::open(stdin.expect("stdin was asked to be a pipe").into_owned_fd()?)?;
-        let shown = launch.log_stderr.then(|| place.name());
-        let logged = tokio::task::spawn_local(copy_stderr(stderr, place.stderr.clone(), shown));
+        let shown = launch.log_stderr.then(|| paths.name());
+        let logged = tokio::task::spawn_local(copy_stderr(stderr, paths.stderr.clone(), shown));
 
         // The exit of a machine is judged by its responses and its log, so both are read before it is reported.
         let readers = responses.map_or_else(Vec::new, |responses| vec![responses, logged]);
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
-        let listener = Listener { node: place.node, output: Rc::clone(&output), events };
-        tokio::task::spawn_local(watch(child, family, listener, readers));
+        let forwarder = OutputForwarder { node: paths.node, output: Rc::clone(&output), events };
+        tokio::task::spawn_local(watch(child, family, forwarder, readers));
         Ok(Self { pid, output, input, control })
     }
 
@@ -124,9 +124,9 @@ fn command(launch: &Launch) -> Command {
 }
 
 /// Sets the environment, pipes and process group that every node gets.
-pub(super) fn configure_node(command: &mut Command, launch: &Launch, place: &LifeSetup) {
+pub(super) fn configure_node(command: &mut Command, launch: &Launch, paths: &NodePaths) {
     // An absolute path, which works after a change of directory too.
-    let mut data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
+    let mut data = std::path::absolute(&paths.data).unwrap_or_else(|_| paths.data.clone());
     if launch.real.is_some()
         && let Some(logs) = data.parent()
     {
@@ -214,8 +214,8 @@ async fn copy_stderr(mut stderr: ChildStderr, path: PathBuf, echo_as: Option<Str
     }
 }
 
-/// The receiver of a life's output.
-struct Listener {
+/// Forwards the output of one incarnation to the controller.
+struct OutputForwarder {
     node: usize,
     output: Rc<OutputPipe>,
     events: mpsc::Sender<ControllerEvent>,
@@ -223,29 +223,29 @@ struct Listener {
 
 /// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this
 /// order.
-async fn watch(mut child: Child, family: Family, listener: Listener, readers: Vec<JoinHandle<()>>) {
+async fn watch(mut child: Child, family: Family, forwarder: OutputForwarder, readers: Vec<JoinHandle<()>>) {
     let (gone, is_gone) = oneshot::channel();
     let wait = async {
         let status = child.wait().await;
-        // Kill the leftover descendants, so that none of them is still running in the node's next life.
+        // Kill the leftover descendants, so that none of them is still running in the node's next incarnation.
         signals::clear(family).await;
         let _ = gone.send(());
         status
     };
 
-    let ((), status) = tokio::join!(read(&listener, is_gone), wait);
+    let ((), status) = tokio::join!(read(&forwarder, is_gone), wait);
     for reader in readers {
         let _ = tokio::time::timeout(LINGER, reader).await;
     }
 
     let status = status.unwrap_or_else(|_| ExitStatus::from_raw(0));
     // The receiver only disappears at the end of the run.
-    let _ = listener.events.send(ControllerEvent::Exited { node: listener.node, status }).await;
+    let _ = forwarder.events.send(ControllerEvent::Exited { node: forwarder.node, status }).await;
 }
 
 /// Forwards stdout until it closes, a line is too long, or the process has been gone for [`LINGER`].
-async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
-    let Listener { node, output, events } = listener;
+async fn read(forwarder: &OutputForwarder, is_gone: oneshot::Receiver<()>) {
+    let OutputForwarder { node, output, events } = forwarder;
     let node = *node;
     let linger = async {
         let _ = is_gone.await;
@@ -293,7 +293,7 @@ async fn forward_lines(
 
     let mut rest = Vec::with_capacity(64 << 10);
     rest.extend_from_slice(&lines[end + 1..]);
-    let mut whole = std::mem::replace(lines, rest);
-    whole.truncate(end + 1);
-    events.send(ControllerEvent::Output { node, lines: whole }).await.is_ok()
+    let mut complete = std::mem::replace(lines, rest);
+    complete.truncate(end + 1);
+    events.send(ControllerEvent::Output { node, lines: complete }).await.is_ok()
 }

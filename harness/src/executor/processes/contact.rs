@@ -1,7 +1,7 @@
 //! Reports how the user's tests reach the servers: by packets, or through a Unix socket.
 //!
-//! A test that passes says little about a fault unless it was in contact with the system. The conductor (the plan's
-//! interpreter) infers contact from packets, so it must also know when tests can bypass the network.
+//! A passing test says little about a fault unless it was in contact with the system. The conductor infers contact from
+//! packets, so it must also know when tests can bypass the network.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
@@ -16,14 +16,14 @@ impl ProcessExecutor<'_> {
     /// because it times faults by bursts of packets.
     pub(super) fn read_traffic(&mut self) {
         let Network::Packets(network) = &self.network else { return };
-        if !self.conductor.tracks_test_traffic() && !self.conductor.follows_bursts() && self.real_with_suite().is_none()
+        if !self.conductor.tracks_test_traffic() && !self.conductor.tracks_bursts() && self.real_with_suite().is_none()
         {
             return;
         }
 
         let exchanges = network.exchanges();
         if !exchanges.is_empty() {
-            self.apply(Input::Traffic(exchanges));
+            self.report(Input::Traffic(exchanges));
         }
     }
 
@@ -32,21 +32,21 @@ impl ProcessExecutor<'_> {
         if let Network::Packets(network) = &self.network
             && let Some(report) = network.report_connections()
         {
-            self.apply(Input::Connections(report));
+            self.report(Input::Connections(report));
         }
     }
 
     /// Reports whether a running server has a Unix socket that is meant for clients on other nodes.
-    pub(super) fn look_for_shared_socket(&mut self) {
+    pub(super) fn detect_shared_socket(&mut self) {
         let tests_run_during_faults = self.conductor.tracks_test_traffic();
         if !tests_run_during_faults {
             return;
         }
 
         let nodes_folder = std::path::absolute(self.setup.folder.file("nodes")).unwrap_or_default();
-        let running = self.node_handles.iter().filter(|handle| handle.life.is_some());
+        let running = self.node_handles.iter().filter(|handle| handle.process.is_some());
         if running.filter_map(|handle| handle.pid).any(|pid| has_shared_socket(pid, &nodes_folder)) {
-            self.apply(Input::SharedSocket);
+            self.report(Input::SharedSocket);
         }
     }
 }

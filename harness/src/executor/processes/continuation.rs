@@ -1,10 +1,8 @@
-//! Lets a run record its *crash points*, or resume from a crash at a point of an earlier run.
+//! Lets a run record its crash points, or resume from a crash point of an earlier run.
 //!
-//! A crash point is a copy of a node's disk just before a sync or a change. An exploration tries thousands of them,
-//! without repeating the run that led there. The conductor (the plan's interpreter) is deterministic, so replaying its
-//! recorded inputs restores its state and the history. The node then restarts on the files that the crash left.
-//!
-//! A *hasty* run ends as early as it can and has short timeouts, so a missing reply proves nothing in it.
+//! An exploration tries thousands of crash points, without repeating the run that led to them. The conductor is
+//! deterministic, so replaying its recorded inputs restores its state and the history. The node then restarts on the
+//! files that the crash left.
 //!
 //! The executor calls `prepare`, then `continue_from` once the disks exist, `publish_progress` before each batch of the
 //! conductor's commands, and `take_recorded` at teardown.
@@ -25,7 +23,8 @@ pub(crate) struct Continuation<'a> {
     pub node: usize,
     /// The run to resume; `None` to begin with the first start.
     pub past: Option<Past<'a>>,
-    /// How long a node may take to get ready, in us; `None` unless the run is hasty.
+    /// A short time limit for a node to get ready, in us. If it is set, the run also ends as early as it can, so a
+    /// missing reply proves nothing. `None` keeps the ordinary timeouts.
     pub hasty_ready_us: Option<u64>,
     /// Whether the run records its inputs and crash points.
     pub records: bool,
@@ -50,7 +49,7 @@ pub(crate) struct Past<'a> {
 pub(crate) struct Recorded {
     pub inputs: Vec<TimedInput>,
     pub points: CrashPoints,
-    /// The disk in the end.
+    /// The disk at the end of the run.
     pub disk: DiskState,
     /// The memory that the copies of the disk take, in bytes.
     pub memory: u64,
@@ -58,42 +57,47 @@ pub(crate) struct Recorded {
 
 /// The executor's state for a [`Continuation`]. The default is that of an ordinary run.
 #[derive(Debug, Default)]
-pub(super) struct Recording {
+pub(super) struct ContinuationState {
     node: usize,
     records: bool,
     /// The number of power failures in the replayed past; `None` if there is no past.
-    pub boots: Option<u64>,
-    pub is_hasty: bool,
+    pub power_failures: Option<u64>,
+    pub has_short_timeouts: bool,
     /// Whether the disk already counts calls for faults that aim at the n-th one.
     is_counting: bool,
 }
 
 impl Continuation<'_> {
     /// Replays the past into a new conductor. The returned clock continues from the time of the crash.
-    pub(super) fn prepare(&self, conductor: &mut Conductor<'_>, setup: &Setup<'_>) -> (RunClock, Recording) {
-        let is_hasty = self.hasty_ready_us.is_some();
-        let mut recording = Recording { node: self.node, records: self.records, is_hasty, ..Recording::default() };
+    pub(super) fn prepare(&self, conductor: &mut Conductor<'_>, setup: &Setup<'_>) -> (RunClock, ContinuationState) {
+        let has_short_timeouts = self.hasty_ready_us.is_some();
+        let mut state = ContinuationState {
+            node: self.node,
+            records: self.records,
+            has_short_timeouts,
+            ..ContinuationState::default()
+        };
         if self.records {
             conductor.record_inputs();
         }
-        // A past was recorded in a hasty run, so its replay must be hasty too. The argument is a node's time to get
-        // ready, which is not shortened yet.
-        conductor.hasten(setup.init_timeout_us);
+        // The past was recorded with short timeouts, so its replay needs them too. The time that a node has to get
+        // ready is not shortened yet.
+        conductor.use_short_timeouts(setup.init_timeout_us);
         if let Some(Past { inputs, crash, .. }) = &self.past {
             let earlier_power_failures = conductor.replay(inputs);
             // The recorded run did not crash here, so make up the inputs that the crash would have caused.
             let crash = crash.clone().inputs(conductor.now_ns());
-            recording.boots = Some(earlier_power_failures + conductor.replay(&crash));
+            state.power_failures = Some(earlier_power_failures + conductor.replay(&crash));
             // The count of disk calls began in the past, and must not start over.
-            recording.is_counting = true;
+            state.is_counting = true;
         }
 
-        // Set the timeouts for the rest of the run. `slow_down` restores the ordinary ones for settling and starting.
+        // Set the timeouts for the rest of the run.
         match self.hasty_ready_us {
-            Some(ready_us) => conductor.hasten(ready_us),
-            None => conductor.slow_down(setup.bound_ms, setup.init_timeout_us),
+            Some(ready_us) => conductor.use_short_timeouts(ready_us),
+            None => conductor.restore_timeouts(setup.bound_ms, setup.init_timeout_us),
         }
-        (RunClock::start_at(conductor.now_ns()), recording)
+        (RunClock::start_at(conductor.now_ns()), state)
     }
 }
 
@@ -115,7 +119,7 @@ impl ProcessExecutor<'_> {
             }
         }
         // Carry over how often the node has lost power.
-        self.node_handles[node].boots = self.recording.boots.unwrap_or(0);
+        self.node_handles[node].power_failures = self.continuation.power_failures.unwrap_or(0);
 
         if continuation.records {
             // This file exists while the node's data directory is being prepared. No points are taken until it is gone.
@@ -124,18 +128,18 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Reports a log line or a disk call to the conductor, unless the run is hasty. No plan of an exploration waits for
-    /// one, and every resumed run would have to replay them all.
-    pub(super) fn observe(&mut self, input: Input) {
-        if !self.recording.is_hasty {
-            self.apply(input);
+    /// Reports a log line or a disk call to the conductor, unless the run has an exploration's short timeouts. No plan
+    /// of an exploration waits for these inputs, and every resumed run would have to replay them all.
+    pub(super) fn report_unless_short_timeouts(&mut self, input: Input) {
+        if !self.continuation.has_short_timeouts {
+            self.report(input);
         }
     }
 
     /// Gives a recording disk the position of the history, with which it labels its crash points. Call this before
     /// executing `orders`, so that a point's history has every request whose effects the point may contain.
     pub(super) fn publish_progress(&mut self, orders: &[Command]) {
-        let Recording { node, records: true, is_counting, .. } = &mut self.recording else { return };
+        let ContinuationState { node, records: true, is_counting, .. } = &mut self.continuation else { return };
         let mut progress = self.conductor.progress(*node);
 
         // The `period` is what the node is doing, such as serving or recovering. It is `None` while a crash could not
@@ -159,7 +163,7 @@ impl ProcessExecutor<'_> {
     /// Takes the recording of a finished run, if it made one.
     pub(super) fn take_recorded(&mut self) -> Option<Recorded> {
         let inputs = self.conductor.take_inputs()?;
-        let disk = self.disks.of(self.recording.node)?;
+        let disk = self.disks.of(self.continuation.node)?;
         let (points, disk, memory) = disk.take_points()?;
         Some(Recorded { inputs, points, disk, memory })
     }

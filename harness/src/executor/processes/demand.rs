@@ -1,7 +1,7 @@
-//! Serves the *demand* at the end of a run: publishes fresh messages, and finds out what the logs still lack.
+//! Carries out the demand at the end of a run: publishes fresh messages, and finds out what the logs still lack.
 //!
-//! Only the judge knows what the promises owe, and what a kill excuses. So it judges a *preview*: the history as it
-//! would be if the run ended now.
+//! Only the judge knows which deliveries are owed, and which a kill excuses. So the executor runs the judge on a
+//! preview of the history, as it would be if the run ended now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,23 +21,23 @@ use crate::testbed::machines::control::{JobId, Request};
 const PREVIEW_EVENTS_MAX: usize = 500_000;
 /// The most groups that a probe command publishes to.
 const PROBED_GROUPS_MAX: usize = 16;
-/// The ids of probes count from here. Any program can take them: they are digits, and fit a signed 32-bit number.
+/// The id of the first probe. Any program can parse the ids: they are digits, and fit a signed 32-bit number.
 const FIRST_PROBE_ID: u32 = 2_100_000_001;
 
 /// The probe commands of a run.
 #[derive(Default)]
 pub(super) struct Probes {
     count: u32,
-    /// By the id of its message: the group of each command that is still running.
+    /// The group of each probe command that is still running, by the id of its message.
     running: BTreeMap<u32, Option<String>>,
-    /// A note on the first one that has failed.
+    /// A note on the first probe command that failed.
     pub failure: Option<String>,
 }
 
 impl ProcessExecutor<'_> {
     /// Runs the probe command of each daemon on the first of these nodes that has it, once for each recent group.
     pub(super) fn send_probes(&mut self, nodes: &[usize]) {
-        let Some(events) = &self.collected.events else { return };
+        let Some(events) = &self.log_collector.events else { return };
         let recent = events.recent_groups().into_iter().take(PROBED_GROUPS_MAX);
         let mut groups = Vec::from_iter(recent.map(|group| Some(group.to_owned())));
         if groups.is_empty() {
@@ -57,9 +57,9 @@ impl ProcessExecutor<'_> {
     }
 
     fn send_probe(&mut self, node: usize, daemon: &Process, group: Option<&str>) {
-        let id = FIRST_PROBE_ID + self.collected.probes.count;
-        self.collected.probes.count += 1;
-        self.collected.probes.running.insert(id, group.map(str::to_owned));
+        let id = FIRST_PROBE_ID + self.log_collector.probes.count;
+        self.log_collector.probes.count += 1;
+        self.log_collector.probes.running.insert(id, group.map(str::to_owned));
         self.record_probe(node, id, group, Step::Probe);
 
         let plan = self.setup.plan;
@@ -78,7 +78,7 @@ impl ProcessExecutor<'_> {
 
     /// Records the outcome of a probe command. Without a status, it never started.
     pub(super) fn probe_ended(&mut self, node: usize, id: u32, status: Option<&str>, output: &str) {
-        let Some(group) = self.collected.probes.running.remove(&id) else { return };
+        let Some(group) = self.log_collector.probes.running.remove(&id) else { return };
         if status.is_some_and(|status| ProcessStatus::parse(status).is_success()) {
             return self.record_probe(node, id, group.as_deref(), Step::Acknowledged);
         }
@@ -86,26 +86,28 @@ impl ProcessExecutor<'_> {
         let name = &self.setup.plan.nodes[node];
         let status = status.unwrap_or("not started");
         let note = format!("the `probe` command failed on {name} ({status}): {:?}", clipped(output.trim(), 200));
-        self.collected.probes.failure.get_or_insert(note);
+        self.log_collector.probes.failure.get_or_insert(note);
     }
 
     fn record_probe(&mut self, node: usize, id: u32, group: Option<&str>, step: Step) {
         let at = self.arrival();
-        if let Some(events) = &mut self.collected.events {
+        if let Some(events) = &mut self.log_collector.events {
             events.push_probe(node, at, (&id.to_string(), group), step);
         }
     }
 
-    /// Tells the conductor what the demand still waits for.
+    /// Reports to the conductor what the demand still waits for.
     pub(super) fn report_owed(&mut self) {
         self.read_all_logs(Extent::Piece);
-        let owed = self.judge_preview().filter(|owed| owed.lacks_delivery || self.collected.probes.running.is_empty());
-        self.apply(Input::Owed(owed));
+        let owed =
+            self.judge_preview().filter(|owed| owed.lacks_delivery || self.log_collector.probes.running.is_empty());
+        self.report(Input::Owed(owed));
     }
 
-    /// `None` if there is no preview. A failure to write or read the history is reported when the run ends.
+    /// Judges the history so far, and returns what is still owed; `None` if there is no preview. A failure to write or
+    /// read the history is reported when the run ends.
     fn judge_preview(&mut self) -> Option<Owed> {
-        if self.collected.events.as_ref()?.count() > PREVIEW_EVENTS_MAX || !self.conductor.flush() {
+        if self.log_collector.events.as_ref()?.count() > PREVIEW_EVENTS_MAX || !self.conductor.flush() {
             return None;
         }
         let history = self.setup.folder.file("history.jsonl");
@@ -115,10 +117,10 @@ impl ProcessExecutor<'_> {
 
     /// A copy of the events, in which the logs of the running nodes end now.
     fn events_so_far(&self) -> Option<EventLogs> {
-        let mut events = self.collected.copy_events()?;
+        let mut events = self.log_collector.copy_events()?;
         self.add_flushing(&mut events);
         for (node, handle) in self.node_handles.iter().enumerate() {
-            if handle.life.is_some() && !self.logging_daemons(node).is_empty() {
+            if handle.process.is_some() && !self.logging_daemons(node).is_empty() {
                 events.end(node, self.arrival(), self.ending_so_far(node));
             }
         }

@@ -1,11 +1,10 @@
-//! The *served disks* of a run: FUSE file systems that temblor keeps in memory, one for each node.
+//! Creates the served disks of a run, one for each node, and relays their notices to the conductor.
 //!
-//! Such a disk sees every file system call, so it can fail a call, or freeze at one until its node is killed. The disks
-//! run on other threads. This file creates them, and relays their notices to the conductor (the plan's interpreter).
+//! A served disk runs on another thread and sees every file system call. It can fail a call, or freeze at one until its
+//! node is killed.
 //!
 //! A crash at a call begins with `awaiting`. When the disk freezes, it wakes the event loop, which calls
-//! `report_disk_notices`. The conductor then orders the kill, and `release` unblocks the dying node. `notify` and
-//! `observe` both report to the conductor, but `observe` does nothing in the quick trial runs of `temblor explore`.
+//! `report_disk_notices`. The conductor then orders the kill, and `release` unblocks the dying node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -124,11 +123,11 @@ impl ProcessExecutor<'_> {
                     // The disk has frozen at the call that the fault was waiting for.
                     Notice::Stopped(fault) => _ = self.end_wait_on_disk(fault),
                     // The fault has made its first call fail.
-                    Notice::Failed(fault) => self.notify(Event::Impaired { fault, node }),
+                    Notice::Failed(fault) => self.report_event(Event::Impaired { fault, node }),
                     // The failed calls have left no file incomplete.
-                    Notice::Intact => self.observe(Input::FilesIntact(node)),
+                    Notice::Intact => self.report_unless_short_timeouts(Input::FilesIntact(node)),
                     // The disk would take too much memory, and serves no more.
-                    Notice::Overflowed(what) => self.notify(Event::Overflowed { node, what }),
+                    Notice::Overflowed(what) => self.report_event(Event::Overflowed { node, what }),
                 }
             }
         }
@@ -137,7 +136,7 @@ impl ProcessExecutor<'_> {
     /// Reports a node's new file system calls to the conductor.
     pub(super) fn read_disk_calls(&mut self, node: usize) {
         for ((call, path), times) in self.disks.of(node).map(ServedDisk::calls).unwrap_or_default() {
-            self.observe(Input::DiskCalls { node, call, path, times });
+            self.report_unless_short_timeouts(Input::DiskCalls { node, call, path, times });
         }
     }
 
@@ -149,9 +148,9 @@ impl ProcessExecutor<'_> {
             Some(evidence) => {
                 // Copy the disk, if the run's caller asked for its state after this fault.
                 self.capture_after(fault, node);
-                self.notify(Event::Caught { fault, evidence });
+                self.report_event(Event::Caught { fault, evidence });
             }
-            None => self.notify(Event::Forgotten(fault)),
+            None => self.report_event(Event::Forgotten(fault)),
         }
         true
     }

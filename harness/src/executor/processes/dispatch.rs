@@ -1,13 +1,11 @@
-//! Turns the events of a run (output, exits, signals) into inputs for the conductor, which interprets the plan and
-//! writes the history. `apply` passes an input on, and `notify` does so for an `order::Event`, one kind of input.
+//! Turns the events of a run (output, exits, signals) into inputs for the conductor.
 //!
-//! Nodes write Maelstrom's JSON envelopes to stdout, and each line is routed by its `dest`: an *indication* (an event
-//! such as a delivery) to `observer`, a reply to a client or to the controller, a request to a built-in service, or a
-//! *frame* (a message between nodes) to a peer. Only *plain* nodes write frames there. The others accept the TCP
-//! transport that `init` offers. A *life* of a node lasts from one start to the next exit.
+//! Nodes write Maelstrom's JSON envelopes to stdout, and each line is routed by its `dest`. It is an event for
+//! `observer` (such as a delivery), a reply to a client or to the controller, a request to a built-in service, or a
+//! frame for a peer. Only nodes that decline the TCP transport in `init` write frames to stdout, and a [`Shim`]
+//! forwards them.
 //!
-//! The event loop calls `handle` for each event, and `send_service_replies` on each turn. The *controller* is temblor's
-//! own address. A *real system*, such as etcd, runs daemons under a supervisor. `troubles` become notes for the user.
+//! The event loop calls `handle` for each event, and `send_service_replies` on each iteration.
 
 use std::net::SocketAddr;
 use std::process::ExitStatus;
@@ -16,7 +14,7 @@ use std::time::Duration;
 use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use super::shim::Shim;
-use super::wakes::HALTED;
+use super::wakes::SUSPENDED;
 use crate::host::containment::status_text;
 use crate::run::envelope::{self, Body, CONTROLLER};
 use crate::run::inputs::Input;
@@ -27,11 +25,11 @@ use crate::run::services::{self, Call};
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::probe::{NOT_READY, UNHEALTHY};
 
-/// How long a plain node may take to answer `topology`, in us. Some never do.
+/// How long a node may take to answer `topology`, in us. Some never do.
 const TOPOLOGY_TIMEOUT_US: u64 = 5_000_000;
 /// The note about a node that does not answer `topology`.
 const NO_TOPOLOGY_REPLY: &str = "did not reply to topology; with topology_ok the run begins at once";
-/// The bytes of indications and invalid lines that each life may always write.
+/// The bytes of indications and invalid lines that each incarnation may always write.
 const REPORTS_MIN: u64 = 2 << 20;
 /// The further bytes allowed for each request and each second of the plan. A correct node needs a few hundred.
 const REPORTS_PER_STEP: u64 = 16 << 10;
@@ -48,21 +46,20 @@ impl ProcessExecutor<'_> {
                     self.handle_line(node, line);
                 }
             }
-            // `Torn` is a last line without a newline. That is normal after a kill, including one by a *trap*, a fault
-            // that kills its node at a write.
+            // `Torn` is a last line without a newline. That is normal after a kill, including one at a write.
             ControllerEvent::Torn { node, .. } if self.node_handles[node].is_killed || self.traps.have_killed(node) => {
             }
             // A thread may end its process while another one writes. The exit is judged, not the line.
             ControllerEvent::Torn { line, .. } if is_cut_short(&line) => {}
             ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
             ControllerEvent::Flood { node, bytes } => {
-                self.notify(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
+                self.report_event(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
             }
             ControllerEvent::Exited { node, status } => self.handle_exit(node, status),
             ControllerEvent::TopologyTimeout { node } => {
                 let is_unanswered = self.node_handles[node].pending_ready.is_some();
-                if is_unanswered && self.troubles.iter().all(|(_, what)| what != NO_TOPOLOGY_REPLY) {
-                    self.troubles.push((node, NO_TOPOLOGY_REPLY.to_owned()));
+                if is_unanswered && self.misbehaviours.iter().all(|(_, what)| what != NO_TOPOLOGY_REPLY) {
+                    self.misbehaviours.push((node, NO_TOPOLOGY_REPLY.to_owned()));
                 }
                 self.end_topology_wait(node);
             }
@@ -72,13 +69,13 @@ impl ProcessExecutor<'_> {
                 if let Some(paused) = paused {
                     self.paused_nodes.insert(signalled.fault, paused);
                 }
-                self.notify(order::Event::Stopped(signalled));
+                self.report_event(order::Event::Stopped(signalled));
             }
-            ControllerEvent::Continued(signalled) => self.notify(order::Event::Continued(signalled)),
+            ControllerEvent::Continued(signalled) => self.report_event(order::Event::Continued(signalled)),
             ControllerEvent::Wrote { fault } => {
                 // A trap kills its node at a write. The exit may have come first, and reported that already.
                 if self.traps.disarm(fault) {
-                    self.notify(order::Event::Wrote(fault));
+                    self.report_event(order::Event::Wrote(fault));
                 }
             }
             ControllerEvent::Responded { node, response } => self.handle_response(node, response),
@@ -87,23 +84,23 @@ impl ProcessExecutor<'_> {
                 if let Some(socket) = &mut self.socket {
                     socket.waiting.insert(connection, reply);
                 }
-                self.apply(Input::Request { connection, line: request });
+                self.report(Input::Request { connection, line: request });
             }
-            ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
+            ControllerEvent::Disconnected(connection) => self.report(Input::Disconnected { connection }),
             ControllerEvent::Suite { execution, report } => self.handle_suite_report(execution, *report),
             ControllerEvent::Disk => self.report_disk_notices(),
-            // temblor itself was suspended, and runs again. `HALTED` is the text for the history.
-            ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
+            // temblor itself was suspended, and runs again. `SUSPENDED` is the text for the history.
+            ControllerEvent::Resumed => self.report_event(order::Event::Halted(SUSPENDED)),
             // The network has carried a frame that an entry of the plan was waiting for.
-            ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
+            ControllerEvent::Frame(anchor) => self.report_event(order::Event::Seen(anchor)),
         }
     }
 
-    /// Ends a node's life. The conductor gets everything that may explain the exit before the exit itself.
+    /// Handles the exit of a node. The conductor gets everything that may explain the exit before the exit itself.
     fn handle_exit(&mut self, node: usize, status: ExitStatus) {
         // A fault may have killed the node at a write, and the exit may have overtaken the event about that.
         for fault in self.traps.disarm_all(node) {
-            self.notify(order::Event::Wrote(fault));
+            self.report_event(order::Event::Wrote(fault));
         }
         // The only machine in a run with a suite is the suite's own.
         self.end_suite(None);
@@ -115,8 +112,8 @@ impl ProcessExecutor<'_> {
             disk.end_life();
         }
         // Requests that the node never read have definitely failed.
-        if let Some(life) = self.node_handles[node].life.take() {
-            self.apply(Input::Unread { node, requests: life.input.unread_requests() });
+        if let Some(process) = self.node_handles[node].process.take() {
+            self.report(Input::Unread { node, requests: process.input.unread_requests() });
         }
         self.node_handles[node].shim = None;
         self.network.down(node);
@@ -127,8 +124,8 @@ impl ProcessExecutor<'_> {
             Some((daemon, daemon_status)) if status.code().is_some() => (Some(daemon), daemon_status),
             _ => (None, status_text(status)),
         };
-        self.apply(Input::ExitCause { node, daemon });
-        self.notify(order::Event::Exited { node, status, why: None });
+        self.report(Input::ExitCause { node, daemon });
+        self.report_event(order::Event::Exited { node, status, why: None });
     }
 
     /// Handles one line of a node's stdout. An invalid line is recorded too.
@@ -144,7 +141,7 @@ impl ProcessExecutor<'_> {
         };
         let is_reply = matches!(output, NodeOutput::Answer(_));
         if is_reply || self.admit_report(node, large_values::recorded_bytes(line, &output, self.setup.plan)) {
-            self.notify(order::Event::Said { node, said: output });
+            self.report_event(order::Event::Said { node, said: output });
         }
     }
 
@@ -159,7 +156,7 @@ impl ProcessExecutor<'_> {
                 return Ok(Some(NodeOutput::Indication(indication)));
             }
             // The node has read the system's replicated log again, as it was asked to.
-            CONTROLLER if body.kind == "reread_ok" => self.apply(Input::Reread(node)),
+            CONTROLLER if body.kind == "reread_ok" => self.report(Input::Reread(node)),
             // Any other reply after `init_ok` is to `topology`.
             CONTROLLER if self.node_handles[node].is_initialized => self.end_topology_wait(node),
             CONTROLLER => self.handle_init_reply(node, &body),
@@ -178,15 +175,15 @@ impl ProcessExecutor<'_> {
         let plan = self.setup.plan;
         // `rules` are further broadcasts, which deliveries trigger.
         let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
-        let most = REPORTS_MIN + steps * REPORTS_PER_STEP;
+        let limit = REPORTS_MIN + steps * REPORTS_PER_STEP;
 
         let before = self.node_handles[node].reported;
         let reported = before + bytes;
         self.node_handles[node].reported = reported;
-        if before <= most && reported > most {
+        if before <= limit && reported > limit {
             self.handle(ControllerEvent::Flood { node, bytes: reported });
         }
-        reported <= most
+        reported <= limit
     }
 
     /// Handles a line for the controller from a node that is starting: a refusal, a failed readiness check, or
@@ -195,11 +192,11 @@ impl ProcessExecutor<'_> {
         if body.kind == "error" {
             let code = body.code.unwrap_or(0);
             let text = body.text.as_deref().unwrap_or("no text");
-            self.notify(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
+            self.report_event(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
         }
         if [NOT_READY, UNHEALTHY].contains(&&*body.kind) {
             let how = body.text.as_deref().unwrap_or_default().to_owned();
-            self.apply(Input::CheckFailed { node, how, is_unhealthy: body.kind == UNHEALTHY });
+            self.report(Input::CheckFailed { node, how, is_unhealthy: body.kind == UNHEALTHY });
         }
         if body.kind != "init_ok" {
             return;
@@ -207,31 +204,33 @@ impl ProcessExecutor<'_> {
         // A `strict` plan demands as much as Maelstrom does. `init` always has the `msg_id` 1.
         if self.setup.plan.surroundings.strict && body.in_reply_to != Some(1) {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
-            return self.notify(order::Event::Refused { node, why });
+            return self.report_event(order::Event::Refused { node, why });
         }
+
         // What the node has logged until now belongs to its start. `Piece` makes a single read of each log.
         self.read_logs(node, Extent::Piece);
         self.node_handles[node].is_initialized = true;
         self.node_handles[node].can_reread = body.observe.iter().flatten().any(|f| f == "reread");
-        // Tell the network where to connect the node's peers. A node that names no address is a plain one, so a *shim*,
-        // which makes its TCP connections for it, listens in its place.
+
+        // Give the network the address for the node's peers. If the node names none, a shim listens in its place.
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
         self.node_handles[node].listen = listen;
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {
             self.network.target(node, listen);
         }
+
         // `observe` lists the kinds of indications that the node will write. `synced` says which data is durable.
-        self.apply(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
+        self.report(Input::Offered { node, reports: body.observe.clone().unwrap_or_default() });
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
         if listen.is_none() && self.send_topology(node) {
             self.node_handles[node].pending_ready = Some(order::Event::Ready { node, reports_syncs });
         } else {
-            self.notify(order::Event::Ready { node, reports_syncs });
+            self.report_event(order::Event::Ready { node, reports_syncs });
         }
     }
 
-    /// Sends a plain node its neighbours. Returns whether a reply is due: a node that handles its messages side by side
-    /// may otherwise get the first broadcast before it knows where to send it.
+    /// Sends `topology` to a node that only uses stdin and stdout. Returns whether a reply is due: a node that handles
+    /// its messages side by side may otherwise get the first broadcast before it knows where to send it.
     fn send_topology(&mut self, node: usize) -> bool {
         let plan = self.setup.plan;
         let Some(body) = envelope::topology(plan) else { return false };
@@ -257,20 +256,21 @@ impl ProcessExecutor<'_> {
     /// Reports a node as ready once it has answered `topology`, or its time for that is over.
     fn end_topology_wait(&mut self, node: usize) {
         if let Some(ready) = self.node_handles[node].pending_ready.take() {
-            self.notify(ready);
+            self.report_event(ready);
         }
     }
 
-    /// Opens the *shim* that makes a plain node's TCP connections for it. Returns the address where it listens.
+    /// Opens the shim that makes a node's TCP connections for it. Returns the address where it listens.
     fn open_shim(&mut self, node: usize) -> Option<SocketAddr> {
         let plan = self.setup.plan;
         if plan.http {
-            let trouble = "did not accept the transport that init offers, and HTTP does not work over stdin and stdout";
-            self.troubles.push((node, trouble.to_owned()));
+            let misbehaviour =
+                "did not accept the transport that init offers, and HTTP does not work over stdin and stdout";
+            self.misbehaviours.push((node, misbehaviour.to_owned()));
             return None;
         }
 
-        let inbox = self.node_handles[node].life.as_ref()?.input.sender();
+        let inbox = self.node_handles[node].process.as_ref()?.input.sender();
         match Shim::open(&self.network, node, plan.nodes.len(), inbox) {
             Ok(shim) => {
                 let listen = shim.listen;
@@ -278,7 +278,7 @@ impl ProcessExecutor<'_> {
                 Some(listen)
             }
             Err(error) => {
-                self.troubles.push((node, format!("did not get a port for its peers: {error}")));
+                self.misbehaviours.push((node, format!("did not get a port for its peers: {error}")));
                 None
             }
         }
@@ -287,23 +287,24 @@ impl ProcessExecutor<'_> {
     /// Queues a node's request to a built-in service, such as `lin-kv`.
     fn call_service(&mut self, node: usize, dest: &str, body: &str) {
         let Some(service) = services::NAMES.into_iter().find(|name| *name == dest) else { return };
-        // The start time identifies the life, so that a restarted node gets no reply that was meant for an earlier one.
-        let life = self.node_handles[node].begun_ns;
+        // The start time identifies the incarnation, so that a restarted node gets no reply that was meant for an
+        // earlier one.
+        let incarnation = self.node_handles[node].begun_ns;
         let body = serde_json::from_str(body).unwrap_or_default();
-        self.services.call(self.clock.now_ns(), Call { service, node, life, body }, &self.conductor);
+        self.services.call(self.clock.now_ns(), Call { service, node, incarnation, body }, &self.conductor);
     }
 
     /// Gives nodes the replies of services that are due.
     pub(super) fn send_service_replies(&mut self) {
-        while let Some(Call { service, node, life, body }) = self.services.reply(self.clock.now_ns()) {
-            if self.node_handles[node].begun_ns == life {
+        while let Some(Call { service, node, incarnation, body }) = self.services.reply(self.clock.now_ns()) {
+            if self.node_handles[node].begun_ns == incarnation {
                 // Unanswered requests will show that a node does not read.
                 let _ = self.node_handles[node].send(envelope::line(service, &self.setup.plan.nodes[node], &body));
             }
         }
     }
 
-    /// Sends a frame from a node's stdout to the peer `dest`. Only plain nodes may write such frames.
+    /// Sends a frame from a node's stdout to the peer `dest`. Only nodes with a shim may write such frames.
     fn forward_frame(&self, node: usize, dest: &str, line: &[u8]) -> Result<(), String> {
         let peer = self.setup.plan.nodes.iter().position(|name| name == dest);
         match (&self.node_handles[node].shim, peer) {

@@ -1,18 +1,13 @@
 //! Collects events from the logs of a real system's daemons, and merges them into the history after the run.
 //!
-//! The system's description gives each daemon patterns (`texts()`). A pattern's `Key` is the event that it stands for,
-//! such as a delivery or a claim to lead, and a `Fact` is a parsed matching line. A *quote* is the line itself, kept
-//! for reports. A *stream* is the index of a log file among those of its node.
+//! The description gives each daemon patterns. A pattern's [`Key`] is the event that it stands for, such as a delivery
+//! or a claim to lead, and a [`Fact`] is a parsed matching line. The line itself is kept in [`Quotes`], for reports.
 //!
-//! A killed program loses its buffered lines. So this file also records *cuts*, where lines may be missing, and how
+//! A killed program loses its buffered lines. So this file also records the gaps where lines may be missing, and how
 //! each log ended. The checker then does not mistake a lost line for a lost message.
 //!
-//! The executor calls `mark_logs` when a node starts, and `finish_logs` when it exits. `read_logs` (in `logs.rs`) calls
-//! back `record_match` for each matching line. Teardown calls `stop_programs`, `notes_on_logs` and `merge`.
-//!
-//! *Daemons* are the server processes of a system such as etcd, the *description* is its TOML file, and a *machine* is
-//! a node's supervisor. The *conductor* writes the history during the run. Each of a node's `logs` pairs the position
-//! of the daemon that writes it with its reader.
+//! The executor calls `record_log_boundary` when a node starts, and `finish_logs` when it exits. `logs.rs` calls
+//! `record_match` for each matching line. Teardown calls `stop_programs`, `notes_on_logs` and `merge`.
 
 mod notes;
 mod stop;
@@ -34,28 +29,28 @@ use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending, EventLogs, Intact};
 use crate::systems::daemons::{Extent, Match, Process};
 
-/// What the logs of a run have shown.
+/// Collects the events in the logs of a run.
 #[derive(Default)]
-pub(super) struct Collected {
+pub(super) struct LogCollector {
     /// The events to merge after the run. `None` if there are only claims to lead, which enter the history at once.
     pub events: Option<EventLogs>,
     /// How often each pattern has matched, by the daemon's position in the description.
     matches: BTreeMap<usize, Matches>,
     quotes: Quotes,
-    /// The quotes of the events that are already in the history, by the index of their ops.
+    /// The number of the quoted log line for each event that is already in the history, by the index of its op.
     recorded: BTreeMap<u64, u32>,
-    /// By key: why a matching line was not used.
-    unused: BTreeMap<Key, String>,
-    /// The nodes and streams that have logged a start since temblor started their program.
+    /// For each key: why a matching line was not used.
+    unused_reasons: BTreeMap<Key, String>,
+    /// Each node and log index that has logged a start since temblor started its program.
     started: BTreeSet<(usize, usize)>,
     /// The highest index of a replicated log that each node has logged.
     indexes: BTreeMap<usize, u64>,
-    /// By daemon: how its lines have arrived.
+    /// For each daemon: whether its lines have arrived one by one or in batches.
     flushes: BTreeMap<usize, Flushes>,
     /// The messages that probe commands are publishing.
     pub probes: Probes,
     /// The name of the single daemon that a fault is killing, by fault id.
-    dying: BTreeMap<u32, String>,
+    daemons_being_killed: BTreeMap<u32, String>,
     /// Whether the run is over, so that the conductor records nothing more.
     pub is_stopping: bool,
 }
@@ -67,7 +62,7 @@ pub(super) struct LoggingDaemon<'a> {
     pub process: &'a Process,
 }
 
-impl Collected {
+impl LogCollector {
     pub fn new(events: Option<EventLogs>) -> Self {
         Self { events, ..Self::default() }
     }
@@ -85,7 +80,7 @@ impl Collected {
     /// The events so far, with the reasons why some lines were not used.
     pub fn copy_events(&self) -> Option<EventLogs> {
         let mut events = self.events.clone()?;
-        for (key, why) in &self.unused {
+        for (key, why) in &self.unused_reasons {
             events.skip(*key, why.clone());
         }
         Some(events)
@@ -97,7 +92,7 @@ impl Collected {
         let Some(mut events) = self.events else {
             return self.quotes.save(&nodes, self.recorded.into_iter()).map(|()| None);
         };
-        for (key, why) in self.unused {
+        for (key, why) in self.unused_reasons {
             events.skip(key, why);
         }
         self.quotes.flush()?;
@@ -113,7 +108,7 @@ impl ProcessExecutor<'_> {
     /// The current time and position in the history, at which a line that is read now will be merged.
     pub(super) fn arrival(&self) -> Arrival {
         let ops = match u32::try_from(self.conductor.ops()) {
-            Ok(ops) if !self.collected.is_stopping => ops,
+            Ok(ops) if !self.log_collector.is_stopping => ops,
             _ => Arrival::AFTER_STOP,
         };
         Arrival { ops, quote: 0, ns: self.clock.now_ns() }
@@ -122,12 +117,15 @@ impl ProcessExecutor<'_> {
     /// The match statistics of the daemon at this position in the description.
     pub(super) fn matches_of(&mut self, daemon: usize) -> &mut Matches {
         let real = self.setup.launch.real.as_ref().expect("only real systems have daemons");
-        self.collected.matches.entry(daemon).or_insert_with(|| Matches::new(&real.description.process[daemon].texts()))
+        self.log_collector
+            .matches
+            .entry(daemon)
+            .or_insert_with(|| Matches::new(&real.description.process[daemon].texts()))
     }
 
     /// Records a line that matches a pattern of this daemon.
-    pub(super) fn record_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
-        let Match { mut fact, line, text, batch } = found;
+    pub(super) fn record_match(&mut self, node: usize, daemon: usize, log_index: usize, matched: Match) {
+        let Match { mut fact, line, text, batch } = matched;
         self.matches_of(daemon).count(node, fact.pattern);
         // The statistics also look at the lines' texts. The caller passes those on, except for lines about messages.
         if fact.key.is_of_messages() {
@@ -138,21 +136,21 @@ impl ProcessExecutor<'_> {
         }
 
         // Quote the line, with its path relative to the run folder.
-        let path = self.node_handles[node].logs[stream].1.path().to_string_lossy().into_owned();
+        let path = self.node_handles[node].logs[log_index].1.path().to_string_lossy().into_owned();
         let file = path.rfind("/nodes/").map_or(&*path, |at| &path[at + 1..]);
-        let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
+        let is_full = self.log_collector.events.as_ref().is_some_and(EventLogs::is_full);
         // Quotes are numbered, and 0 means none. Failing to store one does not fail the run.
-        let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
+        let quote = if is_full { 0 } else { self.log_collector.quotes.add(file, line, &text).unwrap_or(0) };
         // If the event takes its election term from an earlier line, link the quote to that line's.
-        self.collected.quotes.link_term(quote, node, &fact);
+        self.log_collector.quotes.link_term(quote, node, &fact);
         // A flaw is a field that can't be parsed. A flawed line can trigger a fault only if it has no term (`number`):
         // a claim whose term is unreadable still shows who leads.
-        if !self.collected.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
+        if !self.log_collector.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
             self.report_trigger(node, &fact, quote);
         }
         if let Some(flaw) = &fact.flaw {
-            self.collected
-                .unused
+            self.log_collector
+                .unused_reasons
                 .entry(fact.key)
                 .or_insert_with(|| format!("{file}:{line} matches `{}`, but {flaw}", fact.key.name()));
             return;
@@ -161,21 +159,20 @@ impl ProcessExecutor<'_> {
         if fact.key == Key::Start {
             // The first start line belongs to temblor's own start. Any other means that something restarted the
             // program.
-            if self.collected.started.insert((node, stream)) {
+            if self.log_collector.started.insert((node, log_index)) {
                 return;
             }
-            self.cut_logs(node, daemon, None);
-            // The cut has removed this entry, but the restarted program has already logged its start.
-            self.collected.started.insert((node, stream));
+            self.record_log_gap(node, daemon, None);
+            // `record_log_gap` has removed this entry, but the restarted program has already logged its start.
+            self.log_collector.started.insert((node, log_index));
         }
-        // Each role (kind of node) holds its own elections, so the conductor adds the node's role to the election's
-        // group.
+        // Each role holds its own elections, so the conductor adds the node's role to the election's group.
         if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown | Key::Works) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
         let at = Arrival { quote, ..self.arrival() };
-        if let Some(events) = &mut self.collected.events {
-            events.push(node, stream as u8, at, fact);
+        if let Some(events) = &mut self.log_collector.events {
+            events.push(node, log_index as u8, at, fact);
         }
     }
 
@@ -186,15 +183,15 @@ impl ProcessExecutor<'_> {
             return;
         }
         // A program that buffers its lines may flush them when it is asked to stop.
-        let is_ending = self.collected.is_stopping || self.node_handles[node].is_terminating;
-        self.collected.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
+        let is_ending = self.log_collector.is_stopping || self.node_handles[node].is_terminating;
+        self.log_collector.flushes.entry(daemon).or_default().add(if is_ending { Batch::AtExit } else { batch });
     }
 
     /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
     fn report_trigger(&mut self, node: usize, fact: &Fact, quote: u32) {
         let mut is_ahead = false;
         if let Some(index) = fact.index {
-            let highest = self.collected.indexes.entry(node).or_default();
+            let highest = self.log_collector.indexes.entry(node).or_default();
             is_ahead = index > *highest;
             *highest = index.max(*highest);
         }
@@ -205,8 +202,8 @@ impl ProcessExecutor<'_> {
             (Key::Installed, _) if is_ahead => Indication::Other("event".to_owned(), json!({ "name": INSTALLED })),
             _ => return,
         };
-        self.collected.recorded.insert(self.conductor.ops(), quote);
-        self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
+        self.log_collector.recorded.insert(self.conductor.ops(), quote);
+        self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
     }
 
     /// The daemons of a node that have patterns.
@@ -224,37 +221,37 @@ impl ProcessExecutor<'_> {
     }
 
     /// Records that the logs of a node begin (`None`), or how they have ended.
-    pub(super) fn mark_logs(&mut self, node: usize, ending: Option<Ending>) {
-        self.collected.started.retain(|(other, _)| *other != node);
+    pub(super) fn record_log_boundary(&mut self, node: usize, ending: Option<Ending>) {
+        self.log_collector.started.retain(|(other, _)| *other != node);
         let at = self.arrival();
         if self.logging_daemons(node).is_empty() {
             return;
         }
 
-        let Some(events) = &mut self.collected.events else { return };
+        let Some(events) = &mut self.log_collector.events else { return };
         match ending {
             Some(ending) => events.end(node, at, ending),
             None => events.begin(node, at),
         }
     }
 
-    /// Records a cut: lines of this daemon may be missing here, and more will follow. `busy_threads` is `None` unless the
+    /// Records that lines of this daemon may be missing here, and more will follow. `busy_threads` is `None` unless the
     /// daemon has ended.
-    pub(super) fn cut_logs(&mut self, node: usize, daemon: usize, busy_threads: Option<u64>) {
+    pub(super) fn record_log_gap(&mut self, node: usize, daemon: usize, busy_threads: Option<u64>) {
         let daemons = Vec::from_iter(self.logging_daemons(node).iter().map(|daemon| daemon.position));
         if !daemons.contains(&daemon) {
             return;
         }
 
         let logs = &self.node_handles[node].logs;
-        self.collected.started.retain(|(other, stream)| *other != node || logs[*stream].0 != Some(daemon));
+        self.log_collector.started.retain(|(other, log_index)| *other != node || logs[*log_index].0 != Some(daemon));
 
         // A kind of event stays intact if only other daemons of the node log it.
         let [broadcasts, deliveries, claims] = [Key::Broadcast, Key::Deliver, Key::Leader].map(|key| {
             !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
         });
         let at = self.arrival();
-        if let Some(events) = &mut self.collected.events {
+        if let Some(events) = &mut self.log_collector.events {
             events.set_busy_threads(node, busy_threads);
             events.cut(node, at, Intact { broadcasts, deliveries, claims });
         }
@@ -265,22 +262,23 @@ impl ProcessExecutor<'_> {
         real.description.process[daemon].has_text(key)
     }
 
-    /// Notes that a fault is about to kill the daemon with this name.
+    /// Records that a fault is about to kill the daemon with this name.
     pub(super) fn expect_kill(&mut self, fault: u32, name: &str) {
-        self.collected.dying.insert(fault, name.to_owned());
+        self.log_collector.daemons_being_killed.insert(fault, name.to_owned());
     }
 
-    /// Cuts the log of the daemon that this fault has killed, if any. This can't wait for the restart: a cut there
-    /// would excuse every message that the daemon missed while it was down.
+    /// Records a gap in the log of the daemon that this fault has killed, if any. This can't wait for the restart: a
+    /// gap there would excuse every message that the daemon missed while it was down.
     pub(super) fn confirm_kill(&mut self, node: usize, fault: u32) {
-        if let Some(name) = self.collected.dying.remove(&fault) {
+        if let Some(name) = self.log_collector.daemons_being_killed.remove(&fault) {
             let busy_threads = self.node_handles[node].busy_threads.take();
-            self.restart_log(node, &name, busy_threads);
+            self.end_daemon_log(node, &name, busy_threads);
         }
     }
 
-    /// Reads and cuts the logs of a daemon that has ended while its node runs on. An incomplete last line is skipped.
-    pub(super) fn restart_log(&mut self, node: usize, name: &str, busy_threads: Option<u64>) {
+    /// Reads the rest of the logs of a daemon that has ended while its node runs on, and records a gap. An incomplete
+    /// last line is skipped.
+    pub(super) fn end_daemon_log(&mut self, node: usize, name: &str, busy_threads: Option<u64>) {
         let daemons = self.logging_daemons(node);
         let Some(daemon) = daemons.iter().find(|daemon| daemon.process.name == name).map(|daemon| daemon.position)
         else {
@@ -291,16 +289,17 @@ impl ProcessExecutor<'_> {
         self.read_other_logs(node);
         for (writer, log) in &mut self.node_handles[node].logs {
             if *writer == Some(daemon) {
-                // Move to the end of the file, which may be on the node's simulated disk.
+                // Move to the end of the file, which may be on the node's served disk.
                 log.skip(self.disks.of(node));
             }
         }
-        self.cut_logs(node, daemon, busy_threads);
+        self.record_log_gap(node, daemon, busy_threads);
     }
 
-    /// Reads what the other nodes have logged before a cut of this one. A send that is read later came after the kill.
+    /// Reads what the other nodes have logged before a gap in this one's log. A send that is read later came after the
+    /// kill.
     fn read_other_logs(&mut self, node: usize) {
-        if self.collected.is_stopping || !self.logs_deliveries(node) {
+        if self.log_collector.is_stopping || !self.logs_deliveries(node) {
             return;
         }
         for other in (0..self.node_handles.len()).filter(|other| *other != node) {
@@ -335,7 +334,7 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// Tells `events` when the programs of each node write their lines.
+    /// Adds to `events` when the programs of each node flush their lines.
     pub(super) fn add_flushing(&self, events: &mut EventLogs) {
         for node in 0..self.node_handles.len() {
             let mut daemons = self.logging_daemons(node);
@@ -346,7 +345,8 @@ impl ProcessExecutor<'_> {
                 daemons.retain(logs_messages);
             }
 
-            let each = daemons.iter().map(|daemon| self.collected.flushes_of(daemon).flushing(daemon.process.flushed));
+            let each =
+                daemons.iter().map(|daemon| self.log_collector.flushes_of(daemon).flushing(daemon.process.flushed));
             if let Some(flushing) = each.max() {
                 events.set_flushing(node, flushing);
             }
@@ -355,7 +355,7 @@ impl ProcessExecutor<'_> {
 
     /// How the logs of a running node would end if it got SIGTERM now, and logged nothing more.
     pub(super) fn ending_so_far(&self, node: usize) -> Ending {
-        let is_up_to_date = self.logging_daemons(node).iter().all(|daemon| self.collected.is_up_to_date(daemon));
+        let is_up_to_date = self.logging_daemons(node).iter().all(|daemon| self.log_collector.is_up_to_date(daemon));
         if is_up_to_date { Ending::Flushed } else { Ending::Unflushed }
     }
 
@@ -365,13 +365,13 @@ impl ProcessExecutor<'_> {
         let mut ending = None;
         let mut are_flushed = true;
         for daemon in self.logging_daemons(node) {
-            let is_flushed = self.collected.is_up_to_date(&daemon);
+            let is_flushed = self.log_collector.is_up_to_date(&daemon);
             are_flushed &= is_flushed;
 
             let has_exited_cleanly = self.node_handles[node].finished.contains(&daemon.process.name);
             let daemon_ending = if has_exited_cleanly {
                 Ending::Complete
-            } else if !self.collected.is_stopping {
+            } else if !self.log_collector.is_stopping {
                 Ending::Killed
             } else if is_flushed {
                 Ending::Flushed
@@ -382,9 +382,9 @@ impl ProcessExecutor<'_> {
         }
 
         // Warn the checker that a daemon may have kept lines in a buffer.
-        if self.collected.is_stopping
+        if self.log_collector.is_stopping
             && !are_flushed
-            && let Some(events) = &mut self.collected.events
+            && let Some(events) = &mut self.log_collector.events
         {
             events.note_buffering();
         }
@@ -396,13 +396,13 @@ impl ProcessExecutor<'_> {
         if ending == Ending::Killed && !self.logging_daemons(node).is_empty() {
             self.read_other_logs(node);
             let busy_threads = self.busy_threads_at_exit(node);
-            if let Some(events) = &mut self.collected.events {
+            if let Some(events) = &mut self.log_collector.events {
                 events.set_busy_threads(node, busy_threads);
             }
         }
 
         // A log that we stopped is `Flushed` at best: even a clean exit may come between a send and its line.
-        let is_interrupted = self.collected.is_stopping && are_flushed;
-        self.mark_logs(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
+        let is_interrupted = self.log_collector.is_stopping && are_flushed;
+        self.record_log_boundary(node, Some(if is_interrupted { ending.max(Ending::Flushed) } else { ending }));
     }
 }

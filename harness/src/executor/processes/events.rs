@@ -1,5 +1,5 @@
-//! The events that background tasks send to the *controller*, the loop that executes a run. They share one queue, so
-//! the controller handles them one at a time. Nodes are identified by their position in the plan.
+//! The events that background tasks send to the controller. They share one queue, so the controller handles them one at
+//! a time. Nodes are identified by their position in the plan.
 
 use std::process::ExitStatus;
 
@@ -81,16 +81,16 @@ pub enum ControllerEvent {
         /// The report.
         report: Box<crate::testbed::launcher::suite::Report>,
     },
-    /// One of the in-memory disks that temblor serves has a notice.
+    /// A served disk has a notice.
     Disk,
     /// temblor itself was suspended, and has got SIGCONT.
-    Woken,
-    /// A message between nodes that the plan waits for has been seen. The number is its index among the awaited ones.
+    Resumed,
+    /// A frame that the plan waits for has been seen. The number is its index among the awaited ones.
     Frame(usize),
 }
 
 impl ControllerEvent {
-    /// The node whose life has caused the event.
+    /// The node whose incarnation has caused the event.
     pub fn node(&self) -> Option<usize> {
         match self {
             Self::Output { node, .. }

@@ -1,7 +1,7 @@
-//! The lag monitor: whether the harness itself is on time.
+//! Measures how late the controller's timers fire.
 //!
-//! A controller without a processor must not blame a node for being late. So it sets a timer every few milliseconds and
-//! records the delays; liveness is only judged if these were small.
+//! A controller that gets no CPU time must not blame a node for being late. So it sets a timer every few milliseconds
+//! and records the delays. Liveness is only judged if these were small.
 
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
@@ -10,14 +10,14 @@ use std::time::Duration;
 use crate::host::clock::RunClock;
 
 /// The interval of the timer.
-const BEAT: Duration = Duration::from_millis(5);
+const INTERVAL: Duration = Duration::from_millis(5);
 
 /// The largest delay seen since the last reset.
 #[derive(Clone, Debug)]
 pub struct LagMonitor {
     clock: RunClock,
     worst_ns: Rc<Cell<u64>>,
-    /// When the next beat is due, in ns.
+    /// When the timer is next due, in ns.
     due_ns: Rc<Cell<u64>>,
 }
 
@@ -39,11 +39,11 @@ impl LagMonitor {
         self.worst_ns.get().max(self.clock.now_ns().saturating_sub(self.due_ns.get()))
     }
 }
-/// Sleeps for one beat after another and records how late it wakes, as long as a monitor holds `worst_ns`.
+/// Sleeps for one interval after another and records how late it wakes, as long as a monitor holds `worst_ns`.
 async fn measure(clock: RunClock, worst_ns: Weak<Cell<u64>>, due_ns: Rc<Cell<u64>>) {
     while worst_ns.strong_count() > 0 {
-        due_ns.set(clock.now_ns() + BEAT.as_nanos() as u64);
-        tokio::time::sleep(BEAT).await;
+        due_ns.set(clock.now_ns() + INTERVAL.as_nanos() as u64);
+        tokio::time::sleep(INTERVAL).await;
 
         let late_ns = clock.now_ns().saturating_sub(due_ns.get());
         if let Some(worst_ns) = worst_ns.upgrade() {

@@ -1,12 +1,9 @@
-//! Polls the logs of a real system while it runs, and reports their content to the conductor (the plan's interpreter),
-//! which triggers faults on log lines and records crashes.
+//! Polls the logs of a real system while it runs, and reports their content to the conductor, which triggers faults on
+//! log lines and records crashes.
 //!
-//! A node has logs for its daemons, and the stderr of its *adapter*, the client program that serves temblor's requests.
-//! A log reader (`Claims`) turns new lines into `Sign`s. An `Extent` says how far to read: one piece, all complete
-//! lines, or everything.
-//!
-//! A *real system* is one such as etcd, whose server processes are its *daemons*. `apply`, `notify` and `observe` all
-//! report to the conductor. The readers get the node's in-memory disk, if it has one, because a log may be on it.
+//! Each daemon has its own logs, and the adapter's stderr counts as one too. A [`Log`] turns new lines into [`Sign`]s,
+//! and an [`Extent`] limits how far it reads. Reading needs the node's served disk, if it has one, because the log may
+//! be on it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -62,18 +59,18 @@ impl ProcessExecutor<'_> {
 
     /// Reports a node's new log lines and, until the run is over, its disk calls and Antithesis assertions.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
-        if !self.collected.is_stopping {
+        if !self.log_collector.is_stopping {
             self.read_disk_calls(node);
             self.read_sdk(node, extent);
         }
-        for stream in 0..self.node_handles[node].logs.len() {
-            self.read_log(node, stream, extent);
+        for log_index in 0..self.node_handles[node].logs.len() {
+            self.read_log(node, log_index, extent);
         }
     }
 
-    /// Reports the new lines of one log. `stream` is its index among the node's logs.
-    pub(super) fn read_log(&mut self, node: usize, stream: usize, extent: Extent) {
-        let (daemon, log) = &mut self.node_handles[node].logs[stream];
+    /// Reports the new lines of one of a node's logs.
+    pub(super) fn read_log(&mut self, node: usize, log_index: usize, extent: Extent) {
+        let (daemon, log) = &mut self.node_handles[node].logs[log_index];
         let daemon = *daemon;
         for sign in log.signs(extent, self.disks.of(node)) {
             // These statistics explain to the user why a pattern never matched.
@@ -83,28 +80,30 @@ impl ProcessExecutor<'_> {
 
             match sign {
                 // The line matches one of a daemon's `texts`: the patterns for events such as a delivery.
-                Sign::Fact(found) => self.record_match(node, daemon.expect("only daemons have texts"), stream, *found),
+                Sign::Fact(matched) => {
+                    self.record_match(node, daemon.expect("only daemons have texts"), log_index, *matched)
+                }
                 // The file was replaced, so lines may be missing.
                 Sign::Rotated => {
                     if let Some(daemon) = daemon {
-                        self.cut_logs(node, daemon, None);
+                        self.record_log_gap(node, daemon, None);
                     }
                 }
                 // Once the run is over, the conductor takes no more inputs.
-                _ if self.collected.is_stopping => {}
+                _ if self.log_collector.is_stopping => {}
                 Sign::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
-                    self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
+                    self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
                 }
-                Sign::Line(line) => self.observe(Input::LogLine { node, line }),
-                // A hit is a forbidden text, or one that looks like a crash. It is ignored during a kill, because a
-                // process may have seen another one die first.
+                Sign::Line(line) => self.report_unless_short_timeouts(Input::LogLine { node, line }),
+                // A forbidden line, or one that looks like a crash, is ignored during a kill, because a process may
+                // have seen another one die first.
                 Sign::Hit(_) | Sign::Error(_) if self.node_handles[node].is_dying => {}
-                Sign::Error(error) => self.apply(Input::LoggedError { node, error }),
+                Sign::Error(error) => self.report(Input::LoggedError { node, error }),
                 Sign::Hit(hit) => {
                     // An error of its disk may be the cause.
                     self.report_disk_notices();
-                    self.apply(Input::ForbiddenLine { node, hit });
+                    self.report(Input::ForbiddenLine { node, hit });
                 }
             }
         }
@@ -113,10 +112,12 @@ impl ProcessExecutor<'_> {
     /// Reads what a node has logged before a fault ends it. A receiver is stopped first, to see whether it is busy.
     pub(super) fn read_last_lines(&mut self, node: usize) {
         let handle = &self.node_handles[node];
-        if let Some(life) = handle.life.as_ref().filter(|_| !handle.is_dying && self.logs_deliveries(node))
-            && let Some(family) = Family::of(life.pid)
+        if let Some(process) = &handle.process
+            && !handle.is_dying
+            && self.logs_deliveries(node)
+            && let Some(family) = Family::of(process.pid)
         {
-            let busy_threads = family.stop_descendants(life.pid).busy_threads;
+            let busy_threads = family.stop_descendants(process.pid).busy_threads;
             self.node_handles[node].note_busy_threads(busy_threads);
         }
         self.read_logs(node, Extent::Lines);
@@ -124,10 +125,10 @@ impl ProcessExecutor<'_> {
     }
 
     /// Gives the conductor the latest error of each node that is not ready.
-    pub(super) fn quote_errors(&mut self) {
+    pub(super) fn report_latest_errors(&mut self) {
         for node in self.conductor.unready() {
             let error = self.latest_error(node);
-            self.apply(Input::LastError { node, error });
+            self.report(Input::LastError { node, error });
         }
     }
 
@@ -149,7 +150,7 @@ impl ProcessExecutor<'_> {
     /// The last error in a log since the node's latest start. An older one would not explain why this start failed.
     /// With `or_last_line`, a log without an error yields its last line.
     fn error_since_start(&self, node: usize, log: &Path, or_last_line: bool) -> Option<String> {
-        let start = self.node_handles[node].life_starts.get(log.file_name()?).copied().unwrap_or(0);
+        let start = self.node_handles[node].node_log_offsets.get(log.file_name()?).copied().unwrap_or(0);
         last_error(log, start, or_last_line)
     }
 }

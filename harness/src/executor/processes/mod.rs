@@ -1,14 +1,12 @@
-//! Executes a plan (client requests and faults) on real processes, in real time.
+//! Executes a plan on real processes, in real time.
 //!
-//! The *conductor* interprets the plan and writes the history, but does no I/O. This executor is the shell around it.
 //! One loop on one thread turns events (output of nodes, exits, timers) into inputs for the conductor, and carries out
-//! the commands that the conductor returns. This file sets a run up and has that loop. Continue
-//! with `orders.rs` for the commands, and `dispatch.rs` for the events.
+//! the commands that the conductor returns. This file sets a run up and has that loop. Continue with `orders.rs` for
+//! the commands, and `dispatch.rs` for the events.
 //!
-//! A node is either a program that exchanges JSON lines on stdin and stdout, or part of a *real system* (`launch.real`)
-//! such as etcd. There, each node is a *machine*: a set of namespaces with the system's daemons, and an *adapter* that
-//! translates those lines. A real system's *description* can also name tests and scripts, which request faults over a
-//! control socket. A *life* of a node lasts from one start to the next exit.
+//! A node is either a program that exchanges JSON lines on stdin and stdout, or a machine of a real system
+//! (`launch.real`), whose adapter handles those lines. A description can also name tests and scripts, which request
+//! faults over a control socket.
 
 mod admin;
 mod calls;
@@ -25,11 +23,13 @@ mod event_logs;
 mod events;
 mod input;
 mod interrupts;
+mod lag;
 mod lag_monitor;
 mod launcher;
 mod layers;
 mod log_times;
 mod logs;
+mod misbehaviours;
 mod network;
 mod node_handle;
 mod orders;
@@ -48,7 +48,6 @@ mod start_check;
 mod suite;
 mod teardown;
 mod traps;
-mod troubles;
 mod wakes;
 mod writes;
 
@@ -93,11 +92,11 @@ use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
 use clocks::Clocks;
-use continuation::Recording;
+use continuation::ContinuationState;
 use disks::Disks;
-use event_logs::Collected;
+use event_logs::LogCollector;
 use events::ControllerEvent;
-use lag_monitor::LagMonitor;
+use lag::LagMeasurement;
 use launcher::Launched;
 use network::Network;
 use node_handle::NodeHandle;
@@ -124,7 +123,7 @@ pub struct Setup<'a> {
     pub launch: &'a Launch,
     /// The run folder.
     pub folder: &'a RunFolder,
-    /// How long the system may take to settle once all faults are healed (the *drain*), in ms.
+    /// How long the system may take to settle after the heal, in ms.
     pub bound_ms: u64,
     /// How long a node may take to answer `init`, in us.
     pub init_timeout_us: u64,
@@ -139,7 +138,7 @@ pub struct RunEnd {
     pub aborted: bool,
     /// Notes for the user: entries that never started, nodes that were not ready.
     pub notes: Vec<String>,
-    /// The details that differ from run to run (pids, ports, frame counts, lateness), for `run.json`.
+    /// The details that differ from run to run (pids, ports, frame counts, lag), for `run.json`.
     pub facts: Value,
     /// Why writing the history or the trace failed, if it did.
     pub failure: Option<anyhow::Error>,
@@ -176,7 +175,7 @@ struct ProcessExecutor<'a> {
     conductor: Conductor<'a>,
     /// The network between the nodes.
     network: Network,
-    /// The in-memory file systems that temblor serves to the nodes, for disk faults.
+    /// The nodes' served disks.
     disks: Disks,
     /// The nodes' wall clocks, for clock faults.
     clocks: Clocks,
@@ -184,7 +183,7 @@ struct ProcessExecutor<'a> {
     node_handles: Vec<NodeHandle>,
     /// The launcher of a real system, and the servers that it has started.
     launched: Launched,
-    /// The same for a test that starts the servers.
+    /// The suite of a real system, and the servers that it has started.
     suite: Suite,
     /// The queue for events from the tasks around the run.
     sender: mpsc::Sender<ControllerEvent>,
@@ -193,21 +192,16 @@ struct ProcessExecutor<'a> {
     traps: Traps,
     /// The nodes that are paused with SIGSTOP, by fault id.
     paused_nodes: BTreeMap<u32, PausedNode>,
-    /// Measures how late this loop's timers fire. Nodes are not blamed for delays of an overloaded host.
-    lag_monitor: LagMonitor,
+    lag: LagMeasurement,
     free_space: FreeSpace,
-    /// How long the nodes had waited for a CPU when the current lag measurement began.
-    waits: Waits,
-    /// How long any task on the host had waited for a CPU at that time, in ns.
-    cpu_pressure_ns: u64,
     /// The nodes that misbehaved, each with what it did.
-    troubles: Vec<(usize, String)>,
-    /// Notes on what the kernel has refused to do for a fault.
-    refusals: Vec<String>,
+    misbehaviours: Vec<(usize, String)>,
+    /// Notes on a launcher that failed, and on what the kernel refused to do for a fault.
+    failure_notes: Vec<String>,
     /// Requests of nodes to Maelstrom's built-in services, such as `lin-kv`.
     services: Calls,
     /// The events found in the daemons' logs. They join the history after the run.
-    collected: Collected,
+    log_collector: LogCollector,
     /// The test commands of a real system.
     tests: Vec<Test>,
     /// The socket over which the tests request faults.
@@ -217,11 +211,11 @@ struct ProcessExecutor<'a> {
     /// The replies to scripts that are due, by connection.
     replies: Vec<(u64, Value)>,
     /// How this run takes part in an exploration of crash states, if it does.
-    recording: Recording,
+    continuation: ContinuationState,
     /// The caller's request for copies of a node's disk.
     capture: Option<&'a mut Capture>,
     /// A second conductor, if the run has to check that its inputs give its history.
-    twin: Option<Conductor<'a>>,
+    replay_conductor: Option<Conductor<'a>>,
 }
 
 /// Runs a plan. The run folder has the history afterwards, in any case.
@@ -248,18 +242,18 @@ pub(crate) async fn run_in(
     let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
     let tests = tests.map_err(|why| anyhow!("the system {why}"))?;
 
-    // In a self-check, a twin of the conductor later replays the inputs and must write the same history.
+    // In a self-check, a second conductor later replays the inputs and must write the same history.
     let path = setup.folder.file("history.jsonl");
     let is_checked = replay_check::is_wanted() && continuation.is_none();
-    let mut twin = is_checked.then(|| conductor(setup, &tests, None)).transpose()?;
+    let mut replay_conductor = is_checked.then(|| conductor(setup, &tests, None)).transpose()?;
     let conductor = create(&path).and_then(|file| conductor(setup, &tests, Some(Box::new(file))));
     let mut conductor = conductor.with_context(|| format!("failed to write {}", path.display()))?;
     if is_checked {
         conductor.record_inputs();
     }
-    let (clock, recording) = match &continuation {
+    let (clock, state) = match &continuation {
         Some(continuation) => continuation.prepare(&mut conductor, setup),
-        None => (RunClock::start(), Recording::default()),
+        None => (RunClock::start(), ContinuationState::default()),
     };
 
     let network = network::open(setup, clock)?;
@@ -276,7 +270,8 @@ pub(crate) async fn run_in(
         && !tests.is_empty()
         && continuation.is_none()
     {
-        twin = twin.map(|twin| twin.with_scripts(setting.clone(), has_clocks));
+        replay_conductor =
+            replay_conductor.map(|replay_conductor| replay_conductor.with_scripts(setting.clone(), has_clocks));
         conductor = conductor.with_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (use --out DIR to choose another location)")?);
@@ -296,25 +291,23 @@ pub(crate) async fn run_in(
         sender,
         events,
         paused_nodes: BTreeMap::new(),
-        lag_monitor: LagMonitor::start(clock),
+        lag: LagMeasurement::new(clock),
         free_space: FreeSpace::of(setup.folder.path()),
-        waits: Waits::default(),
-        cpu_pressure_ns: 0,
-        troubles: Vec::new(),
-        refusals: Vec::new(),
+        misbehaviours: Vec::new(),
+        failure_notes: Vec::new(),
         services: Calls::new(plan),
-        collected: Collected::new(match &launch.real {
+        log_collector: LogCollector::new(match &launch.real {
             // A continued run lacks the logs of its past.
             Some(real) if continuation.is_none() => real.event_logs(&plan.nodes),
             _ => None,
         }),
         tests,
         socket,
-        sdk: BTreeMap::new(),
+        sdk: sdk::SdkFiles::new(setup),
         replies: Vec::new(),
-        recording,
+        continuation: state,
         capture,
-        twin,
+        replay_conductor,
     };
 
     executor.run(continuation).await
@@ -330,7 +323,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
         Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.header_with_checksum(header)),
         None => Recorder::begin(file, 0, header),
     };
-    // The layout tells the conductor what kind of node each one is (its role). Only those of a real system can differ.
+    // The layout has the role of each node. Only the nodes of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
         // The description may allow a downgrade only between patch releases of one series.
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
@@ -370,10 +363,10 @@ impl ProcessExecutor<'_> {
         let mut handled_interrupts = 0;
         let mut logs_due = tokio::time::interval(logs::POLL_INTERVAL);
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let resumes_earlier_run = self.recording.boots.is_some();
+        let resumes_earlier_run = self.continuation.power_failures.is_some();
         if !resumes_earlier_run {
             self.reuse_control();
-            self.apply(Input::Begin);
+            self.report(Input::Begin);
         }
         if !self.launched.deferred.is_empty() {
             self.catch_up().await;

@@ -1,8 +1,7 @@
 //! One interface to the two kinds of network on which temblor injects link faults.
 //!
-//! Either *frames* (whole messages) pass through a proxy on loopback for each pair of nodes. Or each node is a
-//! *machine*, with a network namespace of its own, and temblor routes IP packets between them. Both kinds write what
-//! they carry to the *trace*, `messages.jsonl`.
+//! Either frames pass through a proxy on loopback for each pair of nodes, or each node is a machine and temblor routes
+//! IP packets between them. Both kinds write what they carry to the trace.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -145,8 +144,8 @@ impl Network {
         }
     }
 
-    /// Ends the fault `id`. Returns its effects on each link.
-    pub fn lift(&self, id: u32) -> Bites {
+    /// Heals the fault `id`. Returns its hits on each link.
+    pub fn heal(&self, id: u32) -> Bites {
         match self {
             Network::Frames(proxy) => proxy.lift(id),
             Network::Packets(network) => network.lift(id),

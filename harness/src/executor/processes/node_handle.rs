@@ -1,8 +1,4 @@
-//! What the executor, which runs the nodes' processes, knows about one node. All of it except `boots` belongs to one
-//! *life*, from a start to the exit.
-//!
-//! A node of a real system is a *machine*: a supervisor process, in namespaces of its own, that runs the daemons. Other
-//! nodes are programs that exchange lines of JSON with temblor, as in Maelstrom.
+//! The executor's state for one node. All of it except `power_failures` is reset for each incarnation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -21,10 +17,10 @@ use crate::testbed::machines::control::{Request, Response};
 #[derive(Debug, Default)]
 pub struct NodeHandle {
     /// The node's process; `None` while the node is down.
-    pub life: Option<NodeProcess>,
+    pub process: Option<NodeProcess>,
     /// The pid of the latest process, as seen from outside temblor's PID namespace.
     pub pid: Option<i32>,
-    /// When this life began, in ns.
+    /// When this incarnation began, in ns.
     pub begun_ns: u64,
     /// Whether this process got SIGKILL, which excuses an incomplete last line of output.
     pub is_killed: bool,
@@ -32,41 +28,48 @@ pub struct NodeHandle {
     pub is_dying: bool,
     /// Whether a fault has sent its daemons SIGTERM.
     pub is_terminating: bool,
-    /// How many of its threads were busy when a fault's signal came.
+    /// How many of the node's threads were busy when a fault's signal came.
     pub busy_threads: Option<u64>,
     /// The name and exit status of the daemon whose exit ended the machine.
     pub ended_daemon: Option<(String, String)>,
     /// The daemons that have exited with code 0, and so have flushed their logs.
     pub finished: BTreeSet<String>,
-    /// By daemon that was restarted within this life: where the output of its latest start begins in its log, in bytes.
-    pub log_starts: BTreeMap<String, u64>,
-    /// By file name: the length of each log when this life of the whole machine began, in bytes.
-    pub life_starts: BTreeMap<OsString, u64>,
-    /// How often its machine has lost power.
-    pub boots: u64,
+    /// For each daemon that was restarted within this incarnation: where the output of its latest start begins in its
+    /// log, in bytes.
+    pub daemon_log_offsets: BTreeMap<String, u64>,
+    /// For each log file: its length when the whole node last started, in bytes.
+    pub node_log_offsets: BTreeMap<OsString, u64>,
+    /// How often the node's machine has lost power.
+    pub power_failures: u64,
     /// The logs of a real system.
     pub logs: Vec<Log>,
-    /// Whether this life has answered `init`, temblor's first message.
+    /// Whether this incarnation has answered `init`.
     pub is_initialized: bool,
     /// Whether the node has offered to read the system's replicated log again on request.
     pub can_reread: bool,
     /// The event that reports the node as ready. It is held back until the node answers `topology`, the message that
     /// lists its neighbours, or until that times out.
     pub pending_ready: Option<Event>,
-    /// The bytes of events and invalid lines that this life has written to stdout, which are limited.
+    /// The bytes of events and invalid lines that this incarnation has written to stdout, which are limited.
     pub reported: u64,
     /// The address where the node listens for peers.
     pub listen: Option<SocketAddr>,
-    /// The timer for the reply to `topology`. The next life drops it.
+    /// The timer for the reply to `topology`. The next incarnation drops it.
     pub tasks: JoinSet<()>,
     /// The connections to peers, if temblor makes them for the node.
     pub shim: Option<Shim>,
 }
 
 impl NodeHandle {
-    /// Begins a life with this outside pid.
-    pub fn begin(&mut self, life: NodeProcess, pid: i32, begun_ns: u64) {
-        *self = Self { life: Some(life), pid: Some(pid), begun_ns, boots: self.boots, ..Self::default() };
+    /// Resets the handle for a new incarnation. `pid` is valid outside temblor's PID namespace.
+    pub fn begin(&mut self, process: NodeProcess, pid: i32, begun_ns: u64) {
+        *self = Self {
+            process: Some(process),
+            pid: Some(pid),
+            begun_ns,
+            power_failures: self.power_failures,
+            ..Self::default()
+        };
     }
 
     /// Adds a daemon to `finished` if this response of the machine reports its clean exit.
@@ -85,11 +88,11 @@ impl NodeHandle {
 
     /// Queues a request for the node's machine; `false` if the node is down or takes no requests.
     pub fn request(&self, request: &Request) -> bool {
-        self.life.as_ref().is_some_and(|life| life.request(request))
+        self.process.as_ref().is_some_and(|process| process.request(request))
     }
 
     /// Queues a line for the node; `false` if that failed, so the line is never sent.
     pub fn send(&self, line: Vec<u8>) -> bool {
-        self.life.as_ref().is_some_and(|life| life.input.send(line))
+        self.process.as_ref().is_some_and(|process| process.input.send(line))
     }
 }

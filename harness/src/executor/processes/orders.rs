@@ -1,13 +1,10 @@
-//! Carries out the commands of the *conductor*, which interprets the plan and writes the history but does no I/O.
+//! Carries out the conductor's commands: starts nodes, sends client requests, and injects or heals faults.
 //!
-//! Commands start nodes, send client requests, and begin or end faults. Their results, including the evidence that a
-//! fault had an effect, go back to the conductor through `notify` and `apply`.
+//! The event loop calls `execute` for each command. Results, including the evidence that a fault had an effect, go back
+//! to the conductor through `report`. That only queues the conductor's next commands, so it never re-enters this file.
 //!
-//! A *life* of a node lasts from one start to the next exit. A *served disk* is an in-memory file system of temblor;
-//! without one, a node uses a directory of the host. A fault's `Aim` narrows it to some ports, a file or a disk call.
-//!
-//! The event loop calls `execute` for each command. `apply` only queues the conductor's next commands, so it never
-//! re-enters this file. Nodes are positions in the plan, and `fault` is a fault's id.
+//! Nodes are positions in the plan, and `fault` is a fault's id. A node without a served disk uses a directory of the
+//! host.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,29 +15,24 @@ use nix::sys::signal::Signal;
 use temblor_workloads::plan::{Aim, Kind, Plan};
 use temblor_workloads::reboot::Write;
 
-use super::child::{self, LifeSetup};
+use super::child::{self, NodePaths};
 use super::events::ControllerEvent;
 use super::output::PausedNode;
-use super::processor::cpu_pressure_ns;
 use super::sandbox::Sandbox;
 use super::signals::{self, ExpectedState};
 use super::writes::Watch;
-use super::{Launch, Network, ProcessExecutor, Setup, Waits};
+use super::{Launch, Network, ProcessExecutor, Setup, layers};
 use crate::executor::inflict;
 use crate::host::terminal::news;
 use crate::run::commands::Command;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 use crate::run::inputs::Input;
-use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled};
+use crate::run::order::{self, Life, Order, OutgoingRequest, Signalled};
 use crate::run::requests::large_values::wire_body;
 use crate::run::schedule::FrameAnchor;
-use crate::systems::daemons::Extent;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::machines::control::JobId;
 use crate::testbed::proxy::Awaited;
-
-/// The shortest delay that a history records, in ns.
-const DELAY_MIN_NS: u64 = 10_000_000;
 
 impl<'a> ProcessExecutor<'a> {
     /// Carries out a command, which has already been recorded.
@@ -66,7 +58,7 @@ impl<'a> ProcessExecutor<'a> {
         let line =
             serde_json::json!({ "src": envelope::CONTROLLER, "dest": self.setup.plan.nodes[node], "body": body });
         if !self.node_handles[node].can_reread || !self.node_handles[node].send(format!("{line}\n").into_bytes()) {
-            self.apply(Input::Reread(node));
+            self.report(Input::Reread(node));
         }
     }
 
@@ -86,20 +78,20 @@ impl<'a> ProcessExecutor<'a> {
             Order::Inspect { fault } => {
                 // Output during a pause shows that the node was not really stopped.
                 let restless = self.paused_nodes.get(&fault).map_or(0, PausedNode::bytes_written);
-                self.notify(order::Event::Inspected { fault, restless });
+                self.report_event(order::Event::Inspected { fault, restless });
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
-            // Link faults: begin, heal, or reset connections once. `Bitten` reports what a fault has hit.
+            // Link faults: begin, heal, or reset connections once. The event reports the fault's hits.
             Order::Disturb { fault, kind, links } => {
                 self.network.limit(fault, ports);
                 self.network.apply(fault, &kind, &links);
             }
             Order::Calm { fault, .. } => {
-                self.notify(order::Event::Bitten { fault, bites: self.network.lift(fault) });
+                self.report_event(order::Event::Bitten { fault, bites: self.network.heal(fault) });
             }
             Order::Reset { fault, links } => {
                 self.network.limit(fault, ports);
-                self.notify(order::Event::Bitten { fault, bites: self.network.reset(fault, &links) });
+                self.report_event(order::Event::Bitten { fault, bites: self.network.reset(fault, &links) });
             }
             // Disk and clock faults.
             // `WriteBack` makes all writes durable. The `Await` orders crash a node at a disk call, until `Forget`.
@@ -128,9 +120,10 @@ impl<'a> ProcessExecutor<'a> {
     /// Disconnects a node from its network and its disk. The order to kill it follows.
     fn cut_power(&mut self, node: usize) {
         self.read_last_lines(node);
-        self.node_handles[node].boots += 1;
+        self.node_handles[node].power_failures += 1;
         self.network.unplug(node);
-        if let Some(disk) = self.disks.of(node).filter(|_| !self.suite.has(node) || self.has_exclusive_loan(node)) {
+        let may_cut_disk = !self.suite.has(node) || self.has_exclusive_loan(node);
+        if may_cut_disk && let Some(disk) = self.disks.of(node) {
             disk.cut_power();
         }
     }
@@ -141,15 +134,16 @@ impl<'a> ProcessExecutor<'a> {
         if self.end_wait_on_disk(fault) {
             return;
         }
-        // Without a served disk, a *trap* waits: a task that kills the node as soon as inotify reports a write.
+        // Without a served disk, a task waits for inotify to report the write, and kills the node itself.
         let has_killed = self.traps.disarm(fault);
-        self.notify(if has_killed { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) });
+        self.report_event(if has_killed { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) });
     }
 
     /// Keeps a note for the user, with a hint if the node's last line of output lacks its newline.
     fn note_misbehaviour(&mut self, node: usize, what: String) {
-        let is_unended = self.node_handles[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
-        self.troubles.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
+        let is_unended =
+            self.node_handles[node].process.as_ref().is_some_and(|process| process.output.is_unended.get());
+        self.misbehaviours.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
     }
 
     /// Damages the files of a node that has just been killed. `synced` has the parts that are durable.
@@ -163,63 +157,21 @@ impl<'a> ProcessExecutor<'a> {
         };
         // A wipe also erases what the node's containers wrote outside its data directory.
         if matches!(kind, Kind::Wipe { .. }) {
-            files.extend(self.wipe_layers(node));
+            files.extend(layers::wipe(self.setup, node));
         }
 
         // Copy the disk, if the run's caller asked for its state after this fault.
         self.capture_after(fault, node);
-        self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
+        self.report_event(order::Event::Damaged { fault, node, files, synced: synced.bytes });
     }
 
-    /// Begins to measure how long temblor and the nodes wait for a CPU, so that an overloaded host is not mistaken for
-    /// a slow system. *Hasty* runs, the quick first tries of an exploration, measure nothing.
-    fn begin_lag_measurement(&mut self) {
-        if self.recording.is_hasty {
-            return;
-        }
-        // Close the previous measurement first.
-        self.report_delay(self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
-
-        self.lag_monitor.reset();
-        let lives = self.node_handles.iter().filter_map(|node_handle| node_handle.life.as_ref());
-        self.waits = Waits::of(lives.map(|life| life.pid));
-        self.cpu_pressure_ns = cpu_pressure_ns();
+    /// Reports an event to the conductor.
+    pub(super) fn report_event(&mut self, event: order::Event) {
+        self.report(Input::Event(event));
     }
 
-    /// Reports the lag since the measurement began. First the conductor gets all complete log lines, and the latest
-    /// error of each node that is not ready.
-    fn report_lag(&mut self) {
-        self.read_all_logs(Extent::Lines);
-        self.quote_errors();
-        if self.recording.is_hasty {
-            // If a hasty run times out, it is repeated with the ordinary timeouts.
-            return self.notify(order::Event::Weighed(Lateness::default()));
-        }
-
-        let harness_ns = self.lag_monitor.worst_ns();
-        let node_ns = self.waits.longest_since_ns();
-        self.report_delay(harness_ns, node_ns);
-        // Some contention for the host's CPUs is normal, so only half of it counts.
-        let crowd_ns = cpu_pressure_ns().saturating_sub(self.cpu_pressure_ns) / 2;
-        self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
-    }
-
-    /// Reports a delay that an idle host would not have caused. A node's short waits add up, so they only count once
-    /// they reach a tenth of the measured time.
-    fn report_delay(&mut self, harness_ns: u64, node_ns: u64) {
-        let delay_ns = if node_ns >= self.waits.span_ns() / 10 { harness_ns.max(node_ns) } else { harness_ns };
-        if delay_ns >= DELAY_MIN_NS {
-            self.apply(Input::Delayed(delay_ns));
-        }
-    }
-
-    /// Gives the conductor an event.
-    pub(super) fn notify(&mut self, event: order::Event) {
-        self.apply(Input::Event(event));
-    }
-
-    /// Gives the conductor an input, unless the host's disk is full.
-    pub(super) fn apply(&mut self, input: Input) {
+    /// Reports an input to the conductor, unless the host's disk is full.
+    pub(super) fn report(&mut self, input: Input) {
         if self.has_disk_space(Some(&input)) {
             self.conductor.apply(self.clock.now_ns(), input);
         }
@@ -265,26 +217,27 @@ impl<'a> ProcessExecutor<'a> {
         // If the run's caller asked for copies of this node's disk, they may begin or end at this start.
         self.advance_capture(Some(node));
         // The node of a launcher's server runs already.
-        if !self.launched.early.remove(&node)
-            && let Err(error) = self.begin_life(node)
+        if !self.launched.unreported.remove(&node)
+            && let Err(error) = self.start_process(node)
         {
-            return self.notify(order::Event::NotStarted { node, why: format!("{}: {error}", self.launch_of(node)) });
+            return self
+                .report_event(order::Event::NotStarted { node, why: format!("{}: {error}", self.launch_of(node)) });
         }
 
         // The start is in the history before the node gets `init`.
-        self.notify(order::Event::Started(node));
+        self.report_event(order::Event::Started(node));
         // Record that the node's logs begin here. `Some` would record how they have ended.
-        self.mark_logs(node, None);
+        self.record_log_boundary(node, None);
         self.conductor.flush();
         // The queue of a new process is empty, so this can't fail.
         let _ = self.node_handles[node].send(init_line(self.setup, &self.network, node, life));
     }
 
     /// Starts the process of a node, and opens its logs.
-    pub(super) fn begin_life(&mut self, node: usize) -> std::io::Result<()> {
+    pub(super) fn start_process(&mut self, node: usize) -> std::io::Result<()> {
         // Open the logs before the start, or a daemon's first lines would count as old ones.
         let logs = self.open_logs(node);
-        let life_starts = super::logs::lengths(&logs);
+        let node_log_offsets = super::logs::lengths(&logs);
 
         let process = self.spawn(node, self.launch_of(node))?;
         // temblor may run in a PID namespace. Keep the pid that is valid outside it.
@@ -292,7 +245,7 @@ impl<'a> ProcessExecutor<'a> {
         let handle = &mut self.node_handles[node];
         handle.begin(process, pid.as_raw(), self.clock.now_ns());
         handle.logs = logs;
-        handle.life_starts = life_starts;
+        handle.node_log_offsets = node_log_offsets;
         Ok(())
     }
 
@@ -300,13 +253,14 @@ impl<'a> ProcessExecutor<'a> {
     fn spawn(&self, node: usize, launch: &Launch) -> std::io::Result<child::NodeProcess> {
         let Setup { folder, plan, .. } = *self.setup;
         let name = &plan.nodes[node];
-        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
+        let paths = NodePaths { node, data: folder.data(name), stderr: folder.stderr(name) };
 
         let view = self.launched.completed(self.conductor.view());
         let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, &view, node)?;
-        let boots = self.node_handles[node].boots;
-        let sandbox = sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after_power_failures(boots));
-        child::NodeProcess::start(launch, &place, sandbox, self.sender.clone())
+        let power_failures = self.node_handles[node].power_failures;
+        let sandbox =
+            sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after_power_failures(power_failures));
+        child::NodeProcess::start(launch, &paths, sandbox, self.sender.clone())
     }
 
     /// Sends a client's request to a node.
@@ -318,8 +272,12 @@ impl<'a> ProcessExecutor<'a> {
 
         let OutgoingRequest { client, msg_id, .. } = request;
         let line = request_line(self.setup.plan, node, request);
-        if !self.node_handles[node].life.as_ref().is_some_and(|life| life.input.send_request(client, msg_id, line)) {
-            self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
+        if !self.node_handles[node]
+            .process
+            .as_ref()
+            .is_some_and(|process| process.input.send_request(client, msg_id, line))
+        {
+            self.report_event(order::Event::Unsent { client, why: "the node does not read its input" });
         }
     }
 
@@ -336,14 +294,18 @@ impl<'a> ProcessExecutor<'a> {
     /// Ends a lasting fault of a node's disk or clock, and reports its effects.
     fn restore(&mut self, fault: u32, node: usize) {
         if let Some(restored) = self.clocks.end(fault, node) {
-            return self.notify(restored);
+            return self.report_event(restored);
         }
 
         // First pass on what the disks have seen, such as the first call that this fault made fail.
         self.report_disk_notices();
         let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
         let has_hit = evidence.is_some();
-        self.notify(order::Event::Restored { fault, evidence: evidence.unwrap_or_default(), has_bitten: has_hit });
+        self.report_event(order::Event::Restored {
+            fault,
+            evidence: evidence.unwrap_or_default(),
+            has_bitten: has_hit,
+        });
     }
 
     /// Sends SIGKILL to a node, if it is running. Its exit arrives later as an event.
@@ -352,12 +314,12 @@ impl<'a> ProcessExecutor<'a> {
             return self.kill_server_node(node);
         }
         let node_handle = &mut self.node_handles[node];
-        if let Some(life) = &node_handle.life {
+        if let Some(process) = &node_handle.process {
             node_handle.is_killed = true;
             // The exit status shows whether a process had just ended by itself.
-            let _ = signals::send(life.pid, Signal::SIGKILL);
+            let _ = signals::send(process.pid, Signal::SIGKILL);
             // A process that is blocked in a call of a served disk can't die until that call is released.
-            self.disks.release(node, life.pid);
+            self.disks.release(node, process.pid);
         }
     }
 
@@ -366,9 +328,9 @@ impl<'a> ProcessExecutor<'a> {
         if self.suite.has(node) {
             return self.signal_server_node(fault, node, change);
         }
-        let Some(life) = self.node_handles[node].life.as_ref() else { return };
-        let pid = life.pid;
-        let output = Rc::clone(&life.output);
+        let Some(process) = self.node_handles[node].process.as_ref() else { return };
+        let pid = process.pid;
+        let output = Rc::clone(&process.output);
         let restless = self.paused_nodes.remove(&fault).as_ref().map_or(0, PausedNode::bytes_written);
 
         let signal = match change {
@@ -404,19 +366,18 @@ impl<'a> ProcessExecutor<'a> {
         }
 
         let name = &self.setup.plan.nodes[node];
-        let Some(life) = &self.node_handles[node].life else { return };
+        let Some(process) = &self.node_handles[node].process else { return };
         match Watch::begin(&self.setup.folder.data(name), write) {
             Ok(watch) => {
-                self.traps.set(fault, node, life.pid, watch, Duration::from_micros(wait_us), self.sender.clone())
+                self.traps.set(fault, node, process.pid, watch, Duration::from_micros(wait_us), self.sender.clone())
             }
-            Err(error) => {
-                // `refusals` become notes for the user at the end of the run.
-                self.refusals.push(format!("fault #{fault} could not wait for a write of {name}: inotify: {error}"))
-            }
+            Err(error) => self
+                .failure_notes
+                .push(format!("fault #{fault} could not wait for a write of {name}: inotify: {error}")),
         }
     }
 
-    /// Asks the network to report these messages between nodes, each of which triggers an entry of the plan.
+    /// Asks the network to report these frames, each of which triggers an entry of the plan.
     fn watch_frames(&self, anchors: &[FrameAnchor]) {
         for (at, anchor) in anchors.iter().enumerate() {
             let events = self.sender.clone();

@@ -107,7 +107,7 @@ fn is_active(thread: i32) -> bool {
     ProcStat::read(format!("/proc/{thread}")).is_some_and(|stat| matches!(stat.state, b'R' | b'D'))
 }
 
-/// The ids in /proc of these processes and of their descendants (their *families*).
+/// The ids in /proc of these processes and of their descendants.
 fn processes(nodes: &[Pid]) -> impl Iterator<Item = i32> {
     let mut families = Vec::new();
     let mut alone = Vec::new();

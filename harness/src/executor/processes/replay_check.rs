@@ -1,5 +1,5 @@
-//! A self-check that temblor's tests turn on. The conductor, which interprets the plan and writes the history, must
-//! depend on its inputs alone. So a second one, the *twin*, replays a run's inputs and has to write the same history.
+//! A self-check that temblor's tests turn on. The conductor must depend on its inputs alone, so a second conductor
+//! replays the run's inputs, and has to write the same history.
 
 use anyhow::{Result, bail};
 
@@ -12,18 +12,18 @@ pub(super) fn is_wanted() -> bool {
 }
 
 impl ProcessExecutor<'_> {
-    /// Makes the check if it is wanted, and notes that in the facts of the run.
+    /// Runs the check if it is turned on, and records that in the facts of the run.
     pub(super) fn check_replay(&mut self, facts: &mut RunFacts) -> Result<()> {
-        let Some(mut twin) = self.twin.take() else { return Ok(()) };
+        let Some(mut replay_conductor) = self.replay_conductor.take() else { return Ok(()) };
         // A history that could not be written can't be compared.
         if !self.conductor.flush() {
             return Ok(());
         }
 
         let inputs = self.conductor.take_inputs().expect("a run with a twin records its inputs");
-        twin.replay(&inputs);
+        replay_conductor.replay(&inputs);
         let written = std::fs::read(self.setup.folder.file("history.jsonl"))?;
-        let (recorder, _) = twin.into_parts();
+        let (recorder, _) = replay_conductor.into_parts();
         let replayed = recorder.finish()?;
 
         if let Some(difference) = Difference::first(&written, &replayed) {

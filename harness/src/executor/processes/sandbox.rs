@@ -1,11 +1,9 @@
-//! Builds the command that starts a node as a *machine*: `temblor machine SPEC`, in namespaces of its own.
+//! Builds the command that starts a node's machine: `temblor machine SPEC`, in namespaces of its own.
 //!
-//! The spec file lists what the machine runs: *preparations* that initialize its data directory, the daemons of a real
-//! system, and the *adapter*, which answers temblor's requests on stdin. For faults, a machine may also get its own
-//! wall clock and a *served disk*, a file system that temblor keeps in memory.
+//! The spec file lists what the machine runs: the commands that initialize its data directory (`preparations`), its
+//! daemons and its adapter. For faults, a machine may also get its own wall clock and a served disk.
 //!
-//! For each start, the executor calls `prepare`, then modifiers such as `with_clock`, and finally `command`. A *real
-//! system* (`launch.real`) is one such as etcd, whose description file lists its server processes, the *daemons*.
+//! For each start, the executor calls `prepare`, then modifiers such as `with_clock`, and finally `command`.
 
 use std::ffi::OsString;
 use std::io;
@@ -28,7 +26,7 @@ use crate::testbed::machines::{
     self, BOOT_VARIABLE, HOSTS_VARIABLE, MachineSpec, Namespace, Program, address, boot_id,
 };
 
-/// The variable that tells adapters and commands the workload.
+/// The environment variable that gives adapters and commands the name of the workload.
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
 
 /// Everything that one start of a machine needs.
@@ -66,7 +64,7 @@ impl<'a> Sandbox<'a> {
         let name = &plan.nodes[node];
         // The machine of a suite has the disks of its servers.
         let has_suite = launch.real.as_ref().is_some_and(|real| real.description.has_suite());
-        let disk = disks.of(node).filter(|_| !has_suite);
+        let disk = if has_suite { None } else { disks.of(node) };
         let data = absolute(folder.data(name))?;
         let logs = data.parent().unwrap_or(Path::new("/")).to_owned();
         let Some(real) = &launch.real else {
@@ -162,8 +160,8 @@ impl<'a> Sandbox<'a> {
     }
 
     /// Gives the machine the boot id that it has after this many power failures.
-    pub fn after_power_failures(self, boots: u64) -> Self {
-        Self { seed: mix(self.seed, &[boots]), ..self }
+    pub fn after_power_failures(self, power_failures: u64) -> Self {
+        Self { seed: mix(self.seed, &[power_failures]), ..self }
     }
 
     /// Leaves out the served disk, for a machine that mounts its disks later.
@@ -204,7 +202,7 @@ impl<'a> Sandbox<'a> {
     }
 }
 
-/// The host names for the machine of a launcher or a suite. Its own one has to lead to the servers, wherever they run.
+/// The host names for the machine of a launcher or a suite. Its own name has to lead to the servers, wherever they run.
 fn named_localhost(machine: &str) -> String {
     serde_json::json!({ machine: ["localhost"] }).to_string()
 }
@@ -224,8 +222,8 @@ fn single_program_spec(launch: &Launch, names: &[String], node: usize, data: Pat
 }
 
 /// The boot id of a node in a plan with this seed, after so many losses of power.
-pub(super) fn boot_id_after(seed: u64, node: usize, boots: u64) -> String {
-    boot_id_of(mix(mix(seed, &[node as u64]), &[boots]))
+pub(super) fn boot_id_after(seed: u64, node: usize, power_failures: u64) -> String {
+    boot_id_of(mix(mix(seed, &[node as u64]), &[power_failures]))
 }
 
 fn boot_id_of(seed: u64) -> String {

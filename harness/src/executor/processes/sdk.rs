@@ -1,15 +1,15 @@
 //! Follows the files in which programs report assertions through the Antithesis SDK, and passes their lines to the
-//! conductor (the plan's interpreter). Each start of a process has its own folder, whose name begins with `PROCESS@`.
+//! conductor. Each start of a process has its own folder, whose name begins with `PROCESS@`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use super::ProcessExecutor;
+use super::{ProcessExecutor, Setup};
 use crate::host::files::open_regular;
 use crate::run::inputs::Input;
-use crate::run::own_tests::assertions::parse;
+use crate::run::user_tests::assertions::parse;
 use crate::systems::daemons::{Extent, sdk_folder};
 
 /// The file of the SDKs, and that of programs without one.
@@ -19,55 +19,48 @@ const PIECE: u64 = 4 << 20;
 /// The length of [`Cursor::tail`], in bytes.
 const TAIL_MAX: usize = 256;
 
-/// How far each file has been read.
-pub(super) type SdkFiles = BTreeMap<PathBuf, Cursor>;
+/// The SDK's files, and how far each has been read.
+pub(super) struct SdkFiles {
+    /// The folder of each node; `None` unless the description turns on Antithesis assertions.
+    node_folders: Option<Vec<PathBuf>>,
+    cursors: BTreeMap<PathBuf, Cursor>,
+}
 
 /// A read position in a file that another process may truncate.
 #[derive(Default)]
-pub(super) struct Cursor {
+struct Cursor {
     position: u64,
     /// The bytes just before `position`. If the file no longer has them, it was rewritten.
     tail: Vec<u8>,
 }
 
-impl ProcessExecutor<'_> {
-    /// Reports the new lines of all processes of a node. `Extent::Piece` limits that to one read per file.
-    pub(super) fn read_sdk(&mut self, node: usize, extent: Extent) {
-        for (process, folder) in self.sdk_folders(node) {
-            for name in FILES {
-                self.read_sdk_file(node, &process, &folder.join(name), extent);
-            }
-        }
+impl SdkFiles {
+    pub fn new(setup: &Setup<'_>) -> Self {
+        let is_enabled = setup.launch.real.as_ref().is_some_and(|real| real.description.antithesis.is_some());
+        let logs = setup.folder.file("nodes");
+        let node_folders = is_enabled.then(|| setup.plan.nodes.iter().map(|name| sdk_folder(&logs, name)).collect());
+        Self { node_folders, cursors: BTreeMap::new() }
     }
 
-    fn read_sdk_file(&mut self, node: usize, process: &str, path: &Path, extent: Extent) {
-        while let Ok(piece) = next_piece(path, self.sdk.entry(path.to_owned()).or_default()) {
-            // Zero bytes separate lines too: where two processes share a file, one may leave a hole.
-            let lines = piece.split(|byte| [b'\n', 0].contains(byte)).filter(|line| !line.trim_ascii().is_empty());
-            for line in lines {
-                self.apply(Input::SdkLine { node, process: process.to_owned(), line: line.to_vec() });
-            }
-            if piece.is_empty() || matches!(extent, Extent::Piece) {
-                break;
-            }
-        }
+    pub fn is_enabled(&self) -> bool {
+        self.node_folders.is_some()
     }
 
     /// Removes the files of the finished test execution `id`, since a run may have thousands. Returns whether one of
     /// the files ends in the middle of a line.
-    pub(super) fn forget_sdk(&mut self, node: usize, id: u32) -> bool {
+    pub fn remove_execution(&mut self, node: usize, id: u32) -> bool {
         let mut is_torn = false;
         // A test's folder is named `TEST@ID@START`, and each execution starts only once.
         let tag = format!("@{id}@1");
-        for (_, folder) in self.sdk_folders(node) {
+        for (_, folder) in self.process_folders(node) {
             if !folder.to_string_lossy().ends_with(&tag) {
                 continue;
             }
             // All complete lines have been read, so any further bytes are a torn one.
-            let mut files = self.sdk.iter().filter(|(path, _)| path.starts_with(&folder));
+            let mut files = self.cursors.iter().filter(|(path, _)| path.starts_with(&folder));
             is_torn |= files.any(|(path, cursor)| path.metadata().is_ok_and(|file| file.len() > cursor.position));
 
-            self.sdk.retain(|path, _| !path.starts_with(&folder));
+            self.cursors.retain(|path, _| !path.starts_with(&folder));
             // If this fails, the files only take room.
             let _ = fs::remove_dir_all(folder);
         }
@@ -75,18 +68,34 @@ impl ProcessExecutor<'_> {
     }
 
     /// The folders of a node, each with the name of its process.
-    fn sdk_folders(&self, node: usize) -> Vec<(String, PathBuf)> {
-        if !self.collects_assertions() {
-            return Vec::new();
-        }
-        let entries = fs::read_dir(sdk_folder(&self.setup.folder.file("nodes"), &self.setup.plan.nodes[node]));
-        let entries = entries.into_iter().flatten().flatten();
+    fn process_folders(&self, node: usize) -> Vec<(String, PathBuf)> {
+        let Some(node_folders) = &self.node_folders else { return Vec::new() };
+        let entries = fs::read_dir(&node_folders[node]).into_iter().flatten().flatten();
         entries.filter_map(|entry| Some((process_name(&entry)?, entry.path()))).collect()
     }
+}
 
-    /// Whether the TOML file that describes the system turns on Antithesis assertions.
-    pub(super) fn collects_assertions(&self) -> bool {
-        self.setup.launch.real.as_ref().is_some_and(|real| real.description.antithesis.is_some())
+impl ProcessExecutor<'_> {
+    /// Reports the new lines of all processes of a node. `Extent::Piece` limits that to one read per file.
+    pub(super) fn read_sdk(&mut self, node: usize, extent: Extent) {
+        for (process, folder) in self.sdk.process_folders(node) {
+            for name in FILES {
+                self.read_sdk_file(node, &process, &folder.join(name), extent);
+            }
+        }
+    }
+
+    fn read_sdk_file(&mut self, node: usize, process: &str, path: &Path, extent: Extent) {
+        while let Ok(piece) = next_piece(path, self.sdk.cursors.entry(path.to_owned()).or_default()) {
+            // Zero bytes separate lines too: where two processes share a file, one may leave a hole.
+            let lines = piece.split(|byte| [b'\n', 0].contains(byte)).filter(|line| !line.trim_ascii().is_empty());
+            for line in lines {
+                self.report(Input::SdkLine { node, process: process.to_owned(), line: line.to_vec() });
+            }
+            if piece.is_empty() || matches!(extent, Extent::Piece) {
+                break;
+            }
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! The shim: makes the TCP connections for a plain node, which only uses stdin and stdout.
+//! Makes the TCP connections for a node that only uses stdin and stdout.
 //!
-//! A node that does not accept temblor's TCP transport (any node written for Maelstrom) writes its *frames*, the
-//! messages for peers, to stdout. The shim listens in its place, and connects to the proxies that inject link faults.
-//! It lives as long as the node's process.
+//! A node that does not accept temblor's TCP transport (any node written for Maelstrom) writes its frames to stdout.
+//! The shim listens in its place, and connects to the proxies that inject link faults. It runs as long as the node's
+//! process.
 //!
 //! temblor could hand these frames straight to the peer's stdin. But then a partition would be its decision, not a
 //! fault of a network. With the shim, every link fault affects all nodes in the same way.

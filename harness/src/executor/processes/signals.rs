@@ -16,9 +16,9 @@ use nix::unistd::Pid;
 use crate::host::containment::{Family, Halt};
 
 /// How often the state of the processes is polled.
-const STEP: Duration = Duration::from_micros(500);
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// The number of checks after which the fault counts as unverified.
-const STEPS: u32 = 4_000;
+const POLLS_MAX: u32 = 4_000;
 
 /// Programs that only relay to a service that a daemon or another machine runs. Stopping them does not stop it.
 const RELAYS: &[&str] =
@@ -66,7 +66,7 @@ pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
     // `Halt` remembers between polls which members have stopped.
     let mut halt = family.map(|family| Halt::new(family, pid));
     let mut has_leader_changed = false;
-    for _ in 0..STEPS {
+    for _ in 0..POLLS_MAX {
         // waitid reports a change only once.
         if !has_leader_changed {
             match waitid(Id::Pid(pid), flags(change)) {
@@ -85,7 +85,7 @@ pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
                 return true;
             }
         }
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
 }
@@ -98,12 +98,12 @@ pub fn relay(pid: Pid) -> Option<&'static str> {
 
 /// Kills the processes that a node has left behind, until none remains; `false` if some survive.
 pub async fn clear(family: Family) -> bool {
-    for _ in 0..STEPS {
+    for _ in 0..POLLS_MAX {
         let had_members = family.end();
         if !had_members {
             return true;
         }
-        tokio::time::sleep(STEP).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     false
 }

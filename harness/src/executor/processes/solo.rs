@@ -1,12 +1,9 @@
 //! Starts one node of a real system alone on a copy of its disk, and watches its recovery. There is no history and no
 //! verdict.
 //!
-//! This is far cheaper than a run of the cluster, so it is used to screen crash states for those that deserve one.
-//! Without peers a node may never get ready, so its recovery counts as over once it is idle: it reads no new pages,
-//! takes no new *step* (a kind of log line or disk call), and hardly computes.
-//!
-//! The node runs as a *machine*, in namespaces of its own. Its *adapter* is the program that answers temblor's
-//! requests. Its *daemons* are the server processes of the real system, such as etcd.
+//! Screening uses this, because it is far cheaper than a run of the cluster. Without peers a node may never get ready,
+//! so its recovery counts as over once it is idle: it reads no new pages, makes no new kind of log line or disk call,
+//! and hardly computes.
 
 use std::collections::BTreeSet;
 use std::path::absolute;
@@ -19,7 +16,7 @@ use temblor_checkers::status::ProcessStatus;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::child::{LifeSetup, NodeProcess};
+use super::child::{NodePaths, NodeProcess};
 use super::events::ControllerEvent;
 use super::logs::{Log, POLL_INTERVAL};
 use super::orders::init_line;
@@ -41,7 +38,7 @@ const TIME_MAX: Duration = Duration::from_secs(8);
 const STEPS_MAX: usize = 400;
 /// More calls a second are work, such as copying a file, and not the ticks of a timer.
 const BUSY_CALLS: f64 = 100.0;
-/// The least idle time of a node that has not got to its files yet. The start of a machine can sleep in the kernel.
+/// The shortest idle time for a node that has not read its files yet. The start of a machine can sleep in the kernel.
 const START_QUIET: Duration = Duration::from_secs(1);
 
 /// Runs one node again and again. Its peers are down.
@@ -96,14 +93,14 @@ pub(crate) enum FailureKind {
 }
 
 /// A recovery that is being watched.
-struct Watch {
+struct RecoveryMonitor {
     recovery: Recovery,
     logs: Vec<Log>,
     /// When the node last did something new.
-    active: Instant,
+    last_activity: Instant,
     /// A snapshot of the node's processor times, taken halfway through the idle time.
     sample: Option<Waits>,
-    /// The number of disk calls since `active`.
+    /// The number of disk calls since `last_activity`.
     calls: u64,
     has_exited: bool,
 }
@@ -138,22 +135,27 @@ impl<'a> Solo<'a> {
 
     /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time
     /// `quiet`. Returns what it did, and the files that it left.
-    pub async fn recover(&mut self, files: &DiskState, boots: u64, quiet: Duration) -> Result<(Recovery, DiskState)> {
-        let (process, mut watch) = self.start(files, boots)?;
+    pub async fn recover(
+        &mut self,
+        files: &DiskState,
+        power_failures: u64,
+        quiet: Duration,
+    ) -> Result<(Recovery, DiskState)> {
+        let (process, mut monitor) = self.start(files, power_failures)?;
         let begun = Instant::now();
-        while watch.recovery.failure.is_none() && !watch.is_quiet(&process, quiet) && (self.goes_on)() {
+        while monitor.recovery.failure.is_none() && !monitor.is_quiet(&process, quiet) && (self.goes_on)() {
             let event = timeout(POLL_INTERVAL, self.events.recv()).await.ok().flatten();
-            watch.read(self.disk());
+            monitor.read(self.disk());
             if let Some(event) = event {
-                self.handle(event, &mut watch);
+                self.handle(event, &mut monitor);
             }
             if begun.elapsed() > TIME_MAX {
-                watch.recovery.failure = Some(RecoveryFailure::new(FailureKind::Endless, "is still busy"));
+                monitor.recovery.failure = Some(RecoveryFailure::new(FailureKind::Endless, "is still busy"));
             }
         }
 
-        if !watch.has_exited {
-            // It may have ended by itself just now.
+        if !monitor.has_exited {
+            // The node may have exited by itself just now.
             let _ = signals::send(process.pid, Signal::SIGKILL);
             // Fail the node's blocked disk calls, so that it can die.
             self.disks.release(self.captured.node, process.pid);
@@ -165,19 +167,19 @@ impl<'a> Solo<'a> {
         // End the dead node's mount, so that its late disk calls are rejected.
         self.disk().end_life();
         // Remove the logs and the containers' files. The next start must not be blamed for these errors.
-        for (_, log) in &watch.logs {
+        for (_, log) in &monitor.logs {
             let _ = std::fs::remove_file(log.path());
         }
         WritableLayers::of(&self.setup.folder.file("nodes"), self.name()).erase()?;
         ensure!((self.goes_on)(), "interrupted");
-        Ok((watch.recovery, self.disk().copy()))
+        Ok((monitor.recovery, self.disk().copy()))
     }
 
     /// Starts the node on these files, and sends it `init`.
-    fn start(&self, files: &DiskState, boots: u64) -> Result<(NodeProcess, Watch)> {
+    fn start(&self, files: &DiskState, power_failures: u64) -> Result<(NodeProcess, RecoveryMonitor)> {
         let Setup { plan, launch, folder, .. } = *self.setup;
         let Captured { node, ref members, .. } = *self.captured;
-        let place = LifeSetup { node, data: folder.data(self.name()), stderr: folder.stderr(self.name()) };
+        let paths = NodePaths { node, data: folder.data(self.name()), stderr: folder.stderr(self.name()) };
         let disk = self.disk();
         disk.restore(files);
         // Discard the calls and page reads of the previous start.
@@ -185,14 +187,14 @@ impl<'a> Solo<'a> {
 
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, members);
         let real = launch.real.as_ref().context("it is not a real system")?;
-        let mut logs = real.logs_of(cluster, &place.data, place.stderr.clone());
+        let mut logs = real.logs_of(cluster, &paths.data, paths.stderr.clone());
         // Ignore what the logs contain before this start. They may be on the restored disk.
         for (_, log) in &mut logs {
             log.skip(Some(disk));
         }
 
         let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, launch, members, node)?;
-        let sandbox = sandbox.context("it is not a machine")?.after_power_failures(boots);
+        let sandbox = sandbox.context("it is not a machine")?.after_power_failures(power_failures);
         // If the node has daemons, they hold the data and the adapter is only a client.
         let has_daemons = logs.iter().any(|(daemon, _)| daemon.is_some());
         if has_daemons {
@@ -200,22 +202,32 @@ impl<'a> Solo<'a> {
         }
 
         let recovery = Recovery { pages_read: disk.pages_read(), ..Recovery::default() };
-        let process = NodeProcess::start(launch, &place, Some(sandbox), self.sender.clone())?;
+        let process = NodeProcess::start(launch, &paths, Some(sandbox), self.sender.clone())?;
         // Incarnation 2 tells the node that this is a restart. The queue of a new process is empty, so this can't fail.
         let _ =
             process.input.send(init_line(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
-        Ok((process, Watch { recovery, logs, active: Instant::now(), sample: None, calls: 0, has_exited: false }))
+        Ok((
+            process,
+            RecoveryMonitor {
+                recovery,
+                logs,
+                last_activity: Instant::now(),
+                sample: None,
+                calls: 0,
+                has_exited: false,
+            },
+        ))
     }
 
-    /// Notes a reply to `init`. An exit of the machine or of a daemon fails the recovery.
-    fn handle(&self, event: ControllerEvent, watch: &mut Watch) {
+    /// Records a reply to `init`. An exit of the machine or of a daemon fails the recovery.
+    fn handle(&self, event: ControllerEvent, monitor: &mut RecoveryMonitor) {
         let stderr = self.setup.folder.stderr(self.name());
         let (status, log) = match event {
             ControllerEvent::Output { lines, .. } => {
                 let is_ready = |line| envelope::read(line).is_ok_and(|(_, body)| body.kind == "init_ok");
-                if !watch.recovery.is_ready && lines.split(|byte| *byte == b'\n').any(is_ready) {
-                    watch.recovery.is_ready = true;
-                    watch.note_progress();
+                if !monitor.recovery.is_ready && lines.split(|byte| *byte == b'\n').any(is_ready) {
+                    monitor.recovery.is_ready = true;
+                    monitor.note_progress();
                 }
                 return;
             }
@@ -225,20 +237,20 @@ impl<'a> Solo<'a> {
                 ..
             } => (status, stderr.with_file_name(format!("{}.{daemon}.log", self.name()))),
             ControllerEvent::Exited { status, .. } => {
-                watch.has_exited = true;
+                monitor.has_exited = true;
                 (status_text(status), stderr)
             }
             _ => return,
         };
 
-        watch.note_progress();
+        monitor.note_progress();
         // Take the log's last error after byte 0, or else (`true`) its last line. `template` masks numbers and ids.
         let error = last_error(&log, 0, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
         let kind = match ProcessStatus::parse(&status) {
             ProcessStatus::Code(_) => FailureKind::Refusal,
             _ => FailureKind::Crash,
         };
-        watch.recovery.failure.get_or_insert(RecoveryFailure::new(kind, format!("exits with {status}{error}")));
+        monitor.recovery.failure.get_or_insert(RecoveryFailure::new(kind, format!("exits with {status}{error}")));
     }
 
     fn name(&self) -> &str {
@@ -250,7 +262,7 @@ impl<'a> Solo<'a> {
     }
 }
 
-impl Watch {
+impl RecoveryMonitor {
     /// Reads the node's new page reads, disk calls and log lines.
     fn read(&mut self, disk: &ServedDisk) {
         let pages_before = self.recovery.pages_read;
@@ -285,15 +297,15 @@ impl Watch {
         }
     }
 
-    /// Notes that the recovery has advanced, and how long that took.
+    /// Records that the recovery has advanced, and how long that took.
     fn note_progress(&mut self) {
-        self.recovery.longest_pause = self.recovery.longest_pause.max(self.active.elapsed());
+        self.recovery.longest_pause = self.recovery.longest_pause.max(self.last_activity.elapsed());
         self.note_activity();
     }
 
     /// Restarts the idle time.
     fn note_activity(&mut self) {
-        self.active = Instant::now();
+        self.last_activity = Instant::now();
         self.sample = None;
         self.calls = 0;
     }
@@ -303,7 +315,7 @@ impl Watch {
     fn is_quiet(&mut self, process: &NodeProcess, quiet: Duration) -> bool {
         let has_begun = self.recovery.is_ready || self.recovery.pages_read > 0;
         let quiet = if has_begun { quiet } else { quiet.max(START_QUIET) };
-        if self.active.elapsed() < quiet / 2 {
+        if self.last_activity.elapsed() < quiet / 2 {
             return false;
         }
         // The use of the processor is measured over the second half of the idle time.

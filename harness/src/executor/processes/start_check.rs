@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::child::{LifeSetup, NodeProcess};
+use super::child::{NodePaths, NodeProcess};
 use super::events::ControllerEvent;
 use super::signals::{self, ExpectedState};
 use super::status_text;
@@ -37,34 +37,34 @@ pub async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
     let begun = Instant::now();
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));
-    let place = LifeSetup { node: 0, data: folder.join(NODE), stderr: stderr.clone() };
+    let paths = NodePaths { node: 0, data: folder.join(NODE), stderr: stderr.clone() };
     // `None`: the process runs without a sandbox.
-    let life = match NodeProcess::start(launch, &place, None, sender) {
-        Ok(life) => life,
+    let process = match NodeProcess::start(launch, &paths, None, sender) {
+        Ok(process) => process,
         Err(error) => {
             let answered = Err(format!("{} cannot be started: {error}", launch.program.display()));
             return StartCheck { answered, stopped: Err("no process found to stop".to_owned()) };
         }
     };
 
-    let answered = initialize(&life, &mut events).await.map(|()| begun.elapsed());
+    let answered = initialize(&process, &mut events).await.map(|()| begun.elapsed());
     let answered = answered.map_err(|reason| with_log(reason, &stderr));
-    let stopped = pause_and_resume(life.pid).await;
+    let stopped = pause_and_resume(process.pid).await;
 
     // A process that has ended needs no signal.
-    let _ = signals::send(life.pid, Signal::SIGKILL);
+    let _ = signals::send(process.pid, Signal::SIGKILL);
     let gone = async { while !matches!(events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
     let _ = timeout(STEP_TIMEOUT, gone).await;
     StartCheck { answered, stopped }
 }
 
 /// Sends `init` and waits for the reply.
-async fn initialize(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
+async fn initialize(process: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
     let transport = Transport { listen: "127.0.0.1:0", peers: BTreeMap::new(), framing: None };
     let extensions = Extensions { incarnation: 1, seed: 1, observe: OBSERVE, transport };
     let init =
         Init { r#type: "init", msg_id: 1, node_id: NODE, node_ids: &[NODE.to_owned()], extensions: Some(extensions) };
-    if !life.input.send(envelope::line(CONTROLLER, NODE, &init)) {
+    if !process.input.send(envelope::line(CONTROLLER, NODE, &init)) {
         return Err("it did not accept a request".to_owned());
     }
     let reply = timeout(STEP_TIMEOUT, await_init_reply(events)).await;

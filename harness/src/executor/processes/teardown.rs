@@ -1,9 +1,6 @@
 //! Ends a run on real processes: stops the nodes, saves their files, and completes the history.
 //!
-//! The conductor, which interpreted the plan, hands over its *recorder* (the writer of the history) and its report. The
-//! result has *notes* for the user, and *facts* for `run.json`: details such as pids, which no verdict depends on. A
-//! *continued* run is one of an exploration, which resumes runs from many crash states. The *trace* is the log of
-//! network messages, and the *drain* is the final wait for the system to settle.
+//! The result has notes for the user, and facts for `run.json`: details such as pids, which no verdict depends on.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,9 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, anyhow};
 
-use super::event_logs::Collected;
+use super::event_logs::LogCollector;
 use super::events::ControllerEvent;
-use super::{Continuation, END_TIMEOUT_NS, Ending, ProcessExecutor, Setup};
+use super::{Continuation, END_TIMEOUT_NS, Ending, ProcessExecutor, Setup, layers};
 use crate::run::recorder::Recorder;
 use crate::store::late_replies;
 use crate::store::record::facts::{NodeFacts, RunFacts};
@@ -22,7 +19,7 @@ impl ProcessExecutor<'_> {
     /// Ends all processes, saves their files and completes the history.
     pub(super) async fn tear_down(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
         let mut facts = self.facts();
-        // The behaviours that a real system, such as etcd, has shown guide the search for further plans.
+        // The behaviours that a real system has shown guide the search for further plans.
         let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
         // `stop_programs` sends SIGTERM first, so that daemons flush the logs that are part of the history.
         self.stop_programs().await;
@@ -38,10 +35,11 @@ impl ProcessExecutor<'_> {
         let trace_failure = self.network.trace_failure();
         let log_notes = self.notes_on_logs();
 
-        // Continued runs come in thousands and most pass, so their caller saves the files of those that fail.
+        // The resumed runs of an exploration come in thousands and most pass, so their caller saves the files of those
+        // that fail.
         let mut file_notes = if continuation.is_some() || disk_full.is_some() { Vec::new() } else { self.save_files() };
         // Layers are the files that containers wrote on top of their images.
-        file_notes.extend(self.remove_layers());
+        file_notes.extend(layers::remove_all(self.setup));
         if let Some(continuation) = continuation {
             // Hand the run's recording, if it made one, to the exploration.
             continuation.recorded = self.take_recorded();
@@ -49,14 +47,14 @@ impl ProcessExecutor<'_> {
 
         // The notes cover misbehaving nodes, packets that temblor itself lost, files, missing output of the assertion
         // SDK, and what the kernel refused to do for a fault.
-        let mut notes = self.describe_troubles();
+        let mut notes = self.describe_misbehaviours();
         notes.extend(self.network.overrun_note());
         notes.extend(launcher_notes);
         notes.extend(file_notes);
-        if self.collects_assertions() {
+        if self.sdk.is_enabled() {
             notes.extend(self.conductor.notes_on_sdk());
         }
-        notes.append(&mut self.refusals);
+        notes.append(&mut self.failure_notes);
 
         // A self-check in temblor's own tests: the conductor's inputs must reproduce the history.
         self.check_replay(&mut facts)?;
@@ -80,7 +78,7 @@ impl ProcessExecutor<'_> {
         // `blame` is what kept the run from ending properly, and `lateness` how far the harness or the nodes lagged.
         facts.blame.clone_from(&recorder.blame);
         facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
-        let merged = complete_history(recorder, self.collected, self.setup);
+        let merged = complete_history(recorder, self.log_collector, self.setup);
         if let Ok(Some(ops)) = merged {
             facts.ops = Some(ops as u64);
         }
@@ -95,16 +93,16 @@ impl ProcessExecutor<'_> {
         Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
     }
 
-    /// Kills all nodes, waits for their exits, and closes the network. A node's `life` is its running process.
+    /// Kills all nodes, waits for their exits, and closes the network.
     async fn end_processes(&mut self) {
         for node in 0..self.node_handles.len() {
             self.kill(node);
         }
 
         let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
-        while self.node_handles.iter().any(|node_handle| node_handle.life.is_some()) {
+        while self.node_handles.iter().any(|node_handle| node_handle.process.is_some()) {
             match tokio::time::timeout_at(deadline, self.events.recv()).await {
-                Ok(Some(ControllerEvent::Exited { node, .. })) => self.node_handles[node].life = None,
+                Ok(Some(ControllerEvent::Exited { node, .. })) => self.node_handles[node].process = None,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break,
             }
@@ -120,6 +118,7 @@ impl ProcessExecutor<'_> {
             let listen = handle.listen.map(|listen| listen.to_string());
             nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
         }
+
         // Features are the system's optional abilities that plans may use.
         let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
         RunFacts {
@@ -135,15 +134,15 @@ impl ProcessExecutor<'_> {
         }
     }
 }
-/// Closes the history, and adds the replies that came after their timeouts and the events `collected` from logs.
+/// Closes the history, and adds the replies that came after their timeouts and the events from logs.
 /// Returns its number of ops if logs were merged.
-fn complete_history(recorder: Recorder, collected: Collected, setup: &Setup<'_>) -> io::Result<Option<usize>> {
+fn complete_history(recorder: Recorder, log_collector: LogCollector, setup: &Setup<'_>) -> io::Result<Option<usize>> {
     let has_late_replies = recorder.has_late_replies;
     recorder.finish()?;
     if has_late_replies {
         late_replies::complete(&setup.folder.file("history.jsonl"))?;
     }
-    collected.merge(setup)
+    log_collector.merge(setup)
 }
 
 fn write_failure(setup: &Setup<'_>, file: &str, error: &str) -> anyhow::Error {

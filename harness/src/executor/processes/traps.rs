@@ -1,4 +1,4 @@
-//! *Traps*: faults that crash a node at its next write to its files, before it can sync them.
+//! Crashes a node at its next write to its files, before it can sync them.
 //!
 //! A sync takes less time than an event takes through the executor's queue. So the task that sees the write kills the
 //! node itself, and reports that afterwards. The history already has the fault's invocation.
@@ -17,7 +17,7 @@ use super::network::Network;
 use super::signals;
 use super::writes::Watch;
 
-/// All active traps, by their faults.
+/// The faults that kill their node at its next write, by fault id.
 pub struct Traps {
     network: Network,
     by_fault: BTreeMap<u32, Trap>,

@@ -25,47 +25,47 @@ pub enum AnswerLine<'a> {
         /// The body's JSON.
         body: &'a [u8],
     },
-    /// A message for a client or an observer, or nonsense.
+    /// A message for a client or an observer, or an invalid line.
     NodeOutput(NodeOutput),
     /// A request to the service with this name.
     Call(&'static str, Value),
     /// A reply to the controller.
-    Init(Introduction),
+    Init(InitReply),
     /// An invalid `idle`, with its problem.
-    NoIdle(&'static str),
+    InvalidIdle(&'static str),
 }
 
 /// A node's reply to `init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Introduction {
-    /// It accepts the virtual clock.
+pub enum InitReply {
+    /// The node accepts the virtual clock.
     Virtual {
-        /// What it will report.
+        /// The kinds of events that the node will report.
         observe: Vec<String>,
     },
-    /// It uses its machine's clock.
+    /// The node uses the real clock.
     Real,
-    /// It refused `init`, for this reason.
+    /// The node refused `init`, for this reason.
     Refused(String),
-    /// It replied with something else.
+    /// The node replied with something else.
     Other,
 }
 
 /// Parses one line of a node; `names` has all nodes.
 pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     let line = line.trim_ascii();
-    let nonsense = |why: String| AnswerLine::NodeOutput(node_output::nonsense(line, why));
+    let invalid = |why: String| AnswerLine::NodeOutput(node_output::nonsense(line, why));
     if let Some((dest, key, body)) = canonical(line)
         && let Some(to) = names.iter().position(|name| name.as_bytes() == dest)
     {
         return match std::str::from_utf8(key) {
             Ok(key) => AnswerLine::Frame { to, key: key.to_owned(), body },
-            Err(_) => nonsense("a key that is not a string".to_owned()),
+            Err(_) => invalid("a key that is not a string".to_owned()),
         };
     }
     match envelope::read(line) {
-        Ok((envelope, body)) => classify(&envelope, &body, names, line).unwrap_or_else(nonsense),
-        Err(why) => nonsense(why),
+        Ok((envelope, body)) => classify(&envelope, &body, names, line).unwrap_or_else(invalid),
+        Err(why) => invalid(why),
     }
 }
 
@@ -77,10 +77,9 @@ fn classify<'a>(
 ) -> Result<AnswerLine<'a>, String> {
     match envelope.dest.as_ref() {
         "observer" if body.kind == "idle" => Ok(idle(&serde_json::from_str(envelope.body.get()).unwrap_or_default())),
-        "observer" => {
-            node_output::indication(envelope.body, body).map(|it| AnswerLine::NodeOutput(NodeOutput::Indication(it)))
-        }
-        CONTROLLER => Ok(AnswerLine::Init(introduction(envelope, body))),
+        "observer" => node_output::indication(envelope.body, body)
+            .map(|indication| AnswerLine::NodeOutput(NodeOutput::Indication(indication))),
+        CONTROLLER => Ok(AnswerLine::Init(parse_init_reply(envelope, body))),
         dest => {
             if let Some(to) = names.iter().position(|name| name == dest) {
                 let raw = envelope.body.get().as_bytes();
@@ -97,7 +96,7 @@ fn classify<'a>(
     }
 }
 
-fn introduction(envelope: &Envelope<'_>, body: &Body<'_>) -> Introduction {
+fn parse_init_reply(envelope: &Envelope<'_>, body: &Body<'_>) -> InitReply {
     #[derive(Default, serde::Deserialize)]
     struct Clocked {
         #[serde(default)]
@@ -110,33 +109,35 @@ fn introduction(envelope: &Envelope<'_>, body: &Body<'_>) -> Introduction {
             let clocked: Option<Clocked> = serde_json::from_str(envelope.body.get()).ok();
             let Clocked { clock, observe } = clocked.unwrap_or_default();
             match clock.as_deref() {
-                Some("virtual") => Introduction::Virtual { observe },
-                _ => Introduction::Real,
+                Some("virtual") => InitReply::Virtual { observe },
+                _ => InitReply::Real,
             }
         }
         "error" => {
-            let (code, text) = (body.code.unwrap_or(0), body.text.as_deref().unwrap_or("no text"));
-            Introduction::Refused(format!("refused init (code {code}: {text})"))
+            let code = body.code.unwrap_or(0);
+            let text = body.text.as_deref().unwrap_or("no text");
+            InitReply::Refused(format!("refused init (code {code}: {text})"))
         }
-        _ => Introduction::Other,
+        _ => InitReply::Other,
     }
 }
 
-/// `wake` may be missing or `null`; any other value that is not a time is an error.
+/// Parses the body of `idle`. `wake` may be missing or `null`; any other value that is not a time is an error.
 fn idle(body: &Value) -> AnswerLine<'static> {
     let Some(input) = body.get("input").and_then(Value::as_u64) else {
-        return AnswerLine::NoIdle("idle without the number of its input");
+        return AnswerLine::InvalidIdle("idle without the number of its input");
     };
     match body.get("wake") {
         None | Some(Value::Null) => AnswerLine::Idle { input, wake: None },
         Some(wake) => match wake.as_u64() {
             Some(wake) => AnswerLine::Idle { input, wake: Some(wake) },
-            None => AnswerLine::NoIdle("idle with a wake that is neither null nor whole nanoseconds"),
+            None => AnswerLine::InvalidIdle("idle with a wake that is neither null nor whole nanoseconds"),
         },
     }
 }
 
-/// The parts of a line in the form that temblor's own nodes write: `{"src":"n1","dest":"n2","key":"relay/17","body":{...}}`.
+/// The parts of a line in the form that temblor's own nodes write:
+/// `{"src":"n1","dest":"n2","key":"relay/17","body":{...}}`.
 fn canonical(line: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (_, rest) = quoted(line.strip_prefix(br#"{"src":"#)?)?;
     let (dest, rest) = quoted(rest.strip_prefix(br#","dest":"#)?)?;

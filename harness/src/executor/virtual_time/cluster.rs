@@ -2,7 +2,7 @@
 //!
 //! A node gets one [`Input`] at a time and returns a [`Reaction`]. It is a function of its inputs, which makes a run
 //! repeatable. The simulation does not care whether a node is an algorithm inside this process, or a program that has
-//! accepted a virtual clock (PROTOCOL.md). A *frame* is a message between nodes, and a *life* is one incarnation.
+//! accepted a virtual clock (PROTOCOL.md).
 
 use std::io;
 use std::sync::Arc;

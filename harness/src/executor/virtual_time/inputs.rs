@@ -1,15 +1,10 @@
 //! Nodes in virtual time: how they start and end, how they handle an input, and how their output takes effect.
 //!
-//! In one *step*, a node takes an input and returns its outputs, such as *frames* (messages to peers). Faults can
-//! strike within a step: a *trap* kills the node if the step has written to its files, and a *cut* runs an entry of the
-//! plan after some of the outputs.
+//! In one step, a node takes an input and returns its outputs. Faults can strike within a step: a `Trap` kills the
+//! node if the step has written to its files, and the plan can interrupt the step after some of its outputs.
 //!
-//! The conductor interprets the plan. `notify` reports an event to it, and `execute_orders` carries out its reaction.
-//! That may re-enter this file through `start`, `kill`, `resume` or `deliver`, so a node may be down or restarted
-//! afterwards. `conductor.follow` schedules an entry of the plan after a delay.
-//!
-//! The simulation's loop (`world.rs`) calls `handle_event` and `serve`. `cluster` runs the nodes' code, and
-//! `node_handles` has their state: `is_stopped` during a pause fault, and `is_interrupted` in a step that is being cut.
+//! `report_event` passes an event to the conductor, and `execute_orders` carries out its reaction. That may re-enter
+//! this file through `start`, `kill`, `resume` or `deliver`, so a node may be down or restarted afterwards.
 
 use std::collections::BTreeMap;
 
@@ -32,16 +27,8 @@ const SERVICE_NS: u64 = 500_000;
 /// The exit status of a node that temblor has killed.
 const KILLED: &str = "signal 9";
 
-/// A fault that waits for a write.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Trap {
-    pub fault: u32,
-    pub node: usize,
-    pub write: Write,
-}
-
 impl<C: Cluster> World<'_, C> {
-    /// Starts a node. A *life* lasts from a start to its exit, and its `incarnation` is its number.
+    /// Starts the next incarnation of a node.
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let node_handle = &mut self.node_handles[node];
         node_handle.is_up = true;
@@ -49,7 +36,7 @@ impl<C: Cluster> World<'_, C> {
         node_handle.is_interrupted = false;
         node_handle.incarnation = life.incarnation;
         self.record_coverage(node, "start");
-        self.notify(order::Event::Started(node));
+        self.report_event(order::Event::Started(node));
 
         let reaction = self.cluster.start(node, life, self.now_ns);
         let is_ready = reaction.end.is_none();
@@ -60,7 +47,7 @@ impl<C: Cluster> World<'_, C> {
             let reports = self.cluster.offers(node).to_vec();
             self.conductor.apply(self.now_ns, crate::run::inputs::Input::Offered { node, reports });
             let reports_syncs = self.cluster.reports_syncs(node);
-            self.notify(order::Event::Ready { node, reports_syncs });
+            self.report_event(order::Event::Ready { node, reports_syncs });
         }
     }
 
@@ -72,7 +59,7 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Notes what has happened to a node, if a search is looking for new sequences of events.
+    /// Records an event of a node, if a search is looking for new sequences of events.
     fn record_coverage(&mut self, node: usize, kind: &str) {
         if let Some(sequences) = &mut self.sequences {
             sequences.met(self.now_ns, node, kind);
@@ -88,7 +75,7 @@ impl<C: Cluster> World<'_, C> {
         node_handle.inbox.clear();
         self.record_coverage(node, "crash");
         self.traps.retain(|trap| trap.node != node);
-        self.notify(order::Event::Exited { node, status, why });
+        self.report_event(order::Event::Exited { node, status, why });
     }
 
     /// Handles a node that exited or must be ended.
@@ -105,7 +92,7 @@ impl<C: Cluster> World<'_, C> {
             }
             NodeExit::NotStarted(why) => {
                 self.node_handles[node].is_up = false;
-                return self.notify(order::Event::NotStarted { node, why });
+                return self.report_event(order::Event::NotStarted { node, why });
             }
             NodeExit::Silent(reason) => Misdeed::Silent(reason),
             NodeExit::Flood { bytes } => Misdeed::Flood(bytes),
@@ -117,7 +104,7 @@ impl<C: Cluster> World<'_, C> {
         };
 
         // The conductor reacts by killing the node.
-        self.notify(order::Event::Misbehaved { node, misdeed });
+        self.report_event(order::Event::Misbehaved { node, misdeed });
         self.execute_orders();
     }
 
@@ -144,7 +131,7 @@ impl<C: Cluster> World<'_, C> {
                     self.deliver(frame.to, Input::Frame(frame));
                 }
             }
-            // A frame from a node to itself. `chains.next` tells `spins` which chain of inputs it continues.
+            // A frame from a node to itself. `count_self_input` needs the chain of inputs that it continues.
             Event::Return(returned, chain) => {
                 self.chains.next = Some(chain);
                 let (frame, transit) = *returned;
@@ -183,17 +170,17 @@ impl<C: Cluster> World<'_, C> {
         if let (Some(sequences), Input::Frame(frame)) = (&mut self.sequences, &input) {
             sequences.received(self.now_ns, node, &frame.key, C::text(&frame.body));
         }
-        let spins = self.spins(node);
+        let is_spinning = self.count_self_input(node);
 
         // A trap detects a write by comparing the files before and after the step.
         let is_trapped = self.traps.iter().any(|trap| trap.node == node);
         let before = if is_trapped { self.cluster.files(node).unwrap_or_default() } else { Files::new() };
         let reaction = self.cluster.input(node, self.now_ns, input);
         // The plan addresses a step by the number of inputs that its node has taken.
-        self.node_handles[node].taken += 1;
+        self.node_handles[node].input_count += 1;
 
-        // The plan's cuts in this step, each as (outputs before it, delay in ns, entry).
-        let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].taken);
+        // The entries of the plan that interrupt this step, each as (outputs before it, delay in ns, entry).
+        let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].input_count);
         let triggered =
             if is_trapped && reaction.end.is_none() { self.triggered_traps(node, &before) } else { Vec::new() };
         if !triggered.is_empty() {
@@ -208,15 +195,15 @@ impl<C: Cluster> World<'_, C> {
             self.react_with_cuts(node, reaction, cuts);
         }
 
-        if spins && self.node_handles[node].is_up {
-            let spins = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
-            self.handle_exit(node, NodeExit::Breach(spins));
+        if is_spinning && self.node_handles[node].is_up {
+            let is_spinning = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
+            self.handle_exit(node, NodeExit::Breach(is_spinning));
         }
     }
 
-    /// Counts a node's next input towards its *chain*, a series of inputs in which each caused the next through a frame
+    /// Counts a node's next input towards its chain, a series of inputs in which each caused the next through a frame
     /// to the node itself. Returns whether the chain has got too long within this millisecond.
-    fn spins(&mut self, node: usize) -> bool {
+    fn count_self_input(&mut self, node: usize) -> bool {
         // An input from outside begins a new chain.
         let Some(chain) = self.chains.next.take() else {
             self.chains.count += 1;
@@ -226,8 +213,7 @@ impl<C: Cluster> World<'_, C> {
         self.chains.current = chain;
 
         let now_ms = self.now_ns / 1_000_000;
-        // `own` counts the node's frames to itself.
-        let (counted_ms, inputs_by_chain) = &mut self.node_handles[node].own;
+        let (counted_ms, inputs_by_chain) = &mut self.node_handles[node].self_inputs;
         if *counted_ms != now_ms {
             *counted_ms = now_ms;
             *inputs_by_chain = BTreeMap::new();
@@ -241,7 +227,7 @@ impl<C: Cluster> World<'_, C> {
     fn fire_traps(&mut self, triggered: Vec<u32>) {
         self.traps.retain(|trap| !triggered.contains(&trap.fault));
         for fault in triggered {
-            self.notify(order::Event::Wrote(fault));
+            self.report_event(order::Event::Wrote(fault));
         }
         self.execute_orders();
     }
@@ -289,8 +275,9 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Applies a node's outputs up to each cut: a number of outputs, after which an entry of the plan is due with a
-    /// delay in ns. The remaining outputs are lost if that kills the node, and come later if it pauses the node.
+    /// Applies a node's outputs, and interrupts them for each of `cuts`: after that many outputs, an entry of the plan
+    /// is due with a delay in ns. The remaining outputs are lost if that kills the node, and come later if it pauses
+    /// the node.
     fn react_with_cuts(
         &mut self,
         node: usize,
@@ -298,7 +285,7 @@ impl<C: Cluster> World<'_, C> {
         mut cuts: Vec<(u32, u64, ScheduleEntry)>,
     ) {
         cuts.sort_by_key(|(cut, ..)| *cut);
-        let life = self.node_handles[node].incarnation;
+        let incarnation = self.node_handles[node].incarnation;
         let mut emitted = 0;
 
         // Inputs must wait until the step is over: orders that precede the kill may be requests to this node.
@@ -311,8 +298,8 @@ impl<C: Cluster> World<'_, C> {
             }
             self.conductor.follow(self.now_ns, delay_ns, due);
             self.execute_orders();
-            // If the node restarted immediately, it is running, but the rest belongs to an earlier life.
-            if !self.node_handles[node].is_up || self.node_handles[node].incarnation != life {
+            // If the node restarted immediately, it is running, but the rest belongs to an earlier incarnation.
+            if !self.node_handles[node].is_up || self.node_handles[node].incarnation != incarnation {
                 return;
             }
         }
@@ -328,10 +315,10 @@ impl<C: Cluster> World<'_, C> {
     fn emit(&mut self, node: usize, output: Emitted<C::Body>) {
         match output {
             Emitted::Frame(frame) => self.send(node, frame),
-            Emitted::Said(said) => self.notify(order::Event::Said { node, said }),
+            Emitted::Said(said) => self.report_event(order::Event::Said { node, said }),
             Emitted::Call(service, body) => {
-                let life = self.node_handles[node].incarnation.into();
-                self.services.call(self.now_ns, Call { service, node, life, body }, &self.conductor);
+                let incarnation = self.node_handles[node].incarnation.into();
+                self.services.call(self.now_ns, Call { service, node, incarnation, body }, &self.conductor);
                 self.serve();
             }
         }
@@ -339,10 +326,10 @@ impl<C: Cluster> World<'_, C> {
 
     /// Schedules the due replies of built-in services, such as `lin-kv`.
     pub(super) fn serve(&mut self) {
-        while let Some(Call { service, node, life, body }) = self.services.reply(self.now_ns) {
+        while let Some(Call { service, node, incarnation, body }) = self.services.reply(self.now_ns) {
             let at_ns = self.now_ns + SERVICE_NS;
             let tie = mix(self.plan.seed, &[node as u64, at_ns]);
-            self.queue.enter(at_ns, tie, Event::Served(node, life, service, body));
+            self.queue.enter(at_ns, tie, Event::Served(node, incarnation, service, body));
         }
     }
 
@@ -355,8 +342,8 @@ impl<C: Cluster> World<'_, C> {
         if returns { self.depart_and_return(departures) } else { self.depart(departures) }
     }
 
-    /// Counts down the entries of the plan that wait for the n-th such frame, and reports those that reach zero.
-    /// Each watch has the entry's position, and an *anchor*: the frame's link and its `key`, the protocol step.
+    /// Counts down the entries of the plan that wait for the n-th frame with this link and key, and reports those that
+    /// reach zero.
     fn count_awaited_frame(&mut self, frame: &PeerFrame<C::Body>) {
         self.watches.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {
@@ -364,7 +351,7 @@ impl<C: Cluster> World<'_, C> {
             }
             anchor.nth -= 1;
             if anchor.nth == 0 {
-                // The same as `notify`, which would borrow all of `self`.
+                // `report_event` would borrow all of `self`.
                 self.conductor.react(self.now_ns, order::Event::Seen(*at));
             }
             anchor.nth > 0

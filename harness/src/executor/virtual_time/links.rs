@@ -1,4 +1,4 @@
-//! Links in virtual time: frames on their way, and the effects of faults.
+//! Injects and heals link faults in virtual time, and queues the arrivals of frames.
 
 use temblor_workloads::link::ActiveFault;
 use temblor_workloads::plan::Kind;
@@ -29,7 +29,7 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Begins a link fault.
-    pub(super) fn disturb(&mut self, id: u32, kind: &Kind, links: &[Link]) {
+    pub(super) fn begin_link_fault(&mut self, id: u32, kind: &Kind, links: &[Link]) {
         for link in links {
             let fault = ActiveFault::on_link(id, kind, (&self.plan.nodes[link.0], &self.plan.nodes[link.1]));
             self.network.apply(*link, fault.expect("this fault disturbs frames"));
@@ -39,19 +39,19 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    /// Ends a link fault; its delayed frames continue.
-    pub(super) fn calm(&mut self, id: u32, links: &[Link]) {
+    /// Heals a link fault, and releases the frames that it has delayed.
+    pub(super) fn heal_links(&mut self, id: u32, links: &[Link]) {
         let mut bites = Vec::with_capacity(links.len());
         for link in links {
-            let (marks, departures) = self.network.lift(*link, id, self.now_ns);
+            let (effects, departures) = self.network.heal(*link, id, self.now_ns);
             self.depart(departures);
-            self.hurry(*link);
-            bites.push(FaultImpact::new(*link, &marks));
+            self.release_delayed(*link);
+            bites.push(FaultImpact::new(*link, &effects));
         }
-        self.notify(order::Event::Bitten { fault: id, bites });
+        self.report_event(order::Event::Bitten { fault: id, bites });
     }
 
-    /// Only frames on their way over open connections are lost.
+    /// Resets the open connections among these links. Only their frames in flight are lost.
     pub(super) fn reset(&mut self, id: u32, links: &[Link]) {
         let open: Vec<Link> = links.iter().copied().filter(|link| self.is_open(*link)).collect();
         open.iter().for_each(|link| self.network.reset(*link, id));
@@ -59,26 +59,26 @@ impl<C: Cluster> World<'_, C> {
             .iter()
             .map(|link| FaultImpact::new(*link, &FaultEffects { connections: 1, ..FaultEffects::default() }))
             .collect();
-        self.notify(order::Event::Bitten { fault: id, bites });
+        self.report_event(order::Event::Bitten { fault: id, bites });
     }
 
-    /// The number of a link's connections: one while both ends are running.
+    /// Whether a link has a connection, which it does while both ends are running.
     fn is_open(&self, (from, to): Link) -> bool {
         self.node_handles[from].is_up && self.node_handles[to].is_up
     }
 
-    /// Handles the end of a fault on this link. If it was the last one, delayed frames continue.
-    fn hurry(&mut self, link: Link) {
+    /// Releases the delayed frames of a link, if its last fault has been healed.
+    fn release_delayed(&mut self, link: Link) {
         if !self.network.is_clear(link) {
             return;
         }
         let soon_ns = self.now_ns.saturating_add(LATENCY_MAX_NS);
-        let kept = self.queue.take(|at_ns, event| match event {
+        let delayed = self.queue.take(|at_ns, event| match event {
             Event::Arrival(frame, _) => at_ns > soon_ns && (frame.from, frame.to) == link,
             Event::Return(..) | Event::Wake(..) | Event::Served(..) => false,
         });
-        let mut arrival_ns = self.network.hurry(link, self.now_ns);
-        for (tie, (_, event)) in (0..).zip(kept) {
+        let mut arrival_ns = self.network.release_delayed(link, self.now_ns);
+        for (tie, (_, event)) in (0..).zip(delayed) {
             self.queue.enter(arrival_ns(), tie, event);
         }
     }

@@ -1,8 +1,9 @@
 //! The cluster of `lockstep`: real processes with a virtual clock (node/PROTOCOL.md).
 //!
 //! A process gets one line, and the controller waits for its `idle`; meanwhile no other process runs. It runs on the
-//! controller's core, because a round trip over a pipe takes 8 us there and twenty times as long across cores. Output outside
-//! of an answer, an endless answer, and the end of its output end its life, each with its own message.
+//! controller's core, because a round trip over a pipe takes 8 us there and twenty times as long across cores. A
+//! process is killed if it writes outside an answer, never ends an answer, or closes its output. Each case has its own
+//! message.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -29,9 +30,9 @@ use crate::systems::launch::Launch;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk;
 
-/// The part to show of the input at which a node failed, in columns.
-const ASKED_WIDTH: usize = 300;
-/// The number of lines to show from its log.
+/// How much to show of the input at which a node failed, in columns.
+const INPUT_WIDTH: usize = 300;
+/// How many lines to show from the log of a node that failed.
 const LOG_LINES: usize = 5;
 /// The look-ahead in `init`, in ns.
 const LOOKAHEAD_NS: u64 = 1_000_000;
@@ -43,29 +44,30 @@ const ENVIRONMENT: &[(&str, &str)] =
 pub struct Lockstep {
     launch: Launch,
     names: Vec<String>,
-    /// The message with a plain node's neighbours, if it needs any.
+    /// The `topology` message, if the workload needs one.
     topology: Option<Value>,
     folder: PathBuf,
-    lives: Vec<Option<LockstepProcess>>,
-    /// What each of them reports, according to its reply to `init`.
+    processes: Vec<Option<LockstepProcess>>,
+    /// The kinds of events that each node offered to report in its reply to `init`.
     offers: Vec<Vec<String>>,
     init_timeout: Duration,
     _core: OneCore,
 }
 
-/// A body on its way: JSON, unread.
+/// The body of a frame, as unparsed JSON.
 pub type RawBody = Rc<[u8]>;
 
 impl Lockstep {
     /// The nodes of this plan, whose logs and data go to `folder`; none has started yet.
     pub fn new(launch: Launch, plan: &Plan, folder: PathBuf) -> Self {
-        let (names, topology) = (plan.nodes.clone(), topology(plan));
-        let lives = names.iter().map(|_| None).collect();
+        let names = plan.nodes.clone();
+        let topology = topology(plan);
+        let processes = names.iter().map(|_| None).collect();
         let offers = vec![Vec::new(); names.len()];
-        Self { launch, names, topology, folder, lives, offers, init_timeout: INIT_TIMEOUT, _core: OneCore::take() }
+        Self { launch, names, topology, folder, processes, offers, init_timeout: INIT_TIMEOUT, _core: OneCore::take() }
     }
 
-    /// The same, with this much time for each node to answer `init`.
+    /// Sets the time that each node gets to answer `init`.
     #[must_use]
     pub fn with_init_timeout(self, init_timeout: Duration) -> Self {
         Self { init_timeout, ..self }
@@ -92,9 +94,10 @@ impl Lockstep {
         self.folder.join(format!("{}.stderr", self.names[node]))
     }
 
-    /// Passes the next input to a process, and reads the answer. `rest` is the part of the line after the input's number.
+    /// Passes the next input to a process, and reads the answer. `rest` is the part of the line after the input's
+    /// number.
     fn exchange(&mut self, node: usize, now_ns: u64, src: &str, rest: &[u8]) -> Reaction<RawBody> {
-        let Some(process) = &mut self.lives[node] else { return Reaction::silence(None) };
+        let Some(process) = &mut self.processes[node] else { return Reaction::silence(None) };
         let name = &self.names[node];
         let asked = process.ask(|line, input| {
             write!(line, "{{\"src\":\"{src}\",\"dest\":\"{name}\",\"now\":{now_ns},\"input\":{input}")
@@ -115,22 +118,25 @@ impl Cluster for Lockstep {
 
     fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<RawBody> {
         match self.spawn(node) {
-            Ok(process) => self.lives[node] = Some(process),
+            Ok(process) => self.processes[node] = Some(process),
             Err(error) => return Reaction::silence(Some(NodeExit::NotStarted(format!("{}: {error}", self.launch)))),
         }
+
         let init = json!({
             "type": "init", "msg_id": 1, "node_id": self.names[node], "node_ids": self.names,
             "incarnation": life.incarnation, "seed": life.seed, "observe": OBSERVE,
             "clock": "virtual", "lookahead": LOOKAHEAD_NS,
         });
         let mut answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{init}").as_bytes());
-        let observe = self.lives[node].as_ref().map(LockstepProcess::observe).unwrap_or_default();
+        let observe = self.processes[node].as_ref().map(LockstepProcess::observe).unwrap_or_default();
         let is_plain = observe.is_empty() && answer.end.is_none();
         self.offers[node] = observe.to_vec();
-        if let Some(topology) = self.topology.clone().filter(|_| is_plain) {
-            let placed = self.exchange(node, now_ns, "c0", format!(",\"body\":{topology}").as_bytes());
-            answer.said.extend(placed.said);
-            (answer.wake, answer.end) = (placed.wake, placed.end);
+
+        if is_plain && let Some(topology) = self.topology.clone() {
+            let topology_answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{topology}").as_bytes());
+            answer.said.extend(topology_answer.said);
+            answer.wake = topology_answer.wake;
+            answer.end = topology_answer.end;
         }
         answer
     }
@@ -157,7 +163,7 @@ impl Cluster for Lockstep {
     }
 
     fn kill(&mut self, node: usize) {
-        self.lives[node] = None;
+        self.processes[node] = None;
     }
 
     fn files(&self, node: usize) -> io::Result<Files> {
@@ -180,12 +186,12 @@ impl Cluster for Lockstep {
         self.directory(node).replace(file, bytes)
     }
 
-    /// Its command, the input at which it failed, and the end of its log.
+    /// The node's command, the input at which it failed, and the end of its log.
     fn records(&self, node: usize) -> Vec<String> {
         let name = &self.names[node];
         let mut records = vec![format!("{name}'s command was: {}", self.launch)];
-        let line = self.lives[node].as_ref().map(|process| String::from_utf8_lossy(process.line()));
-        records.extend(line.map(|line| format!("{name}'s input was: {}", clipped(line.trim_end(), ASKED_WIDTH))));
+        let line = self.processes[node].as_ref().map(|process| String::from_utf8_lossy(process.line()));
+        records.extend(line.map(|line| format!("{name}'s input was: {}", clipped(line.trim_end(), INPUT_WIDTH))));
         let log = last_lines(&self.log(node), LOG_LINES);
         if log.is_empty() {
             records.push(format!("{name} wrote nothing to stderr"));
@@ -207,8 +213,8 @@ fn parse_answer(node: usize, names: &[String], bytes: &[u8]) -> Reaction<RawBody
             }
             AnswerLine::NodeOutput(said) => answer.said.push(Emitted::Said(said)),
             AnswerLine::Call(service, body) => answer.said.push(Emitted::Call(service, body)),
-            // The process has already handled these.
-            AnswerLine::Init(_) | AnswerLine::NoIdle(_) => {}
+            // `LockstepProcess` has already handled these lines.
+            AnswerLine::Init(_) | AnswerLine::InvalidIdle(_) => {}
         }
     }
     answer

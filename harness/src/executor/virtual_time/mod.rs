@@ -1,6 +1,7 @@
-//! The executor of the executors `sim` and `lockstep`: nodes answer one input at a time, in virtual time.
+//! The executors `sim` and `lockstep`, in which nodes answer one input at a time, in virtual time.
 //!
-//! Nothing here reads a clock or a random number during the run, so the same plan gives the same history, byte for byte.
+//! Nothing here reads a clock or a random number during the run, so the same plan gives the same history, byte for
+//! byte.
 
 mod answer;
 mod cluster;
@@ -41,7 +42,7 @@ use world::World;
 /// The part of a history that may wait in memory, in bytes.
 const PIECE: usize = 16 << 10;
 /// The number of steps between two checks for an interrupt.
-const STEPS: usize = 256;
+const STEPS_PER_INTERRUPT_CHECK: usize = 256;
 /// The message for a program that can't run in lockstep.
 const CLOCKLESS: &str = "the node did not accept the virtual clock that init offers, but lockstep needs it. The node \
     must reply to init with \"clock\":\"virtual\", and send idle after handling each input (node/PROTOCOL.md, \
@@ -61,7 +62,7 @@ pub struct VirtualReport {
     pub inputs: u64,
     /// The number of frames from all nodes.
     pub frames: u64,
-    /// Their bytes.
+    /// The total size of those frames, in bytes.
     pub bytes: u64,
     /// The time at the end, in ns.
     pub length_ns: u64,
@@ -71,7 +72,7 @@ pub struct VirtualReport {
     pub untraced: Option<String>,
     /// How many requests of nodes the services answered.
     pub served: u64,
-    /// Whether it ended before the drain was over.
+    /// Whether the run ended before the drain was over.
     pub aborted: bool,
 }
 
@@ -82,24 +83,26 @@ pub struct RunIo<'a> {
     pub history: Option<&'a Path>,
     /// The file for the trace; `None` if nobody needs it.
     pub messages: Option<File>,
-    /// Whether a person wants to stop.
+    /// The signals with which the user stops the run.
     pub interrupts: Interrupts,
 }
 
 /// Runs the plan of `setup` on a cluster. The run folder has the history afterwards.
 ///
 /// # Errors
-/// The files can't be begun, or the nodes do not live by a virtual clock.
+/// The files can't be created, or the nodes decline the virtual clock.
 pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
     run_in(setup, cluster).map(RunEnd::from)
 }
 
 /// Like [`carry_out`], with typed facts.
 pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending> {
-    let (history, messages) = (setup.folder.file("history.jsonl"), setup.folder.file("messages.jsonl"));
+    let history = setup.folder.file("history.jsonl");
+    let messages = setup.folder.file("messages.jsonl");
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
     let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
     let (report, facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files, &mut None)?;
+
     let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } = report;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
     let facts = RunFacts {
@@ -113,10 +116,10 @@ pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending
     Ok(Ending { is_aborted: aborted, notes, facts, failure, ..Ending::default() })
 }
 
-/// Runs a plan on a cluster. `bound_ms` is the bound of the system's model.
+/// Runs a plan on a cluster. `bound_ms` is the system's time to settle.
 ///
 /// # Errors
-/// The history can't be written; or the nodes do not live by a virtual clock, which is a mistake of the command line.
+/// The history can't be written. Or the nodes decline the virtual clock, which is a usage error.
 pub fn run<C: Cluster>(
     plan: &Plan,
     header: &Header,
@@ -127,7 +130,7 @@ pub fn run<C: Cluster>(
     Ok(run_with_facts(plan, header, bound_ms, cluster, files, &mut None)?.0)
 }
 
-/// Like [`run`], with what the run reached, as in `run.json`. If there are `sequences`, they get what the nodes met.
+/// Like [`run`], but also returns the facts for `run.json`. If there are `sequences`, they record the nodes' events.
 pub(crate) fn run_with_facts<C: Cluster>(
     plan: &Plan,
     header: &Header,
@@ -139,17 +142,19 @@ pub(crate) fn run_with_facts<C: Cluster>(
     let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
     let file = files.history.map(create).transpose().with_context(unwritten)?;
     let recorder = Recorder::begin(file.map(|file| Box::new(file) as Box<dyn Write>), PIECE, header);
-    // In virtual time, all nodes answer an introduction immediately.
+    // In virtual time, all nodes answer `init` immediately.
     let task = Task { plan, header, bound_ms, init_timeout_us: 0, is_real: false };
     let conductor = Conductor::new(task, recorder.with_context(unwritten)?);
     let mut world = World::new(conductor, plan, files.messages.map(Trace::new), cluster);
     world.sequences = sequences.take();
+
     world.begin();
     if world.is_clockless {
         return Err(usage(CLOCKLESS));
     }
     play(&mut world, &files.interrupts);
     *sequences = world.sequences.take();
+
     let (frames, bytes) = world.network.sent;
     let untraced = world.network.close_trace();
     let facts = world.conductor.facts(&Features::default());
@@ -173,16 +178,16 @@ pub(crate) fn run_with_facts<C: Cluster>(
 
 /// Continues until the run is over.
 fn play<C: Cluster>(world: &mut World<'_, C>, interrupts: &Interrupts) {
-    let mut heeded = 0;
+    let mut handled_interrupts = 0;
     while !world.conductor.is_over() {
-        if interrupts.count() > heeded {
-            heeded = interrupts.count();
+        if interrupts.count() > handled_interrupts {
+            handled_interrupts = interrupts.count();
             world.interrupt(&interrupts.name());
             if interrupts.is_urgent {
                 world.conductor.abort();
             }
         }
-        for _ in 0..STEPS {
+        for _ in 0..STEPS_PER_INTERRUPT_CHECK {
             if world.conductor.is_over() {
                 break;
             }

@@ -1,8 +1,7 @@
 //! The network in virtual time: links with a latency, which keep their order and obey the current faults.
 //!
-//! A *frame* is a message between nodes, and its *key* names its protocol step. This file computes when frames arrive,
-//! and the caller schedules that. A link's `Policy` holds its active faults and counts their hits. The *trace* logs
-//! what became of every frame.
+//! This file computes when frames arrive, and the caller schedules that. A link's [`Policy`] holds its active faults
+//! and counts their hits.
 //!
 //! The latency of a frame is a pure function of (seed, link, frame key, occurrence), and so are all effects of faults
 //! ([`temblor_workloads::link`]). A frame that has left arrives, whatever begins afterwards; a frame held by a
@@ -10,7 +9,7 @@
 //! their way.
 //!
 //! The simulation calls `send`, queues the arrivals, and calls `arrived` when each is due. A fault begins with `apply`
-//! and ends with `lift`. After that, `hurry` brings forward the queued arrivals of a link that `is_clear`.
+//! and ends with `heal`. If that leaves the link without faults, `release_delayed` brings its queued arrivals forward.
 
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::link::{ActiveFault, Frame as Key};
@@ -29,8 +28,8 @@ const LATENCY_MIN_NS: u64 = 50_000;
 const LATENCY_OCTAVES: u64 = 6;
 /// The longest latency without a fault, in ns.
 pub const LATENCY_MAX_NS: u64 = LATENCY_MIN_NS << LATENCY_OCTAVES;
-/// The distance between frames that a fault releases, in ns.
-const HURRY_NS: u64 = 1_000;
+/// The interval between the delayed frames that a healed link releases, in ns.
+const RELEASE_GAP_NS: u64 = 1_000;
 /// The latency of a frame whose planned time of arrival has passed, in ns.
 const AT_ONCE_NS: u64 = 1_000;
 /// Separates the random latencies from all other random choices.
@@ -82,7 +81,7 @@ struct Link<B> {
     occurrences: Occurrences,
     /// When the last frame arrives, in ns; the next one does not overtake it.
     last_ns: u64,
-    held: Vec<Held<B>>,
+    held: Vec<HeldFrame<B>>,
     /// The frames that a reordering fault has set aside, and that none has overtaken yet: arrival time and fault.
     aside: Vec<(u64, u32)>,
     /// How often the connection was reset.
@@ -91,9 +90,9 @@ struct Link<B> {
     reset_by: Option<u32>,
 }
 
-/// A frame held by a partition, with the time since when.
+/// A frame that a partition holds. `in_ns` is when it was sent.
 #[derive(Debug)]
-struct Held<B> {
+struct HeldFrame<B> {
     fault: u32,
     in_ns: u64,
     frame: PeerFrame<B>,
@@ -122,7 +121,7 @@ impl<B: Clone> VirtualNetwork<B> {
         let decision = link.policy.decide(seed, key);
         match decision.blocked {
             Some((fault, PartitionMode::Hold)) => {
-                link.held.push(Held { fault, in_ns: now_ns, frame });
+                link.held.push(HeldFrame { fault, in_ns: now_ns, frame });
                 [None, None]
             }
             Some((fault, mode)) => {
@@ -155,8 +154,8 @@ impl<B: Clone> VirtualNetwork<B> {
         }
     }
 
-    /// A frame reaches its receiver, which may be down. Returns whether it is delivered, which is not the case if its
-    /// connection was reset.
+    /// Traces the arrival of a frame. Returns whether it is delivered: not if its receiver is down, or its connection
+    /// was reset.
     pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, transit: Transit, is_up: bool) -> bool {
         let link = &self.links[self.link_index((frame.from, frame.to))];
         if transit.resets != link.resets {
@@ -169,7 +168,7 @@ impl<B: Clone> VirtualNetwork<B> {
         is_up && transit.resets == link.resets
     }
 
-    /// A fault resets the connection of this link, and frames on their way or held there are lost.
+    /// Resets the connection of this link for a fault. The frames that are in flight or held there are lost.
     pub fn reset(&mut self, link: (usize, usize), id: u32) {
         let index = self.link_index(link);
         let link = &mut self.links[index];
@@ -195,12 +194,13 @@ impl<B: Clone> VirtualNetwork<B> {
         self.links[index].policy.close(id, 1);
     }
 
-    /// Ends a fault on this link. Returns its effects, and the held frames that leave now.
-    pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (FaultEffects, Vec<ScheduledArrival<B>>) {
+    /// Heals a fault on this link. Returns its effects, and the held frames that leave now.
+    pub fn heal(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (FaultEffects, Vec<ScheduledArrival<B>>) {
         let seed = self.seed;
         let index = self.link_index(link);
         let link = &mut self.links[index];
-        let marks = link.policy.remove(id).expect("a fault is lifted where it was applied");
+        let effects = link.policy.remove(id).expect("a fault is lifted where it was applied");
+
         // The remaining faults decide on each held frame: it stays, passes to another partition, leaves, or is lost.
         let mut left = Vec::new();
         let mut lost = Vec::new();
@@ -209,15 +209,16 @@ impl<B: Clone> VirtualNetwork<B> {
                 Transit { in_ns: held.in_ns, what: FrameOutcome::Held, fault: Some(held.fault), resets: link.resets };
             match link.policy.after(Gate::Lift(held.fault)) {
                 After::Stay => link.held.push(held),
-                After::Held(fault) => link.held.push(Held { fault, ..held }),
+                After::Held(fault) => link.held.push(HeldFrame { fault, ..held }),
                 After::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
                 After::Lost => lost.push((held.frame, Transit { what: FrameOutcome::Dropped, ..transit })),
             }
         }
+
         for (frame, transit) in &lost {
             self.trace_frame(frame, *transit, None);
         }
-        (marks, left)
+        (effects, left)
     }
 
     /// Whether this link has no faults; then no frame may arrive later than the longest latency.
@@ -226,12 +227,12 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Releases the delayed frames on this link. The returned function gives the new arrival time of each, in order.
-    pub fn hurry<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
+    pub fn release_delayed<'a>(&'a mut self, link: (usize, usize), now_ns: u64) -> impl FnMut() -> u64 + 'a {
         let index = self.link_index(link);
         let link = &mut self.links[index];
         link.last_ns = link.last_ns.min(now_ns.saturating_add(LATENCY_MAX_NS));
         move || {
-            link.last_ns = link.last_ns.saturating_add(HURRY_NS);
+            link.last_ns = link.last_ns.saturating_add(RELEASE_GAP_NS);
             link.last_ns
         }
     }

@@ -1,7 +1,8 @@
 //! The environment for the processes of `lockstep`: one core per run, and the same memory addresses each time.
 //!
-//! A round trip over a pipe takes 8 us between two processes on the same core and twenty times as long across cores, and only
-//! one process runs at a time. Randomised memory addresses could make two runs differ, so they are switched off.
+//! A round trip over a pipe takes 8 us between two processes on the same core and twenty times as long across cores,
+//! and only one process runs at a time. Randomised memory addresses could make two runs differ, so they are switched
+//! off.
 
 use std::io;
 use std::process::{Child, Command};
@@ -20,14 +21,14 @@ pub struct OneCore {
 impl OneCore {
     /// Stays on one core from now on. If the system does not allow that, runs are only slower.
     pub fn take() -> Self {
-        static TURN: AtomicUsize = AtomicUsize::new(0);
-        let here = Pid::from_raw(0);
-        let Ok(before) = sched_getaffinity(here) else { return Self { before: None } };
+        static NEXT_CORE: AtomicUsize = AtomicUsize::new(0);
+        let this_thread = Pid::from_raw(0);
+        let Ok(before) = sched_getaffinity(this_thread) else { return Self { before: None } };
         let allowed: Vec<usize> = (0..CpuSet::count()).filter(|core| before.is_set(*core).unwrap_or(false)).collect();
-        let turn = TURN.fetch_add(1, Ordering::Relaxed);
+        let nth = NEXT_CORE.fetch_add(1, Ordering::Relaxed);
         let mut one = CpuSet::new();
-        let chosen = allowed.get(turn % allowed.len().max(1)).is_some_and(|core| one.set(*core).is_ok());
-        let is_set = chosen && sched_setaffinity(here, &one).is_ok();
+        let has_core = allowed.get(nth % allowed.len().max(1)).is_some_and(|core| one.set(*core).is_ok());
+        let is_set = has_core && sched_setaffinity(this_thread, &one).is_ok();
         Self { before: is_set.then_some(before) }
     }
 }

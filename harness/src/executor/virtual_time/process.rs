@@ -1,11 +1,8 @@
-//! Runs a node program in *lockstep* with a virtual clock (node/PROTOCOL.md).
+//! Runs a node program in lockstep with a virtual clock (node/PROTOCOL.md).
 //!
-//! temblor writes one numbered input line. The program writes its *answer*: any number of lines, of which the last is
-//! `idle` with that number. Only then does virtual time advance. Output at any other moment would make the run
-//! unrepeatable, so it gets the process killed.
-//!
-//! A [`NodeExit`] says why a process was killed. `Clockless` means that it uses real time, `Silent` that it did not
-//! answer, and `Breach` that it broke another rule.
+//! temblor writes one numbered input line. The program answers with any number of lines, of which the last is `idle`
+//! with that number. Only then does virtual time advance. Output at any other moment would make the run unrepeatable,
+//! so it gets the process killed, and a [`NodeExit`] has the reason.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -18,7 +15,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::answer::{self, AnswerLine, Introduction};
+use super::answer::{self, AnswerLine, InitReply};
 use super::cluster::NodeExit;
 use super::one_core;
 use crate::executor::processes::{Waits, status_text};
@@ -224,19 +221,18 @@ impl LockstepProcess {
             return Ok(LineMeaning::Other);
         }
 
-        // No node names are passed, because messages to peers are ignored here. `Init` is a reply to temblor itself,
-        // which accepts the clock (`Virtual`) or ignores it (`Real`). `NoIdle` is a malformed `idle`.
+        // No node names are passed, because messages to peers are ignored here.
         match answer::read(line, &[]) {
             // After `init`, a reply to the controller is about `topology`, which the node may refuse.
             AnswerLine::Init(_) if self.is_initialized => {}
-            AnswerLine::Init(Introduction::Virtual { observe }) => {
+            AnswerLine::Init(InitReply::Virtual { observe }) => {
                 self.is_initialized = true;
                 self.observe = observe;
             }
-            AnswerLine::Init(Introduction::Real) => return Err(NodeExit::Clockless),
+            AnswerLine::Init(InitReply::Real) => return Err(NodeExit::Clockless),
             // Output before the refusal means that the node called a service, and waited for it in real time.
-            AnswerLine::Init(Introduction::Refused(_)) if begin > 0 => return Err(NodeExit::Clockless),
-            AnswerLine::Init(Introduction::Refused(why)) => return Err(NodeExit::Silent(why)),
+            AnswerLine::Init(InitReply::Refused(_)) if begin > 0 => return Err(NodeExit::Clockless),
+            AnswerLine::Init(InitReply::Refused(why)) => return Err(NodeExit::Silent(why)),
             AnswerLine::Idle { input, .. } if input != self.inputs => {
                 let asked = self.inputs;
                 return Err(NodeExit::Breach(format!("answered input {asked} with the idle of input {input}")));
@@ -245,8 +241,8 @@ impl LockstepProcess {
                 return Err(NodeExit::Silent("idle came before init_ok".to_owned()));
             }
             AnswerLine::Idle { .. } => return Ok(LineMeaning::Idle),
-            AnswerLine::NoIdle(why) => return Err(NodeExit::Breach(format!("wrote {why}: {}", first_line(line)))),
-            AnswerLine::Init(Introduction::Other)
+            AnswerLine::InvalidIdle(why) => return Err(NodeExit::Breach(format!("wrote {why}: {}", first_line(line)))),
+            AnswerLine::Init(InitReply::Other)
             | AnswerLine::Frame { .. }
             | AnswerLine::NodeOutput(_)
             | AnswerLine::Call(..) => {}
@@ -265,7 +261,7 @@ impl LockstepProcess {
         match self.child.try_wait() {
             Ok(Some(status)) => self.exited(status),
             _ if self.answer.last().is_some_and(|byte| *byte != b'\n') => NodeExit::Silent(UNENDED.to_owned()),
-            // It calls a service before it replies to `init`, and waits for the answer in real time.
+            // The node has called a service before its reply to `init`, and waits for the answer in real time.
             _ if !self.is_initialized && !self.answer.is_empty() => NodeExit::Clockless,
             _ => {
                 NodeExit::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs_f32(), self.inputs))
@@ -310,7 +306,7 @@ impl LockstepProcess {
 
         self.ended = true;
         let group = Pid::from_raw(self.child.id().cast_signed());
-        // It may have exited already.
+        // The process may have exited already.
         let _ = killpg(group, Signal::SIGKILL);
         // Descendants may have left the group. Kill them until none is found.
         let begin = Instant::now();

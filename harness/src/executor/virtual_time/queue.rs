@@ -1,7 +1,7 @@
 //! The event queue: the next events in virtual time.
 //!
-//! Events at the same time are ordered by a hash of the seed and the event. So different seeds explore different orders,
-//! independent of the order of entry.
+//! Events at the same time are ordered by a hash of the seed and the event. So different seeds explore different
+//! orders, independent of the order of entry.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;

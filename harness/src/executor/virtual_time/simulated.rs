@@ -52,7 +52,7 @@ struct Disk {
 type Client = (u32, u64);
 
 impl System {
-    /// Its nodes as stacks of layers in this process.
+    /// Creates the system's nodes as stacks of layers in this process.
     pub fn simulated(&self, nodes: &[String]) -> anyhow::Result<Simulated> {
         self.runs_on(Executor::Sim)?;
         let layers = self.layers().expect("daemons do not run in sim");
@@ -68,7 +68,8 @@ impl Simulated {
     /// A name that is none of temblor's own nodes' names.
     pub fn new(names: &[String], build: Build, bugs: PlantedBugs) -> Result<Self, temblor_node::id::NotANode> {
         let ids: Result<Vec<NodeId>, _> = names.iter().map(|name| name.parse()).collect();
-        let (nodes, disks) = (names.iter().map(|_| None).collect(), names.iter().map(|_| Disk::default()).collect());
+        let nodes = names.iter().map(|_| None).collect();
+        let disks = names.iter().map(|_| Disk::default()).collect();
         Ok(Self { build, bugs, ids: ids?, names: names.to_vec(), nodes, disks })
     }
 
@@ -79,11 +80,13 @@ impl Simulated {
             Ok(effects) => effects,
             Err(panic) => return Reaction::silence(Some(panic)),
         };
+
         let disk = &mut self.disks[at];
         let actions = match node.sync(|name| disk.files.get(name).cloned().unwrap_or_default()) {
             Ok(actions) => actions,
             Err(damaged) => return failed(&damaged),
         };
+
         let wake = node.next_wake();
         let mut emitted = Vec::with_capacity(effects.len() + 1);
         emitted.extend(disk.carry_out(&actions));
@@ -184,7 +187,7 @@ impl Disk {
     }
 }
 
-/// Files that can't be explained by a crash end a node, as they end its process.
+/// Ends a node whose files no crash can explain, as that would end its process.
 fn failed(damaged: &DamagedFile) -> Reaction<Payload> {
     Reaction::silence(Some(NodeExit::Exited { status: "code 1".to_owned(), why: damaged.to_string() }))
 }

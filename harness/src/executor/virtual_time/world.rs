@@ -1,15 +1,16 @@
-//! The world: the state of a run in virtual time, and its steps from one event to the next.
+//! The state of a run in virtual time, and its steps from one event to the next.
 //!
 //! Each event is completely handled before the next: a node gets an input, its outputs take effect in order, and the
-//! conductor's orders are carried out. At the same time, the plan's entries come before the network's events.
+//! conductor's orders are carried out. If both are due at the same time, the plan's entries come before the network's
+//! events.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use serde_json::Value;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::reboot::Write;
 
 use super::cluster::{Cluster, Input, PeerFrame, Reaction};
-use super::inputs::Trap;
 use super::network::{Transit, VirtualNetwork};
 use super::queue::EventQueue;
 use crate::executor::inflict;
@@ -36,7 +37,7 @@ pub struct World<'a, C: Cluster> {
     pub inputs: u64,
     /// Notes for the user.
     pub notes: Vec<String>,
-    /// Whether a node uses its machine's clock.
+    /// Whether a node has declined the virtual clock.
     pub is_clockless: bool,
     pub(super) plan: &'a Plan,
     pub(super) cluster: C,
@@ -49,31 +50,39 @@ pub struct World<'a, C: Cluster> {
     pub(super) chains: Chains,
     /// The services for nodes.
     pub(super) services: Calls,
-    /// What the nodes have met, if a search wants to know.
+    /// The sequences of events at each node, if a search collects them.
     pub(super) sequences: Option<Sequences>,
 }
 
 /// The state of one node.
 #[derive(Debug)]
 pub(super) struct NodeHandle<B> {
-    /// The number of its life, from 1.
+    /// The number of the node's incarnation, from 1.
     pub(super) incarnation: u32,
-    /// Whether it is running.
+    /// Whether the node is running.
     pub(super) is_up: bool,
-    /// Whether it is stopped.
+    /// Whether a fault has paused the node.
     pub(super) is_stopped: bool,
     /// Whether a fault is due in the middle of its current step.
     pub(super) is_interrupted: bool,
-    /// The inputs that arrived while it was stopped or interrupted.
+    /// The inputs that arrived while the node was paused or interrupted.
     pub(super) inbox: VecDeque<Input<B>>,
-    /// Its remaining outputs from the step in which it was stopped.
+    /// The remaining outputs of the step in which the node was paused.
     pub(super) pending_output: Option<Reaction<B>>,
-    /// The number of its inputs, in all lives.
-    pub(super) taken: u64,
-    /// The time of its next wake-up; others on the event queue are obsolete.
+    /// The number of the node's inputs, in all incarnations.
+    pub(super) input_count: u64,
+    /// The time of the node's next wake-up. Any other on the event queue is obsolete.
     pub(super) wake: Option<u64>,
-    /// The millisecond of its last frame to itself, and the number of frames in it, by their chains.
-    pub(super) own: (u64, BTreeMap<u64, u64>),
+    /// The millisecond of the node's last frame to itself, and the number of those frames in it, by chain.
+    pub(super) self_inputs: (u64, BTreeMap<u64, u64>),
+}
+
+/// A fault that waits for a write.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Trap {
+    pub fault: u32,
+    pub node: usize,
+    pub write: Write,
 }
 
 /// Chains of a node's inputs, in which each one caused the next. Each input from outside begins a new chain.
@@ -96,7 +105,7 @@ pub(super) enum Event<B> {
     Return(Box<(PeerFrame<B>, Transit)>, u64),
     /// A wake-up, unless it is obsolete.
     Wake(usize, u32),
-    /// The service with this name replies to this life of a node.
+    /// The service with this name replies to this incarnation of a node.
     Served(usize, u64, &'static str, Value),
 }
 
@@ -109,9 +118,9 @@ impl<B> Default for NodeHandle<B> {
             is_interrupted: false,
             inbox: VecDeque::new(),
             pending_output: None,
-            taken: 0,
+            input_count: 0,
             wake: None,
-            own: (0, BTreeMap::new()),
+            self_inputs: (0, BTreeMap::new()),
         }
     }
 }
@@ -148,14 +157,14 @@ impl<'a, C: Cluster> World<'a, C> {
     /// of a phase.
     pub fn step(&mut self) {
         let due_ns = self.conductor.next_ns().unwrap_or(u64::MAX);
-        let brought_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
+        let arrival_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
         let look_ns = self.conductor.look_ns();
-        self.now_ns = due_ns.min(brought_ns).min(look_ns).max(self.now_ns);
-        if look_ns < due_ns.min(brought_ns) {
+        self.now_ns = due_ns.min(arrival_ns).min(look_ns).max(self.now_ns);
+        if look_ns < due_ns.min(arrival_ns) {
             self.conductor.look(self.now_ns);
-        } else if due_ns <= brought_ns {
+        } else if due_ns <= arrival_ns {
             self.conductor.wake(self.now_ns);
-        } else if self.services.next_ns() == brought_ns {
+        } else if self.services.next_ns() == arrival_ns {
             self.serve();
         } else if let Some(event) = self.queue.pop() {
             self.handle_event(event);
@@ -163,7 +172,7 @@ impl<'a, C: Cluster> World<'a, C> {
         self.execute_orders();
     }
 
-    /// A person wants to stop.
+    /// Interrupts the run, as Ctrl-C does.
     pub fn interrupt(&mut self, reason: &str) {
         self.conductor.interrupt(self.now_ns, reason);
         self.execute_orders();
@@ -187,31 +196,31 @@ impl<'a, C: Cluster> World<'a, C> {
                 self.deliver(node, Input::RequestWithBody(request, wire_body(request.asked, self.plan, msg_id)));
             }
             Order::Ask { node, request } => self.deliver(node, Input::Request(request)),
-            // Here a process has no output without an input.
+            // In virtual time, a node has no output without an input.
             Order::CutPower(_) | Order::WriteBack => {}
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
                 self.node_handles[node].is_stopped = true;
-                self.notify(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
+                self.report_event(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
             }
-            // It was certainly stopped.
-            Order::Inspect { fault } => self.notify(order::Event::Inspected { fault, restless: 0 }),
+            // A paused node gets no input, so it has written nothing.
+            Order::Inspect { fault } => self.report_event(order::Event::Inspected { fault, restless: 0 }),
             Order::Continue { fault, node } => {
-                self.notify(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
+                self.report_event(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
                 self.node_handles[node].is_stopped = false;
                 self.resume(node);
             }
-            Order::Disturb { fault, kind, links } => self.disturb(fault, &kind, &links),
-            Order::Calm { fault, links } => self.calm(fault, &links),
+            Order::Disturb { fault, kind, links } => self.begin_link_fault(fault, &kind, &links),
+            Order::Calm { fault, links } => self.heal_links(fault, &links),
             Order::Reset { fault, links } => self.reset(fault, &links),
             Order::Damage { fault, node, kind, mut synced } => {
                 let files = inflict(&kind, &mut *self.cluster.disk(node), &mut synced);
-                self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
+                self.report_event(order::Event::Damaged { fault, node, files, synced: synced.bytes });
             }
             Order::AwaitWrite { fault, node, write, .. } => self.traps.push(Trap { fault, node, write }),
             Order::Forget(fault) => {
                 self.traps.retain(|trap| trap.fault != fault);
-                self.notify(order::Event::Forgotten(fault));
+                self.report_event(order::Event::Forgotten(fault));
             }
             Order::Administer { .. } | Order::AwaitIo { .. } | Order::Degrade { .. } | Order::Restore { .. } => {
                 unreachable!("a plan with such faults is refused in virtual time")
@@ -223,11 +232,11 @@ impl<'a, C: Cluster> World<'a, C> {
             }
             Order::Watch => {}
             // In virtual time, nothing is late.
-            Order::Weigh => self.notify(order::Event::Weighed(Lateness::default())),
+            Order::Weigh => self.report_event(order::Event::Weighed(Lateness::default())),
         }
     }
 
-    pub(super) fn notify(&mut self, event: order::Event) {
+    pub(super) fn report_event(&mut self, event: order::Event) {
         self.conductor.react(self.now_ns, event);
     }
 }

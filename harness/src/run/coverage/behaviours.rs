@@ -1,15 +1,12 @@
-//! Collects *behaviours*: what the nodes did, in a form that is the same from run to run. They are the coverage signal
-//! of a search, which looks for new ones and aims faults at them.
+//! Collects behaviours: what the nodes did, in a form that is the same from run to run. They are the coverage signal of
+//! a search, which looks for new ones and aims faults at them.
 //!
-//! A real system (third-party servers) shows the templates of its log lines, and its disk calls with the patterns of
-//! their files. Any other node shows its last three events: kinds of message, start or crash.
+//! For a real system, they are log lines and disk calls, with their variable parts masked. For any other node, a
+//! behaviour is its last three events: kinds of message, start or crash.
 //!
-//! A *sighting* is the first occurrence of a behaviour in a run, and its *spot* says where and when that was. A *step*
-//! counts one behaviour or named event at one node within one *scene* (section of the plan).
-//!
-//! A *search* runs many plans, and derives new ones from what earlier runs showed. During a run, the conductor (its
-//! state machine) passes log lines to `wrote_line`, disk calls to `called` and packets to `had_packets`; `observed`
-//! returns the result. A *template* is a line or path with its variable parts masked.
+//! During a run, the conductor passes log lines to `handle_log_line`, disk calls to `handle_disk_calls` and packets to
+//! `record_packets`. `observed` returns the first occurrence of each behaviour, and the count of each step by node and
+//! scene.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -31,7 +28,7 @@ const BEHAVIOURS_MAX: usize = 3_000;
 const STEPS_MAX: usize = 12_000;
 /// After so much time without packets, the next one begins a burst, in ns.
 const SILENCE_NS: u64 = 10_000_000;
-/// The fewest letters of a template that says something.
+/// The fewest letters that a log line's template needs to count as a behaviour.
 const LETTERS_MIN: usize = 4;
 /// The most kinds of message, and the longest name of one, in bytes.
 const KINDS_MAX: usize = 200;
@@ -99,12 +96,12 @@ pub(crate) struct SeenStep {
     pub at_us: u64,
     /// How often the event occurred.
     pub times: u32,
-    /// The node's incarnation (number of starts) at the first occurrence.
+    /// The node's incarnation at the first occurrence.
     #[serde(default)]
     pub incarnation: u32,
 }
 
-/// The first time that a run showed a behaviour.
+/// The first occurrence of a behaviour in a run. `spot` has where and when that was.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Sighting {
     pub spot: Spot,
@@ -122,20 +119,20 @@ struct StepCount {
 
 /// What a real system has shown so far. Fields with the same names as in [`Observed`] mean the same.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Sightings {
-    /// The first sighting of each behaviour in each stage of a node: first start, service or recovery.
+pub(in crate::run) struct Coverage {
+    /// The first occurrence of each behaviour in each stage of a node: first start, service or recovery.
     first: BTreeMap<(Stage, String), Sighting>,
     /// The steps by scene, node and event.
     steps: BTreeMap<(usize, usize, String), StepCount>,
     /// The time of each node's latest packet, in ns.
     packets_ns: BTreeMap<usize, u64>,
-    /// The faults of which only a part came about.
+    /// The faults that took effect only in part.
     pub incomplete: Vec<u32>,
     /// The name in the plan of the node that led when each fault began.
     pub leaders: BTreeMap<u32, String>,
     pub expired: Vec<usize>,
     pub scenes_ns: Vec<u64>,
-    /// By scene and node: whether all requests were served.
+    /// For each scene and node: whether all requests were served.
     pub served: BTreeMap<(usize, usize), bool>,
     pub crashes: Vec<u64>,
     pub awaited: Option<Awaited>,
@@ -144,7 +141,7 @@ pub(in crate::run) struct Sightings {
 
 impl Conductor<'_> {
     /// Handles a line of a node's logs: triggers the plan's entries that wait for it, and records its template.
-    pub(in crate::run) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
+    pub(in crate::run) fn handle_log_line(&mut self, now_ns: u64, node: usize, line: &str) {
         self.set_time(now_ns);
         let template = template(line);
         self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
@@ -158,13 +155,19 @@ impl Conductor<'_> {
     }
 
     /// Handles `times` disk calls on a file: passes them to the tests, triggers and faults, and records their pattern.
-    pub(in crate::run) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
+    pub(in crate::run) fn handle_disk_calls(
+        &mut self,
+        now_ns: u64,
+        node: usize,
+        (call, path): (Call, &str),
+        times: u64,
+    ) {
         self.set_time(now_ns);
 
         // Record that the tests on this node used the system at this instant. A disk call shows that only if there are
         // no servers, or a fault affects this node's disk or clock. Otherwise the files are just the test's own.
-        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.own_tests.is_degraded(node) {
-            self.own_tests.used(node, now_ns, now_ns);
+        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.user_tests.is_degraded(node) {
+            self.user_tests.record_use(node, now_ns, now_ns);
         }
 
         self.trigger_matching_waits(node, |event| match Behaviour::parse(event) {
@@ -189,13 +192,13 @@ impl Conductor<'_> {
     }
 
     /// Whether the executor has to report packets, for the steps or for an entry of the plan.
-    pub(crate) fn follows_bursts(&self) -> bool {
+    pub(crate) fn tracks_bursts(&self) -> bool {
         self.records_steps() || self.triggers.await_packets()
     }
 
     /// Records that a node has sent or received packets in this interval. After a silence, they begin a burst.
-    pub(in crate::run) fn had_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
-        let latest_ns = self.sightings.packets_ns.entry(node).or_default();
+    pub(in crate::run) fn record_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
+        let latest_ns = self.coverage.packets_ns.entry(node).or_default();
         let begins_burst = first_ns > *latest_ns + SILENCE_NS;
         *latest_ns = last_ns.max(*latest_ns);
 
@@ -207,40 +210,40 @@ impl Conductor<'_> {
         }
     }
 
-    /// Records which node leads the first role (group of like nodes) of a real system as this fault begins.
+    /// Records which node leads the first role of a real system as this fault begins.
     pub(in crate::run) fn note_leader_at(&mut self, fault: u32) {
         if self.task.is_real
             && let Some(leader) = self.cluster().leader_of(0)
         {
-            self.sightings.leaders.insert(fault, self.name_in_plan(leader).to_owned());
+            self.coverage.leaders.insert(fault, self.name_in_plan(leader).to_owned());
         }
     }
 
     /// The name by which the plan now refers to a node. A scene may swap two names, so that one means the leader.
     fn name_in_plan(&self, node: usize) -> &str {
-        // `meant` gives the node that a name stands for now. A swap is its own inverse, so it works both ways.
-        self.name(self.cluster().meant(self.name(node)))
+        // `resolve_name` gives the node that a name stands for now. A swap is its own inverse, so it works both ways.
+        self.name(self.cluster().resolve_name(self.name(node)))
     }
 
     /// Records a step.
     pub(in crate::run) fn record_step(&mut self, node: usize, event: &str, times: u64) {
         // Log lines get the lowest limit and named events (`None`) the highest, so that a verbose log can't crowd out
         // the other steps.
-        let most = match Behaviour::parse(event) {
+        let limit = match Behaviour::parse(event) {
             Some(Behaviour::Logs(_)) => STEPS_MAX / 2,
             Some(_) => STEPS_MAX,
             None => 2 * STEPS_MAX,
         };
 
-        if self.records_steps() && self.sightings.steps.len() < most {
-            let key = (self.phases.scenes_begun(), self.cluster().meant(self.name(node)), event.to_owned());
+        if self.records_steps() && self.coverage.steps.len() < limit {
+            let key = (self.phases.scenes_begun(), self.cluster().resolve_name(self.name(node)), event.to_owned());
             let first =
                 StepCount { first_us: self.now_ns / 1_000, first_incarnation: self.nodes[node].incarnation, times: 0 };
-            self.sightings.steps.entry(key).or_insert(first).times += times;
+            self.coverage.steps.entry(key).or_insert(first).times += times;
         }
     }
 
-    /// Counts a behaviour as a step, and records its sighting if it is new for the node's stage.
+    /// Counts a behaviour as a step, and records its first occurrence if it is new for the node's stage.
     fn record_behaviour(&mut self, node: usize, behaviour: String, times: u64) {
         self.record_step(node, &behaviour, times);
         let state = &self.nodes[node];
@@ -254,9 +257,9 @@ impl Conductor<'_> {
         let key = (stage, behaviour);
         // The current scene's start in the plan and the time since it began, in us.
         let scene = self.present_scene();
-        if let Some(known) = self.sightings.first.get_mut(&key) {
-            known.spot.times += times;
-        } else if self.sightings.first.len() < BEHAVIOURS_MAX {
+        if let Some(existing) = self.coverage.first.get_mut(&key) {
+            existing.spot.times += times;
+        } else if self.coverage.first.len() < BEHAVIOURS_MAX {
             let mut spot = Spot::default();
             spot.behaviour.clone_from(&key.1);
             spot.stage = stage;
@@ -264,15 +267,15 @@ impl Conductor<'_> {
             spot.after_us = scene.map_or(0, |(_, after_us)| after_us);
             spot.times = times;
             spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
-            self.sightings.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+            self.coverage.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
         }
     }
 
-    /// Maps each behaviour to its *folded* name, which has a `*` for a word that varies in an otherwise fixed text.
+    /// Maps each behaviour to its folded name, which has a `*` for a word that varies in an otherwise fixed text.
     fn folded_names(&self) -> BTreeMap<&str, String> {
         let mut names = BTreeMap::new();
         for (kind, separator) in [("log:", ':'), ("disk:", ' ')] {
-            let all = self.sightings.first.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
+            let all = self.coverage.first.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
             let parts = Vec::from_iter(all.filter_map(|name| Some((name, name.split_once(separator)?))));
             let texts = folded(&Vec::from_iter(parts.iter().map(|(_, (_, text))| *text)));
 
@@ -297,47 +300,47 @@ impl Conductor<'_> {
 
         let names = self.folded_names();
         let effective = self.recorder.effective.iter().flatten().copied();
-        let served = self.sightings.served.iter().filter(|(_, is_served)| **is_served);
+        let served = self.coverage.served.iter().filter(|(_, is_served)| **is_served);
         Observed {
-            sightings: self.merged_sightings(&names),
-            effective: effective.filter(|id| !self.sightings.incomplete.contains(id)).collect(),
+            sightings: self.merged_first_occurrences(&names),
+            effective: effective.filter(|id| !self.coverage.incomplete.contains(id)).collect(),
             start_us: has_plain_start.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.phases.is_in_first_start(),
-            has_mistake: self.own_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
+            has_mistake: self.user_tests.has_failed_before_faults() || self.phases.has_never_agreed(),
             has_unread_writes: self.has_unread_writes(),
-            crashes: self.sightings.crashes.clone(),
-            tests: self.own_tests.passed_cases().clone(),
-            assertions: self.own_tests.checked_assertions().clone(),
+            crashes: self.coverage.crashes.clone(),
+            tests: self.user_tests.passed_cases().clone(),
+            assertions: self.user_tests.checked_assertions().clone(),
             steps: self.seen_steps(&names),
             scenes: self.phases.scenes_begun(),
-            expired: self.sightings.expired.clone(),
-            scenes_ns: self.sightings.scenes_ns.clone(),
+            expired: self.coverage.expired.clone(),
+            scenes_ns: self.coverage.scenes_ns.clone(),
             served: served.map(|((scene, node), _)| (*scene, self.name(*node).to_owned())).collect(),
             harm_ns: None,
-            calls: self.sightings.calls.clone(),
-            connections: self.connection_kinds(),
+            calls: self.coverage.calls.clone(),
+            connections: self.connections.kinds(&self.layout),
             met_data: self.connections.met_data.clone(),
-            awaited: self.sightings.awaited.clone(),
+            awaited: self.coverage.awaited.clone(),
         }
     }
 
-    /// The sightings under their folded names. Those that share a name are merged, and their counts added.
-    fn merged_sightings(&self, names: &BTreeMap<&str, String>) -> Vec<Sighting> {
+    /// The first occurrences under their folded names. Those that share a name are merged, and their counts added.
+    fn merged_first_occurrences(&self, names: &BTreeMap<&str, String>) -> Vec<Sighting> {
         let mut merged: BTreeMap<(Stage, String), Sighting> = BTreeMap::new();
-        for ((stage, behaviour), sighting) in &self.sightings.first {
+        for ((stage, behaviour), occurrence) in &self.coverage.first {
             let name = names.get(behaviour.as_str()).unwrap_or(behaviour);
-            let known = merged
+            let existing = merged
                 .entry((*stage, name.clone()))
-                .and_modify(|known| known.spot.times += sighting.spot.times)
-                .or_insert_with(|| sighting.clone());
-            known.spot.behaviour.clone_from(name);
+                .and_modify(|existing| existing.spot.times += occurrence.spot.times)
+                .or_insert_with(|| occurrence.clone());
+            existing.spot.behaviour.clone_from(name);
         }
         merged.into_values().collect()
     }
 
     /// The steps under their folded names.
     fn seen_steps(&self, names: &BTreeMap<&str, String>) -> Vec<SeenStep> {
-        self.sightings
+        self.coverage
             .steps
             .iter()
             .map(|((scene, node, event), count)| SeenStep {
@@ -393,7 +396,7 @@ impl Sequences {
 
     /// The index of a kind, which is added if it is new. `None` if that would exceed the limits.
     fn intern(&mut self, kind: &str) -> Option<usize> {
-        if let Some(index) = self.kinds.iter().position(|known| known == kind) {
+        if let Some(index) = self.kinds.iter().position(|existing| existing == kind) {
             return Some(index);
         }
         if self.kinds.len() >= KINDS_MAX || kind.len() > KIND_MAX {
@@ -417,7 +420,7 @@ impl Sequences {
         self.met(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
     }
 
-    /// All sequences as sightings, with their times counted from `main_phase_ns`, when the plan began.
+    /// All sequences as behaviours, with their times counted from `main_phase_ns`, when the plan began.
     pub fn observed(&self, main_phase_ns: u64) -> Observed {
         let mut sightings = Vec::with_capacity(self.seen.len());
         for (sequence, (at_ns, times)) in &self.seen {
@@ -445,8 +448,11 @@ mod tests {
         sequences.received(1_000, 0, "vote/17", b"");
         sequences.received(2_000, 0, "00ff00ff00ff00ff", br#"{"n":1,"type": "append","x":2}"#);
         sequences.met(3_000, 0, "crash");
-        let seen =
-            sequences.observed(0).sightings.into_iter().map(|of| (of.spot.behaviour, of.spot.after_us, of.spot.times));
+        let seen = sequences
+            .observed(0)
+            .sightings
+            .into_iter()
+            .map(|first| (first.spot.behaviour, first.spot.after_us, first.spot.times));
         let expected =
             [("start", 0, 2), ("start, vote", 1, 1), ("start, vote, append", 2, 1), ("vote, append, crash", 3, 1)];
         assert_eq!(Vec::from_iter(seen), expected.map(|(text, us, times)| (text.to_owned(), us, times)));

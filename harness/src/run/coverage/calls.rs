@@ -1,14 +1,12 @@
 //! Records the remote calls (such as HTTP requests) between nodes, so that a search can aim a fault at each.
 //!
-//! A fault names its target as "the nth call of this *kind*". A kind consists of the *roles* (groups of like nodes) of
-//! caller and server, the port, a name or a pattern for names, and optionally the shape of the payload. This file
-//! groups the calls into *steps*, one for each kind, and numbers their occurrences exactly as such a fault would count
-//! them.
+//! A fault names its target as "the nth call of this kind". A kind ([`RemoteCall`]) consists of the roles of caller and
+//! server, the port, a name or a pattern for names, and optionally a hash of the payload without its values. This file
+//! groups the calls into one step for each kind, and numbers their occurrences exactly as a fault would count them.
 //!
-//! During a run, the conductor (its state machine) stores each call with `record_call`, and its reply with `answer`.
-//! The search, which derives new plans from that run, then calls `steps`. A *shape* is a hash of a payload without its
-//! values. Each occurrence has three numbers, from 1: `nth` among the calls with its name and shape, `position` among
-//! those with its name, and `loose_position` among those with its loose name (see `Numbering`).
+//! During a run, the conductor stores each call with `record_call`, and its reply with `answer`. The search then calls
+//! `steps`. Each occurrence has three numbers, from 1: `nth` among the calls with its name and payload hash, `position`
+//! among those with its name, and `loose_position` among those with its loose name (see [`Numbering`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
@@ -28,12 +26,12 @@ pub(crate) const CALLS_MAX: usize = 20_000;
 
 /// The recorded calls by their ids, which are in the order of their beginnings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RemoteCalls(BTreeMap<u64, Recorded>);
+pub(crate) struct RemoteCalls(BTreeMap<u64, RecordedCall>);
 
 /// What the conductor knows about a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::run) struct Circumstances {
-    /// How many scenes (sections of the plan) had begun.
+pub(in crate::run) struct CallContext {
+    /// How many scenes had begun.
     pub scene: usize,
     /// The roles of the caller and of the server.
     pub roles: (String, String),
@@ -42,9 +40,9 @@ pub(in crate::run) struct Circumstances {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Recorded {
+struct RecordedCall {
     seen: SeenCall,
-    circumstances: Circumstances,
+    circumstances: CallContext,
     /// Once the call has a reply: a hash of what it looked like, and the id of the latest call by then.
     answer: Option<(u64, u64)>,
 }
@@ -69,12 +67,12 @@ impl Conductor<'_> {
 
     pub(in crate::run) fn record_call(&mut self, call: SeenCall) {
         let role = |node| self.layout.roles[self.layout.role_of(node)].name.clone();
-        let circumstances = Circumstances {
+        let circumstances = CallContext {
             scene: self.phases.scenes_begun(),
             roles: (role(call.route.from), role(call.route.to)),
-            tests: self.own_tests.running_names(),
+            tests: self.user_tests.running_names(),
         };
-        if self.sightings.calls.add(call, circumstances) {
+        if self.coverage.calls.add(call, circumstances) {
             self.report.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
         }
     }
@@ -82,11 +80,11 @@ impl Conductor<'_> {
 
 impl RemoteCalls {
     /// Records a call if there is room. Returns whether it took the last place.
-    pub(in crate::run) fn add(&mut self, seen: SeenCall, circumstances: Circumstances) -> bool {
+    pub(in crate::run) fn add(&mut self, seen: SeenCall, circumstances: CallContext) -> bool {
         if self.0.len() == CALLS_MAX {
             return false;
         }
-        self.0.insert(seen.id, Recorded { seen, circumstances, answer: None });
+        self.0.insert(seen.id, RecordedCall { seen, circumstances, answer: None });
         self.0.len() == CALLS_MAX
     }
 
@@ -135,7 +133,7 @@ impl RemoteCalls {
 
     /// A hash that is equal for calls that probably run the same code. It covers what the call looked like, the
     /// previous call on its connection, and the running tests.
-    fn context(&self, call: &Recorded) -> u32 {
+    fn context(&self, call: &RecordedCall) -> u32 {
         let before = call.seen.previous.and_then(|id| self.0.get(&id)).map(|before| &before.seen.identity);
         // `by_first_bytes` is left out, because it depends on how the bytes happened to be split.
         let before = before.map(|call| (&call.full_name, &call.short_name, call.shape, call.access, call.is_to_s3));
@@ -145,7 +143,7 @@ impl RemoteCalls {
 
     /// Whether another client could write while a call waits for its reply. That is ruled out only if a single test is
     /// running, and no other answered call to the same port began meanwhile.
-    fn may_have_concurrent_client(&self, call: &Recorded) -> bool {
+    fn may_have_concurrent_client(&self, call: &RecordedCall) -> bool {
         let latest = call.answer.map_or(call.seen.id, |(_, latest)| latest);
         let mut meanwhile = self.0.range(call.seen.id..=latest).skip(1);
         call.circumstances.tests.len() != 1
@@ -170,7 +168,7 @@ impl<'a> Numbering<'a> {
     }
 
     /// Counts a call. Returns its kind and numbers under the pattern for its name, or else under the exact name.
-    fn add(&mut self, call: &Recorded) -> (RemoteCall, Occurrence) {
+    fn add(&mut self, call: &RecordedCall) -> (RemoteCall, Occurrence) {
         let identity = &call.seen.identity;
         let exact = call.kind(identity.name(), true);
         let loose_position =
@@ -184,7 +182,7 @@ impl<'a> Numbering<'a> {
                 continue;
             }
             let counted = count_occurrence(&mut self.counts, call, call.kind(pattern, false));
-            if self.patterns.get(identity.name()).is_some_and(|own| own == pattern) {
+            if self.patterns.get(identity.name()).is_some_and(|its_pattern| its_pattern == pattern) {
                 chosen = counted;
             }
         }
@@ -197,7 +195,7 @@ impl<'a> Numbering<'a> {
 
     /// Also counts a call under the name and shape that its first bytes alone give it, if those differ. Faults in plans
     /// from before version 0.6 identify calls that way.
-    fn count_by_first_bytes(&mut self, call: &Recorded) {
+    fn count_by_first_bytes(&mut self, call: &RecordedCall) {
         let identity = &call.seen.identity;
         let Some(other) = &identity.by_first_bytes else { return };
 
@@ -213,7 +211,7 @@ impl<'a> Numbering<'a> {
     }
 }
 
-impl Recorded {
+impl RecordedCall {
     /// The kind of this call under an `exact` name or a pattern, with any payload.
     fn kind(&self, name: &str, exact: bool) -> RemoteCall {
         let mut kind = RemoteCall::default();
@@ -235,7 +233,7 @@ fn count(counts: &mut BTreeMap<RemoteCall, u32>, kind: &RemoteCall) -> u32 {
 /// Counts a call under `kind`, first with any payload and then with its own. Returns the latter kind and both counts.
 fn count_occurrence(
     counts: &mut BTreeMap<RemoteCall, u32>,
-    call: &Recorded,
+    call: &RecordedCall,
     mut kind: RemoteCall,
 ) -> (RemoteCall, Occurrence) {
     let mut occurrence = Occurrence::default();
@@ -245,9 +243,9 @@ fn count_occurrence(
     (kind, occurrence)
 }
 
-/// Maps each name whose path has many siblings to a pattern, such as `GET /jobs/*`. The part that varies is probably
-/// different in each run.
-fn patterns<'c>(calls: &[&'c Recorded]) -> BTreeMap<&'c str, String> {
+/// Maps each name whose path has many siblings to a pattern, such as `GET /machine_commands/*`. The part that varies is
+/// probably different in each run.
+fn patterns<'c>(calls: &[&'c RecordedCall]) -> BTreeMap<&'c str, String> {
     let names = BTreeSet::from_iter(calls.iter().map(|call| call.seen.identity.name()));
     let paths =
         Vec::from_iter(names.iter().map(|name| name.split(' ').find(|word| word.starts_with('/')).unwrap_or("")));

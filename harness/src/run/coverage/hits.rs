@@ -1,4 +1,4 @@
-//! Which nodes the faults of a run have hit, for the counts by role.
+//! Records which nodes the faults of a run have hit, for the counts by role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,13 +23,15 @@ struct Hit {
 }
 
 impl Hits {
-    /// Takes any op of a fault.
+    /// Records any op of a fault.
     pub fn note(&mut self, kind: Type, op: &FaultOp, evidence: &Value) {
         // A power failure that finds nothing unsynced has still crashed its nodes.
         let has_killed = evidence::read::<CrashEvidence>(evidence).kills > Some(0);
-        let Some(id) = op.id.or(op.of).filter(|_| has_killed || kind == Type::Ok && op.kind().is_fault()) else {
+        let had_effect = has_killed || kind == Type::Ok && op.kind().is_fault();
+        if !had_effect {
             return;
-        };
+        }
+        let Some(id) = op.id.or(op.of) else { return };
 
         let hit = self.0.entry(id).or_default();
         hit.is_crash |= has_killed || faults::find(&op.f).is_some_and(|fault| fault.ends_lives());
@@ -60,14 +62,14 @@ impl Conductor<'_> {
 
         let mut counts = BTreeMap::new();
         for role in roles {
-            let mut own = RoleCounts { may_crash: role.faulty_max > 0, ..RoleCounts::default() };
+            let mut role_counts = RoleCounts { may_crash: role.faulty_max > 0, ..RoleCounts::default() };
             for hit in self.recorder.hits.0.values() {
                 if role.nodes.iter().any(|node| hit.nodes.contains(node)) {
-                    own.faults += 1;
-                    own.crashes += u64::from(hit.is_crash);
+                    role_counts.faults += 1;
+                    role_counts.crashes += u64::from(hit.is_crash);
                 }
             }
-            counts.insert(role.name.clone(), own);
+            counts.insert(role.name.clone(), role_counts);
         }
         RoleFaults(counts)
     }

@@ -1,4 +1,4 @@
-//! What a run reached, for `run.json` and for the search. None of it affects the verdict.
+//! Records what a run has covered, for `run.json` and for searches. None of it affects the verdict.
 
 pub(crate) mod behaviours;
 pub(crate) mod calls;

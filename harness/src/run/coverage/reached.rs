@@ -1,4 +1,4 @@
-//! What a run reached: elections, restarts, actions and named events. A fault that never leads to them tests little.
+//! Counts a run's elections, restarts, actions and named events. A fault that leads to none of them tests little.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::store::record::facts::{ReachedFacts, RunFacts};
 /// The most names of events to count; a user's node may report any.
 const EVENTS_MAX: usize = 100;
 /// An action that failed so often, and never succeeded, probably has a wrong command.
-const OFTEN: u64 = 3;
+const FAILURES_MIN: u64 = 3;
 /// How much to show of an action's error, in columns.
 const ERROR_MAX: usize = 200;
 
@@ -26,7 +26,7 @@ pub(in crate::run) struct Reached {
     events: BTreeMap<String, u64>,
 }
 
-/// What became of one action.
+/// The outcomes of one action.
 #[derive(Debug, Default)]
 struct Attempts {
     succeeded: u64,
@@ -36,28 +36,33 @@ struct Attempts {
 
 impl Reached {
     /// Counts an action that has ended.
-    pub fn acted(&mut self, name: &str, outcome: Result<(), String>) {
+    pub fn count_action(&mut self, name: &str, outcome: Result<(), String>) {
         let attempts = self.actions.entry(name.to_owned()).or_default();
         match outcome {
             Ok(()) => attempts.succeeded += 1,
-            Err(why) => (attempts.failed, attempts.latest_failure) = (attempts.failed + 1, why),
+            Err(why) => {
+                attempts.failed += 1;
+                attempts.latest_failure = why;
+            }
         }
     }
 
     /// Counts a named event.
-    pub fn logged(&mut self, name: &str) {
+    pub fn count_event(&mut self, name: &str) {
         if self.events.len() < EVENTS_MAX || self.events.contains_key(name) {
             *self.events.entry(name.to_owned()).or_default() += 1;
         }
     }
 
-    /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says little.
+    /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says
+    /// little.
     pub fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
         let is_requested =
             |name: &str| requested.iter().any(|wanted| [name, "action", "admin"].contains(&wanted.as_str()));
-        let is_suspect =
-            move |(name, of): &(&String, &Attempts)| of.succeeded == 0 && (of.failed >= OFTEN || is_requested(name));
-        self.actions.iter().filter(is_suspect).map(|(name, Attempts { latest_failure, .. })| {
+        let never_succeeds = move |(name, attempts): &(&String, &Attempts)| {
+            attempts.succeeded == 0 && (attempts.failed >= FAILURES_MIN || is_requested(name))
+        };
+        self.actions.iter().filter(never_succeeds).map(|(name, Attempts { latest_failure, .. })| {
             let why = latest_failure.lines().next_back().unwrap_or_default();
             format!("the action {name} never succeeded: {}", clipped(why, ERROR_MAX))
         })
@@ -75,17 +80,18 @@ impl Conductor<'_> {
             events: declared.events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
             exits: Some(self.exit_count()).filter(|exits| *exits > 0),
             elections: (!self.leaders.is_empty()).then_some(*elections),
-            background: self.background_successes(),
+            background: self.user_tests.background.success_counts(&self.layout),
             copies: self.compares_replicas().then(|| self.phases.copy_facts()),
             logged_errors: self.all_logged_errors(),
             roles: self.faults_by_role(),
             ..ReachedFacts::default()
         };
-        self.own_tests.add_reached(&mut reached);
+        self.user_tests.add_reached(&mut reached);
+
         RunFacts {
             reached: Some(reached),
-            off_target_faults: [&self.triggers.untriggered[..], &self.sightings.incomplete[..]].concat(),
-            leaders_at_faults: self.sightings.leaders.clone(),
+            off_target_faults: [&self.triggers.untriggered[..], &self.coverage.incomplete[..]].concat(),
+            leaders_at_faults: self.coverage.leaders.clone(),
             unsent_requests: self.requests.waiting().shed as u64,
             skipped_faults: self.nemesis.skipped_faults(),
             stops: self.excused_stops(),

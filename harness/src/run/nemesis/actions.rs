@@ -12,7 +12,7 @@ use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
-use super::running::Progress;
+use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
 use crate::run::order::{Admin, Outcome};
 use crate::run::schedule::ScheduleEntry;
@@ -53,14 +53,14 @@ impl Action {
     }
 
     /// Kills the command, unless its description gives it more time.
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if let Some(until_ns) = self.until_ns
             && cx.now_ns < until_ns
             && !cx.phases.is_plan_abandoned()
         {
             cx.schedule.push(until_ns, ScheduleEntry::Lift(self.id));
             cx.notify(Notice::ProlongHeal(until_ns));
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         cx.administer(self.id, self.node, Admin::Cancel);
@@ -68,11 +68,11 @@ impl Action {
     }
 
     /// Handles the end of the command.
-    pub fn on_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> Progress {
+    pub fn on_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
         let (status, output) = match outcome {
             Outcome::Ran { status, output } => (status, output),
             Outcome::Refused(reason) => return self.give_up(reason, cx),
-            Outcome::Done(_) | Outcome::Terminated { .. } => return Progress::Running,
+            Outcome::Done(_) | Outcome::Terminated { .. } => return FaultStatus::Running,
         };
 
         let has_succeeded = ProcessStatus::parse(status).is_success();
@@ -86,11 +86,11 @@ impl Action {
         self.op.conclude(Effect::observed_if(has_succeeded), evidence, cx)
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
-        if exit.node == self.node { self.give_up("its node exited", cx) } else { Progress::Running }
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+        if exit.node == self.node { self.give_up("its node exited", cx) } else { FaultStatus::Running }
     }
 
-    fn give_up(&mut self, reason: &str, cx: &mut Context<'_>) -> Progress {
+    fn give_up(&mut self, reason: &str, cx: &mut Context<'_>) -> FaultStatus {
         cx.notify(Notice::Acted { name: self.name.clone(), result: Err(reason.to_owned()) });
         self.op.conclude(Effect::Missed(reason.to_owned()), (), cx)
     }
@@ -99,13 +99,13 @@ impl Action {
 /// The planned peer if that is another member, or else the next member of the node's role.
 fn choose_peer(node: usize, planned: Option<&str>, cx: &Context<'_>) -> usize {
     let cluster = cx.cluster();
-    if let Some(peer) = planned.map(|name| cluster.meant(name))
+    if let Some(peer) = planned.map(|name| cluster.resolve_name(name))
         && peer != node
         && cluster.is_member(peer)
     {
         return peer;
     }
 
-    let members = cluster.members_beside(node);
+    let members = cluster.members_of_same_role(node);
     members.iter().find(|other| **other > node).or(members.first()).copied().unwrap_or(node)
 }

@@ -1,4 +1,5 @@
-//! Decides whether a fault that is due can begin, or has to wait: for its node, for an earlier change, or for a command.
+//! Decides whether a fault that is due can begin, or has to wait: for its node, for an earlier change, or for a
+//! command.
 
 use temblor_workloads::faults::class_of;
 use temblor_workloads::plan::{Fault, Kind, When};
@@ -14,11 +15,11 @@ impl Nemesis {
     /// Whether the fault at this position in the plan begins now. If it has to wait, it comes due again.
     pub(super) fn admit(&mut self, at: usize, cx: &mut Context<'_>) -> bool {
         let fault = &cx.task.plan.faults[at];
-        let is_cancelled = cx.phases.is_lifted_by_scene(fault.id);
+        let is_cancelled = cx.phases.is_healed_by_scene(fault.id);
 
         // Other faults fail in a quiet time, but later faults depend on a change.
-        let is_put_off = cx.is_quiet && is_change(&fault.fault);
-        if !is_cancelled && (self.queue_behind_others(at, cx) || is_put_off || self.has_to_wait(fault, cx)) {
+        let is_postponed = cx.is_quiet && is_change(&fault.fault);
+        if !is_cancelled && (self.queue_behind_others(at, cx) || is_postponed || self.has_to_wait(fault, cx)) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Fault(at));
             return false;
         }
@@ -60,13 +61,13 @@ impl Nemesis {
         }
     }
 
-    /// Whether another fault stops the node or one of its daemons, and may be about to let it continue. The signal for that
-    /// would undo this pause.
+    /// Whether another fault stops the node or one of its daemons, and may be about to let it continue. The signal for
+    /// that would undo this pause.
     fn awaits_resume(&self, fault: &Fault, cx: &Context<'_>) -> bool {
         let When::AtUs(due_us) = fault.when else { return false };
         let Some(Ok(node)) = fault.fault.target().map(|name| cx.resolve(name, fault)) else { return false };
 
-        let is_stopped = cx.nodes[node].stopped_by.is_some() || self.is_resuming_daemon(node);
+        let is_stopped = cx.nodes[node].paused_by.is_some() || self.is_resuming_daemon(node);
         cx.task.is_real && is_stopped && cx.now_ns < cx.plan_origin_ns + due_us * 1_000 + RESUME_WAIT_NS
     }
 }

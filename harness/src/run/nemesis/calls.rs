@@ -1,8 +1,9 @@
-//! `call`: one remote call is lost, delayed, or gets a wrong reply. The proxy hits the call; here is what happens meanwhile.
+//! `call`: one remote call is lost, delayed, or gets a wrong reply. The proxy hits the call, and this file runs the
+//! write or action for which the proxy holds the reply.
 //!
 //! ```text
 //! armed --the proxy holds a reply--> waiting for a write or an action --that is over--> released
-//! any state --lifted, then the proxy's result--> ended, or followed by the kill of the caller
+//! any state --healed, then the proxy's result--> ended, or followed by the kill of the caller
 //! ```
 //!
 //! The exit of a node changes nothing here, because the proxy sees its connections end.
@@ -15,7 +16,7 @@ use temblor_workloads::plan::{Fault, Kind, When};
 use super::context::{Context, Notice};
 use super::ops::{Effect, OpenOp};
 use super::reboots::Reboot;
-use super::running::{Progress, RunningFault, RunningFaults};
+use super::running::{FaultStatus, RunningFault, RunningFaults};
 use super::{Nemesis, NotApplied, POLL_NS, fault_ids, links};
 use crate::run::commands::Command;
 use crate::run::schedule::{ScheduleEntry, position};
@@ -32,7 +33,7 @@ pub(super) struct CallFault {
     op: OpenOp,
     call: Call,
     wait: Option<Wait>,
-    /// What has really happened while the caller waited.
+    /// The write or action that succeeded while the reply was held.
     held_for: Option<String>,
 }
 
@@ -62,7 +63,7 @@ impl Nemesis {
     }
 
     /// Handles a write that the proxy has seen on another connection.
-    pub(super) fn on_rival_write(&mut self, id: u32, cx: &mut Context<'_>) {
+    pub(super) fn on_concurrent_write(&mut self, id: u32, cx: &mut Context<'_>) {
         if let Some(RunningFault::Call(fault)) = self.running.get_mut(id)
             && let Some(Wait::Write { node: None, .. }) = fault.wait
         {
@@ -73,7 +74,7 @@ impl Nemesis {
     /// Handles the proxy's result: the call that it hit, or why there was none.
     pub(super) fn on_call_ended(&mut self, id: u32, result: Result<CallHit, &str>, cx: &mut Context<'_>) {
         self.running.update(id, cx, &mut |fault, _, cx| {
-            let RunningFault::Call(fault) = fault else { return Progress::Running };
+            let RunningFault::Call(fault) = fault else { return FaultStatus::Running };
             match result.clone() {
                 Ok(mut hit) => {
                     hit.held_for = fault.held_for.take();
@@ -99,13 +100,13 @@ impl CallFault {
         Ok(Self { id: fault.id, op, call, wait: None, held_for: None })
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         cx.orders.push(Command::Call(self.id, CallOrder::Lift));
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Releases the reply if its wait is over.
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self.wait {
             Some(Wait::Write { since, .. }) if cx.phases.last_write() > since => self.release(Some(self.awaited()), cx),
             Some(Wait::Write { until_ns, .. }) if cx.now_ns >= until_ns => self.release(None, cx),
@@ -118,7 +119,7 @@ impl CallFault {
             Some(_) => cx.schedule_in(POLL_NS / 2, ScheduleEntry::Turn(self.id)),
             None => {}
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// What the reply waits for, in words.
@@ -135,8 +136,8 @@ impl CallFault {
         cx.orders.push(Command::Call(self.id, CallOrder::Release));
     }
 
-    fn on_hit(&mut self, hit: CallHit, cx: &mut Context<'_>) -> Progress {
-        if let Some(missing) = shortfall(&self.call, &hit) {
+    fn on_hit(&mut self, hit: CallHit, cx: &mut Context<'_>) -> FaultStatus {
+        if let Some(missing) = missing_effect(&self.call, &hit) {
             cx.notify(Notice::Incomplete(self.id));
             cx.note(format!("call #{} took effect only in part: {missing}", self.id));
         }
@@ -176,7 +177,7 @@ fn request_action(id: u32, name: &str, caller: usize, cx: &mut Context<'_>) -> W
 }
 
 /// The part of a fault that did not happen although it hit a call. A search does not count it then.
-fn shortfall(call: &Call, hit: &CallHit) -> Option<&'static str> {
+fn missing_effect(call: &Call, hit: &CallHit) -> Option<&'static str> {
     if call.server == Delivery::Late && hit.late_ns.is_none() {
         return Some("the server closed the connection before the late call was due");
     }
@@ -187,7 +188,7 @@ fn shortfall(call: &Call, hit: &CallHit) -> Option<&'static str> {
         return Some("the server's reply had not ended");
     }
 
-    // A reply that is held until the lift waits for nothing else, and its caller is meant to give up.
+    // A reply that is held until the fault is healed waits for nothing else, and its caller is meant to give up.
     if call.hold == Some(Hold::Lift) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! What the nemesis borrows from the rest of a run, and the notices by which it asks for anything else.
+//! Defines what the nemesis borrows from the rest of a run, and the notices by which it requests anything else.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use temblor_workloads::plan::{Fault, LEADER, STARTS};
 use super::{NotApplied, fault_ids};
 use crate::run::commands::Outbox;
 use crate::run::conductor::Task;
-use crate::run::jobs::JobTimers;
+use crate::run::machine_commands::CommandTimers;
 use crate::run::nodes::state::{ClusterNode, MemberState};
 use crate::run::nodes::view::ClusterView;
 use crate::run::order::{Admin, Order};
@@ -42,7 +42,7 @@ pub(in crate::run) struct Context<'a> {
     pub(super) orders: &'a mut Outbox,
     pub(super) schedule: &'a mut Schedule,
     pub(super) triggers: &'a mut Triggers,
-    pub(super) job_timers: &'a mut JobTimers,
+    pub(super) command_timers: &'a mut CommandTimers,
     pub(super) notices: Vec<Notice>,
 }
 
@@ -61,7 +61,7 @@ pub(super) enum Notice {
     Left(usize),
     /// This node is going to take requests.
     Joined(usize),
-    /// A node has misbehaved; `what` follows its name.
+    /// A node has misbehaved. `what` follows its name in the note.
     Explain { node: usize, what: String },
     /// An action has ended.
     Acted { name: String, result: Result<(), String> },
@@ -105,7 +105,7 @@ impl<'a> Context<'a> {
     pub(super) fn resolve(&self, name: &str, fault: &Fault) -> Result<usize, NotApplied> {
         let cluster = self.cluster();
         if name != LEADER {
-            return Ok(cluster.meant(name));
+            return Ok(cluster.resolve_name(name));
         }
 
         let role = fault.on.as_ref().map_or(0, |aim| cluster.role_named(&aim.role));

@@ -1,7 +1,8 @@
-//! Faults of a single daemon: it is killed and started again, or stopped and continued, while the rest of its node goes on.
+//! Faults of a single daemon: it is killed and started again, or stopped and continued, while the rest of its node goes
+//! on.
 //!
 //! ```text
-//! Signalled --done--> Hit --lifted, then done--> ended, or Restarted if a killed daemon's node has a `ready` command
+//! Signalled --done--> Hit --healed, then done--> ended, or Restarted if a killed daemon's node has a `ready` command
 //! Restarted --ready, killed again, or out of time--> ended
 //! any state --the node exits--> ended
 //! ```
@@ -11,7 +12,7 @@ use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
-use super::running::{Progress, RunningFault, RunningFaults};
+use super::running::{FaultStatus, RunningFault, RunningFaults};
 use super::{Nemesis, NodeExit, NotApplied};
 use crate::run::order::{Admin, Outcome};
 use crate::run::phases::setup::{RETRY_NS, failure};
@@ -27,7 +28,7 @@ pub(super) struct DaemonFault {
     /// The order that lets the daemon run again.
     undo: DaemonOrder,
     state: State,
-    is_lifted: bool,
+    is_healed: bool,
     evidence: DaemonEvidence,
 }
 
@@ -42,7 +43,8 @@ enum State {
 }
 
 impl Nemesis {
-    /// Excuses the exit of a node while one of its daemons is killed: the others need not outlive it. Returns that fault.
+    /// Excuses the exit of a node while one of its daemons is killed: the others need not outlive it. Returns that
+    /// fault.
     pub fn blame_killed_daemon(&self, node: usize, cx: &mut Context<'_>) -> Option<u32> {
         let mut faults = self.running.daemon_faults(node);
         let kill = faults.find(|fault| fault.undo == DaemonOrder::Start && fault.state != State::Restarted)?;
@@ -55,12 +57,12 @@ impl Nemesis {
         self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Start && fault.daemon != daemon)
     }
 
-    /// Whether the pause of a daemon of this node has been lifted, and the daemon does not run yet.
+    /// Whether the pause of a daemon of this node has been healed, and the daemon does not run yet.
     pub(super) fn is_resuming_daemon(&self, node: usize) -> bool {
-        self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Continue && fault.is_lifted)
+        self.running.daemon_faults(node).any(|fault| fault.undo == DaemonOrder::Continue && fault.is_healed)
     }
 
-    /// Ends the faults whose daemons have had their time to get ready. Returns what became of the first one.
+    /// Ends the faults whose daemons have had their time to get ready. Returns a description of the first one.
     pub fn give_up_daemons(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let mut first = None;
         for node in 0..cx.nodes.len() {
@@ -89,7 +91,7 @@ impl DaemonFault {
 
         let (f, order, undo) = match fault.fault {
             // The end of the node's pause would let the daemon continue too.
-            Kind::Pause { .. } if cx.nodes[node].stopped_by.is_some() => {
+            Kind::Pause { .. } if cx.nodes[node].paused_by.is_some() => {
                 return Err(NotApplied(format!("{} is paused already", cx.name(node))));
             }
             Kind::Pause { .. } => ("pause-process", DaemonOrder::Stop, DaemonOrder::Continue),
@@ -108,7 +110,7 @@ impl DaemonFault {
             daemon: daemon.to_owned(),
             undo,
             state: State::Signalled,
-            is_lifted: matches!(fault.fault, Kind::Restart { .. }),
+            is_healed: matches!(fault.fault, Kind::Restart { .. }),
             evidence: DaemonEvidence::default(),
         })
     }
@@ -119,48 +121,48 @@ impl DaemonFault {
 
     /// Whether the daemon is hit, and stays so.
     pub fn is_in_force(&self) -> bool {
-        self.state != State::Signalled && !self.is_lifted
+        self.state != State::Signalled && !self.is_healed
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         match self.state {
             // This repeats a check that has failed, also after the heal has dropped its timer.
             State::Restarted => cx.administer(self.id, self.node, Admin::CheckReady),
-            State::Hit { .. } if !self.is_lifted => self.order_undo(cx),
+            State::Hit { .. } if !self.is_healed => self.order_undo(cx),
             State::Signalled | State::Hit { .. } => {}
         }
-        self.is_lifted = true;
-        Progress::Running
+        self.is_healed = true;
+        FaultStatus::Running
     }
 
     /// Handles the result of the latest order: the signal, its opposite, or a check of readiness.
-    pub fn on_daemon_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> Progress {
+    pub fn on_daemon_result(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
         match (self.state, outcome) {
             (State::Signalled, Outcome::Done(status)) => {
                 self.state = State::Hit { since_ns: cx.now_ns };
                 self.evidence.status = Some(status.clone());
-                if self.is_lifted {
+                if self.is_healed {
                     self.order_undo(cx);
                 }
-                Progress::Running
+                FaultStatus::Running
             }
             (State::Hit { since_ns }, Outcome::Done(_)) => self.on_undone(since_ns, cx),
             (State::Restarted, _) if failure(outcome).is_some() => {
                 cx.schedule_in(RETRY_NS, ScheduleEntry::Lift(self.id));
-                Progress::Running
+                FaultStatus::Running
             }
             (State::Restarted, _) => self.conclude(Effect::Observed, cx),
             (state, Outcome::Refused(reason)) => {
                 self.evidence.reason = Some(reason.clone());
                 self.conclude(Effect::observed_if(state != State::Signalled), cx)
             }
-            (_, Outcome::Ran { .. } | Outcome::Terminated { .. }) => Progress::Running,
+            (_, Outcome::Ran { .. } | Outcome::Terminated { .. }) => FaultStatus::Running,
         }
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node != self.node {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         // The node may follow its daemon before the kill is confirmed.
@@ -173,19 +175,19 @@ impl DaemonFault {
         cx.administer(self.id, self.node, Admin::Daemon(self.daemon.clone(), self.undo));
     }
 
-    fn on_undone(&mut self, hit_ns: u64, cx: &mut Context<'_>) -> Progress {
+    fn on_undone(&mut self, hit_ns: u64, cx: &mut Context<'_>) -> FaultStatus {
         self.evidence.lasted_us = Some(cx.us_since(hit_ns));
         if self.undo == DaemonOrder::Start {
             cx.notify(Notice::DaemonRestarted);
             if cx.layout.role(self.node).has_ready {
                 self.state = State::Restarted;
-                return self.lift(cx);
+                return self.heal(cx);
             }
         }
         self.conclude(Effect::Observed, cx)
     }
 
-    fn conclude(&mut self, effect: Effect, cx: &mut Context<'_>) -> Progress {
+    fn conclude(&mut self, effect: Effect, cx: &mut Context<'_>) -> FaultStatus {
         self.op.conclude(effect, &self.evidence, cx)
     }
 }
@@ -198,6 +200,6 @@ fn stop_awaiting(daemon: &str, node: usize, running: &mut RunningFaults, cx: &mu
         {
             fault.conclude(Effect::Observed, cx)
         }
-        _ => Progress::Running,
+        _ => FaultStatus::Running,
     });
 }

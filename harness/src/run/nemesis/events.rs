@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::ops::Effect;
-use super::running::{Progress, RunningFault, RunningFaults};
+use super::running::{FaultStatus, RunningFault, RunningFaults};
 use super::{Nemesis, machines};
 use crate::run::order::{Event, Outcome};
 
@@ -24,7 +24,7 @@ impl Nemesis {
     }
 }
 
-fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
     match (fault, event) {
         (RunningFault::Pause(pause), Event::Stopped(signal)) => pause.on_stopped(signal, cx),
         (RunningFault::Pause(pause), Event::Inspected { restless, .. }) => pause.on_inspected(*restless, cx),
@@ -41,23 +41,28 @@ fn on_event(fault: &mut RunningFault, event: &Event, others: &RunningFaults, cx:
         (RunningFault::Reboot(reboot), Event::Forgotten(_)) => reboot.on_disarmed(cx),
         (RunningFault::Reboot(reboot), Event::Damaged { node, files, .. }) => reboot.on_damaged(*node, files, cx),
 
-        (RunningFault::Machine(degradation), Event::Impaired { .. }) => degradation.on_failed_call(cx),
-        (RunningFault::Machine(degradation), Event::Restored { evidence, has_bitten, .. }) => {
-            degradation.on_restored(Effect::observed_if(*has_bitten), evidence, cx)
+        (RunningFault::Machine(machine_fault), Event::Impaired { .. }) => machine_fault.on_failed_call(cx),
+        (RunningFault::Machine(machine_fault), Event::Restored { evidence, has_bitten, .. }) => {
+            machine_fault.on_restored(Effect::observed_if(*has_bitten), evidence, cx)
         }
 
-        (RunningFault::Change(change), Event::Damaged { files, .. }) => change.on_erased(files, others, cx),
+        (RunningFault::MembershipChange(change), Event::Damaged { files, .. }) => change.on_erased(files, others, cx),
         (fault, Event::Administered { outcome, .. }) => on_outcome(fault, outcome, others, cx),
-        _ => Progress::Running,
+        _ => FaultStatus::Running,
     }
 }
 
-fn on_outcome(fault: &mut RunningFault, outcome: &Outcome, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+fn on_outcome(
+    fault: &mut RunningFault,
+    outcome: &Outcome,
+    others: &RunningFaults,
+    cx: &mut Context<'_>,
+) -> FaultStatus {
     match fault {
         RunningFault::Action(action) => action.on_result(outcome, cx),
         RunningFault::Reboot(reboot) => reboot.on_terminated(outcome, cx),
         RunningFault::Daemon(daemon) => daemon.on_daemon_result(outcome, cx),
-        RunningFault::Change(change) => change.on_command_result(outcome, others, cx),
-        _ => Progress::Running,
+        RunningFault::MembershipChange(change) => change.on_command_result(outcome, others, cx),
+        _ => FaultStatus::Running,
     }
 }

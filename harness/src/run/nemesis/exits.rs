@@ -1,14 +1,14 @@
-//! What the exit of a node does to the running faults.
+//! Passes the exit of a node to the running faults.
 //!
-//! The history has the consequences of an exit in a fixed order, and the ops of the node's tests come in the middle. So the
-//! conductor calls [`Nemesis::on_node_exit`], ends the tests, and then calls [`Nemesis::after_node_exit`].
+//! The history has the consequences of an exit in a fixed order, and the ops of the node's tests come in the middle. So
+//! the conductor calls [`Nemesis::on_node_exit`], ends the tests, and then calls [`Nemesis::after_node_exit`].
 
 use super::Nemesis;
 use super::context::{Context, Notice};
 use super::reboots::RestartEnd;
-use super::running::{Progress, RunningFault};
+use super::running::{FaultStatus, RunningFault};
 
-/// The end of a node's life.
+/// The exit of a node.
 #[derive(Debug)]
 pub(in crate::run) struct NodeExit<'a> {
     pub node: usize,
@@ -22,9 +22,9 @@ pub(in crate::run) struct NodeExit<'a> {
     pub daemon_killed_by: Option<u32>,
 }
 
-/// When a family hears of an exit, from first to last.
+/// The order in which the families of faults handle an exit.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum ExitOrder {
     Crashes,
     Pauses,
     Actions,
@@ -38,13 +38,14 @@ impl Nemesis {
         let end = if exit.killed_by.is_some() { RestartEnd::Killed } else { RestartEnd::Exited };
         self.end_restart(exit.node, end, cx);
 
-        // The power may have failed since the kill. That comes first, because the kill's fault may restart the node at once.
+        // The power may have failed since the kill. That comes first, because the kill's fault may restart the node at
+        // once.
         for reboot in self.running.reboots() {
             reboot.damage_if_powerless(exit.node, cx);
         }
 
-        for turn in [Turn::Crashes, Turn::Pauses, Turn::Actions] {
-            self.announce_exit(turn, exit, cx);
+        for exit_order in [ExitOrder::Crashes, ExitOrder::Pauses, ExitOrder::Actions] {
+            self.announce_exit(exit_order, exit, cx);
         }
     }
 
@@ -52,7 +53,7 @@ impl Nemesis {
     pub fn after_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
         self.rollout.on_node_exit(exit.node, cx);
         self.end_shutdown_of(exit.node, cx);
-        self.announce_exit(Turn::Daemons, exit, cx);
+        self.announce_exit(ExitOrder::Daemons, exit, cx);
 
         let is_member = cx.cluster().is_member(exit.node);
         if is_member && let Some(id) = exit.daemon_killed_by {
@@ -61,14 +62,16 @@ impl Nemesis {
             self.restart_stopped(id, exit.node, cx);
         }
 
-        self.announce_exit(Turn::Others, exit, cx);
+        self.announce_exit(ExitOrder::Others, exit, cx);
         if exit.is_voluntary(cx) {
             self.on_stop_after_disk_fault(exit, cx);
         }
     }
 
-    fn announce_exit(&mut self, turn: Turn, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
-        self.running.update_each(|fault| fault.turn() == turn, cx, &mut |fault, _, cx| fault.on_node_exit(exit, cx));
+    fn announce_exit(&mut self, exit_order: ExitOrder, exit: &NodeExit<'_>, cx: &mut Context<'_>) {
+        self.running.update_each(|fault| fault.exit_order() == exit_order, cx, &mut |fault, _, cx| {
+            fault.on_node_exit(exit, cx)
+        });
     }
 }
 
@@ -81,33 +84,33 @@ impl NodeExit<'_> {
 
 impl RunningFault {
     /// Handles the exit of any node.
-    fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         match self {
             Self::Pause(pause) => pause.on_node_exit(exit, cx),
             Self::Stutter(stutter) => stutter.on_node_exit(exit, cx),
             Self::Reboot(reboot) => reboot.on_node_exit(exit, cx),
             Self::Action(action) => action.on_node_exit(exit, cx),
-            Self::Machine(degradation) => degradation.on_node_exit(exit, cx),
-            Self::Probation(probation) => probation.on_node_exit(exit),
+            Self::Machine(machine_fault) => machine_fault.on_node_exit(exit, cx),
+            Self::WriteCheck(write_check) => write_check.on_node_exit(exit),
             Self::Daemon(daemon) => daemon.on_node_exit(exit, cx),
-            Self::Change(change) => change.on_node_exit(exit, cx),
+            Self::MembershipChange(change) => change.on_node_exit(exit, cx),
             // The network outlasts the processes at its ends.
-            Self::Links(_) | Self::Flap(_) | Self::Call(_) => Progress::Running,
+            Self::Links(_) | Self::Flap(_) | Self::Call(_) => FaultStatus::Running,
         }
     }
 
-    fn turn(&self) -> Turn {
+    fn exit_order(&self) -> ExitOrder {
         match self {
-            Self::Reboot(_) => Turn::Crashes,
-            Self::Pause(_) | Self::Stutter(_) => Turn::Pauses,
-            Self::Action(_) => Turn::Actions,
-            Self::Daemon(_) => Turn::Daemons,
+            Self::Reboot(_) => ExitOrder::Crashes,
+            Self::Pause(_) | Self::Stutter(_) => ExitOrder::Pauses,
+            Self::Action(_) => ExitOrder::Actions,
+            Self::Daemon(_) => ExitOrder::Daemons,
             Self::Links(_)
             | Self::Flap(_)
             | Self::Call(_)
             | Self::Machine(_)
-            | Self::Probation(_)
-            | Self::Change(_) => Turn::Others,
+            | Self::WriteCheck(_)
+            | Self::MembershipChange(_) => ExitOrder::Others,
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `flap`: links are cut and restored in turns.
 //!
 //! ```text
-//! Cut --timer or lifted--> Counting --counted--> Whole --timer--> Cut
-//! Whole --lifted--> ended
+//! Cut --timer or healed--> Counting --counted--> Whole --timer--> Cut
+//! Whole --healed--> ended
 //! ```
 //!
 //! The timer does not wait for a count, so the next cut may come first. The exit of a node changes nothing.
@@ -14,7 +14,7 @@ use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::Context;
 use super::ops::{Effect, OpenOp};
-use super::running::Progress;
+use super::running::FaultStatus;
 use super::{NotApplied, links};
 use crate::run::order::{Order, Places};
 use crate::run::schedule::ScheduleEntry;
@@ -27,7 +27,7 @@ pub(super) struct Flap {
     kind: Kind,
     links: Places,
     state: State,
-    is_lifted: bool,
+    is_healed: bool,
     /// When the links were cut, since the run began.
     cut_at_us: Vec<u64>,
     /// When the links were restored, since the run began.
@@ -41,7 +41,7 @@ enum State {
     Cut,
     /// The links are restored, and the executor is counting what the last cut has blocked.
     Counting,
-    Whole,
+    Restored,
 }
 
 impl Flap {
@@ -52,8 +52,8 @@ impl Flap {
             op,
             kind: fault.fault.clone(),
             links,
-            state: State::Whole,
-            is_lifted: false,
+            state: State::Restored,
+            is_healed: false,
             cut_at_us: Vec::new(),
             whole_at_us: Vec::new(),
             blocked: BTreeMap::new(),
@@ -62,33 +62,33 @@ impl Flap {
         Ok(flap)
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.is_lifted = true;
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        self.is_healed = true;
         match self.state {
             State::Cut => self.restore(cx),
             State::Counting => {}
-            State::Whole => return self.conclude(cx),
+            State::Restored => return self.conclude(cx),
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
-        if !self.is_lifted {
+    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        if !self.is_healed {
             self.toggle(cx);
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the executor's count of what one cut has blocked.
-    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> Progress {
+    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         for impact in impacts.iter().filter(|impact| impact.frames > 0) {
             *self.blocked.entry((impact.from, impact.to)).or_default() += impact.frames;
         }
 
         if self.state == State::Counting {
-            self.state = State::Whole;
+            self.state = State::Restored;
         }
-        if self.is_lifted { self.conclude(cx) } else { Progress::Running }
+        if self.is_healed { self.conclude(cx) } else { FaultStatus::Running }
     }
 
     /// Cuts or restores the links, and sets the timer for the opposite.
@@ -116,8 +116,8 @@ impl Flap {
         cx.orders.push(Order::Calm { fault: self.id, links: self.links.clone() });
     }
 
-    fn conclude(&mut self, cx: &mut Context<'_>) -> Progress {
-        assert_eq!(self.state, State::Whole, "a flap leaves its links restored");
+    fn conclude(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        assert_eq!(self.state, State::Restored, "a flap leaves its links restored");
         let blocked = self
             .blocked
             .iter()

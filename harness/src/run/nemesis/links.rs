@@ -1,11 +1,11 @@
 //! Faults of links and connections. The executor affects the frames, and counts the effects.
 //!
 //! ```text
-//! in force --lifted, then counted--> ended
+//! in force --healed, then counted--> ended
 //! ```
 //!
-//! A reset of connections is counted at once. The exit of a node changes nothing. The evidence is the number of affected frames,
-//! which is only known in the end, so the op stays open for as long as the fault is in force.
+//! A reset of connections is counted at once. The exit of a node changes nothing. The evidence is the number of
+//! affected frames, which is only known in the end, so the op stays open for as long as the fault is in force.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use temblor_workloads::shapes::around;
 use super::NotApplied;
 use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
-use super::running::Progress;
+use super::running::FaultStatus;
 use crate::run::order::{Order, Places};
 use crate::run::schedule::position;
 use crate::testbed::proxy::FaultImpact;
@@ -27,12 +27,12 @@ pub(super) struct LinkFault {
     id: u32,
     op: OpenOp,
     links: Places,
-    harm: Harm,
+    effect: LinkEffect,
 }
 
 /// What a fault does to its links, as far as that decides its evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+enum LinkEffect {
     /// Closes the open connections, once.
     Resets,
     /// Closes one end of each connection. Only a lost frame is an effect, because the other end is reset afterwards.
@@ -48,23 +48,23 @@ enum Harm {
 impl LinkFault {
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (op, links) = invoke(fault, cx)?;
-        let harm = Harm::of(&fault.fault);
+        let effect = LinkEffect::of(&fault.fault);
 
-        cx.orders.push(match harm {
-            Harm::Resets => Order::Reset { fault: fault.id, links: links.clone() },
+        cx.orders.push(match effect {
+            LinkEffect::Resets => Order::Reset { fault: fault.id, links: links.clone() },
             _ => Order::Disturb { fault: fault.id, kind: fault.fault.clone(), links: links.clone() },
         });
-        Ok(Self { id: fault.id, op, links, harm })
+        Ok(Self { id: fault.id, op, links, effect })
     }
 
-    /// Whether the fault stays in force until it is lifted.
+    /// Whether the fault stays in force until it is healed.
     pub fn lasts(&self) -> bool {
-        self.harm != Harm::Resets
+        self.effect != LinkEffect::Resets
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.restore_links(cx);
-        Progress::Running
+        FaultStatus::Running
     }
 
     pub fn restore_links(&self, cx: &mut Context<'_>) {
@@ -72,40 +72,42 @@ impl LinkFault {
     }
 
     /// Handles the executor's count of the effects on each link.
-    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> Progress {
+    pub fn on_counted(&mut self, impacts: &[FaultImpact], cx: &mut Context<'_>) -> FaultStatus {
         let frames = per_link(impacts, |impact| (impact.frames > 0).then_some(impact.frames), cx);
         let closed = per_link(impacts, |impact| (impact.connections > 0).then_some(impact.connections), cx);
         // A real node may take longer to connect again than a cut lasts, and then sends nothing that it could block.
-        let has_cut_connections = self.harm == Harm::Cuts && cx.task.is_real && !closed.is_empty();
-        let had_effect = match self.harm {
+        let has_cut_connections = self.effect == LinkEffect::Cuts && cx.task.is_real && !closed.is_empty();
+        let had_effect = match self.effect {
             _ if has_cut_connections => true,
-            Harm::Resets => !closed.is_empty(),
-            Harm::DropsConnections => !closed.is_empty() || !frames.is_empty(),
-            Harm::HalfOpens | Harm::Cuts | Harm::Delays | Harm::AffectsFrames => !frames.is_empty(),
+            LinkEffect::Resets => !closed.is_empty(),
+            LinkEffect::DropsConnections => !closed.is_empty() || !frames.is_empty(),
+            LinkEffect::HalfOpens | LinkEffect::Cuts | LinkEffect::Delays | LinkEffect::AffectsFrames => {
+                !frames.is_empty()
+            }
         };
 
         let mut evidence = LinkEvidence::default();
-        match self.harm {
-            Harm::Resets => evidence.closed = Some(closed),
-            Harm::HalfOpens | Harm::DropsConnections => {
+        match self.effect {
+            LinkEffect::Resets => evidence.closed = Some(closed),
+            LinkEffect::HalfOpens | LinkEffect::DropsConnections => {
                 evidence.closed = Some(closed);
                 evidence.blocked = Some(frames);
             }
-            Harm::Cuts => {
+            LinkEffect::Cuts => {
                 evidence.closed = has_cut_connections.then_some(closed);
                 evidence.blocked = Some(frames);
             }
-            Harm::Delays => {
+            LinkEffect::Delays => {
                 evidence.bites = Some(frames);
                 evidence.residence = Some(per_link(impacts, delays, cx));
             }
-            Harm::AffectsFrames => evidence.bites = Some(frames),
+            LinkEffect::AffectsFrames => evidence.bites = Some(frames),
         }
         self.op.conclude(Effect::observed_if(had_effect), evidence, cx)
     }
 }
 
-impl Harm {
+impl LinkEffect {
     fn of(kind: &Kind) -> Self {
         match kind.view() {
             View::Released(Kind::ResetConnections { .. }) => Self::Resets,
@@ -128,8 +130,8 @@ pub(super) fn invoke(fault: &Fault, cx: &mut Context<'_>) -> Result<(OpenOp, Pla
     let mut op = ops::of(fault);
     op.settings = ops::settings(&fault.fault);
     op.ports = fault.on.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
-    match Harm::of(&fault.fault) {
-        Harm::Cuts => op.cut = Some(named),
+    match LinkEffect::of(&fault.fault) {
+        LinkEffect::Cuts => op.cut = Some(named),
         _ => op.links = Some(named),
     }
     Ok((OpenOp::invoke(op, cx), links))
@@ -146,10 +148,10 @@ fn links_of(fault: &Fault, cx: &Context<'_>) -> Result<Places, NotApplied> {
             let nodes = (0..plan.nodes.len()).filter(|node| !cluster.is_spared(*node));
             let names = Vec::from_iter(nodes.map(|node| plan.nodes[node].clone()));
             let leader = cx.name(cx.resolve(LEADER, fault)?);
-            places(&around(&names, leader, group), &|name| position(plan, name))
+            link_positions(&around(&names, leader, group), &|name| position(plan, name))
         }
-        kind @ Kind::Bites { .. } => places(&kind.links_of_frames(&plan.nodes), &|name| position(plan, name)),
-        kind => places(kind.links(), &|name| cluster.meant(name)),
+        kind @ Kind::Bites { .. } => link_positions(&kind.links_of_frames(&plan.nodes), &|name| position(plan, name)),
+        kind => link_positions(kind.links(), &|name| cluster.resolve_name(name)),
     };
 
     if let Some(aim) = &fault.on
@@ -164,7 +166,7 @@ fn links_of(fault: &Fault, cx: &Context<'_>) -> Result<Places, NotApplied> {
     Ok(links.into_iter().collect())
 }
 
-fn places(links: &[Link], node: &dyn Fn(&str) -> usize) -> BTreeSet<(usize, usize)> {
+fn link_positions(links: &[Link], node: &dyn Fn(&str) -> usize) -> BTreeSet<(usize, usize)> {
     links.iter().map(|(from, to)| (node(from), node(to))).collect()
 }
 

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! Applied --a call fails--> Failed --the node exits by itself--> Stopped
-//! any state --lifted, then restored--> ended
+//! any state --healed, then restored--> ended
 //! ```
 //!
-//! Disk and clock are there while the node is down, so no exit ends such a fault. A node may stop when its disk reports an error,
-//! and the history says from when on (`impaired`). If it has stopped, its restart follows the fault, as an operator would do it.
-//! If it has stayed up, a [`Probation`] may follow.
+//! Disk and clock exist while the node is down, so no exit ends these faults. A node may stop when its disk reports an
+//! error, and the history records from when on (`impaired`). If it has stopped, it is restarted after the fault, as an
+//! operator would do it. If it has stayed up, a [`WriteCheck`] may follow.
 
 use serde_json::Value;
 use temblor_checkers::faults::RecoveryStep;
@@ -16,9 +16,9 @@ use temblor_workloads::plan::{Call, Fault, IoPoint, Kind};
 
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
-use super::probation::Probation;
 use super::reboots::Reboot;
-use super::running::{Progress, RunningFault};
+use super::running::{FaultStatus, RunningFault};
+use super::write_check::WriteCheck;
 use super::{Nemesis, NodeExit, NotApplied, POLL_NS, START_WAIT_NS};
 use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
@@ -26,8 +26,9 @@ use crate::run::phases::Phase;
 use crate::run::schedule::ScheduleEntry;
 use crate::testbed::disk::served::is_meant;
 
+/// A lasting fault of a machine's disk or clock.
 #[derive(Debug)]
-pub(super) struct Degradation {
+pub(super) struct MachineFault {
     id: u32,
     op: OpenOp,
     node: usize,
@@ -42,7 +43,7 @@ enum Scope {
     Reads,
     /// One call fails, and that ends the fault.
     OneError,
-    /// One call stalls. So many that match have come.
+    /// One call stalls. `calls` counts the matching calls so far.
     OneStall {
         at: IoPoint,
         calls: u64,
@@ -125,7 +126,7 @@ impl Nemesis {
     }
 }
 
-impl Degradation {
+impl MachineFault {
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let node = cx.target(fault)?;
         let scope = match &fault.fault {
@@ -155,7 +156,7 @@ impl Degradation {
         matches!(self.scope, Scope::OneError) && self.state != State::Applied
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         // Programs read their files while they start, and some take long until then.
         let node = &cx.nodes[self.node];
         let is_starting = node.stage == Stage::Starting && cx.now_ns - node.started_ns < START_WAIT_NS;
@@ -166,11 +167,11 @@ impl Degradation {
         } else {
             cx.orders.push(Order::Restore { fault: self.id, node: self.node });
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the first call that the fault has made fail.
-    pub fn on_failed_call(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn on_failed_call(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if self.state == State::Applied {
             self.state = State::Failed;
         }
@@ -179,11 +180,11 @@ impl Degradation {
         if self.is_ending() {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the end of the fault, with the evidence of the disk or the clock.
-    pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> Progress {
+    pub fn on_restored(&mut self, effect: Effect, evidence: &Value, cx: &mut Context<'_>) -> FaultStatus {
         let ended = self.op.conclude(effect, evidence, cx);
         cx.nodes[self.node].recover(RecoveryStep::FaultEnded(self.id.into()), cx.task.header);
         if self.state == State::Applied || !cx.allows_restarts() {
@@ -199,19 +200,19 @@ impl Degradation {
         if self.state == State::Stopped && node.stage == Stage::Down {
             Reboot::of_stopped(self.id, self.node, cx).follow()
         } else if claims_recovery && node.is_up() {
-            Progress::FollowedBy(Box::new(RunningFault::Probation(Probation::new(self.id, self.node, cx))))
+            FaultStatus::FollowedBy(Box::new(RunningFault::WriteCheck(WriteCheck::new(self.id, self.node, cx))))
         } else {
             ended
         }
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         let node = &cx.nodes[self.node];
         let may_stop = self.state == State::Failed && node.impaired_by.is_some() && !node.has_to_recover();
         if exit.node == self.node && exit.is_voluntary(cx) && may_stop {
             self.state = State::Stopped;
         }
-        Progress::Running
+        FaultStatus::Running
     }
 }
 

@@ -1,13 +1,14 @@
-//! Changes of the members: a node leaves, joins, or is replaced, by the commands of the description.
+//! Membership changes: a node leaves, joins, or is replaced, by the commands of the description.
 //!
 //! ```text
-//! leave:    Remove -> Kill -> Erase                    with a length: then Rest until lifted, and a join
+//! leave:    Remove -> Kill -> Erase                    with a length: then Rest until healed, and a join
 //! join:     Add -> Start -> Promote -> AwaitReady      a node that exits is started again
 //! replace:  Kill -> Erase -> Remove, then a join
 //! ```
 //!
-//! **How is a quorum kept?** A command that fails or hangs may still have had its effect. So it is repeated, on one member after the
-//! other, until it succeeds, and no other change begins meanwhile. The cluster is never more than one change from a known state.
+//! A command that fails or hangs may still have had its effect. So it is repeated, on one member after the other, until
+//! it succeeds, and no other change begins meanwhile. This keeps a quorum: the cluster is never more than one change
+//! from a known state.
 
 mod failure;
 mod steps;
@@ -20,7 +21,7 @@ use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
-use super::running::{Progress, RunningFaults};
+use super::running::{FaultStatus, RunningFaults};
 use super::{NodeExit, NotApplied, POLL_NS};
 use crate::run::order::Outcome;
 use crate::run::phases::setup::{self, RETRY_NS};
@@ -31,26 +32,27 @@ use steps::{JOIN, LEAVE, LOSS, Step};
 /// The pause before a joining node that has exited is started again, in ns.
 const RESTART_NS: u64 = 500_000_000;
 
+/// A node that is leaving, joining or being replaced.
 #[derive(Debug, Default)]
-pub(super) struct Change {
+pub(super) struct MembershipChange {
     id: u32,
     node: usize,
     /// The op of a `leave` or a `join`, until its first step invokes it.
-    own_op: Option<Box<FaultOp>>,
+    pending_op: Option<Box<FaultOp>>,
     /// The op of a `replace`, which encloses those of its parts.
     enclosing: Option<OpenOp>,
     /// The op of the `leave` or the `join` that is under way.
-    part: Option<OpenOp>,
-    /// What is left to do; the first step is under way.
+    current_op: Option<OpenOp>,
+    /// The remaining steps, of which the first is under way.
     steps: VecDeque<Step>,
-    is_lifted: bool,
+    is_healed: bool,
     is_erasing: bool,
     /// The time of the next check, in ns.
     timer_ns: u64,
 
     /// The command that is running.
     attempt: Option<Attempt>,
-    /// How many commands this part has run.
+    /// How many commands this `leave` or `join` has run.
     attempts: usize,
     /// How the last command failed.
     failure: Option<String>,
@@ -70,7 +72,7 @@ pub(super) struct Attempt {
     is_cancelled: bool,
 }
 
-impl Change {
+impl MembershipChange {
     pub fn begin(fault: &Fault, others: &RunningFaults, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let (node, steps) = match &fault.fault {
             Kind::Join { node } => (position(cx.task.plan, node), JOIN.to_vec()),
@@ -85,32 +87,37 @@ impl Change {
         let op = ops::at_node(fault, cx.name(node));
         match fault.fault {
             Kind::Replace { .. } => change.enclosing = Some(OpenOp::invoke(op, cx)),
-            _ => change.own_op = Some(Box::new(op)),
+            _ => change.pending_op = Some(Box::new(op)),
         }
         Ok(change)
     }
 
     /// Whether the change does more than keep its node out.
     pub fn is_under_way(&self) -> bool {
-        self.is_lifted || self.steps.front() != Some(&Step::Rest)
+        self.is_healed || self.steps.front() != Some(&Step::Rest)
     }
 
     /// Lets a node that has left join again.
-    pub fn lift(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
-        self.is_lifted = true;
+    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+        self.is_healed = true;
         // The heal has dropped the timer.
         self.timer_ns = 0;
         self.advance(others, cx)
     }
 
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
-        if self.timer_ns <= cx.now_ns { self.advance(others, cx) } else { Progress::Running }
+    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
+        if self.timer_ns <= cx.now_ns { self.advance(others, cx) } else { FaultStatus::Running }
     }
 
     /// Handles the end of a command. Its success ends the step.
-    pub fn on_command_result(&mut self, outcome: &Outcome, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn on_command_result(
+        &mut self,
+        outcome: &Outcome,
+        others: &RunningFaults,
+        cx: &mut Context<'_>,
+    ) -> FaultStatus {
         if self.attempt.take().is_none() {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         self.failure = setup::failure(outcome);
@@ -123,11 +130,11 @@ impl Change {
     }
 
     /// Handles the end of an erasure. After an error the change never ends: a node with old files is not a new member.
-    pub fn on_erased(&mut self, files: &[Value], others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn on_erased(&mut self, files: &[Value], others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         let error = files.iter().find_map(|file| file["error"].as_str());
         self.failure = error.map(|error| format!("an error while erasing: {error}"));
         if self.failure.is_some() {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         self.is_erasing = false;
@@ -135,11 +142,12 @@ impl Change {
         self.advance(others, cx)
     }
 
-    /// Handles the exit of the node that changes, or of the member that runs a command. The next timer goes on from there.
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    /// Handles the exit of the node that changes, or of the member that runs a command. The next timer goes on from
+    /// there.
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         self.attempt.take_if(|attempt| attempt.member == exit.node);
         if exit.node != self.node {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         self.restart_ns = cx.now_ns + RESTART_NS;
@@ -148,11 +156,11 @@ impl Change {
             None if cx.phases.has_heal_begun() => self.count_exit(exit.how, cx.now_ns),
             _ => {}
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Takes steps until one has to wait, or none is left.
-    pub fn advance(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn advance(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         while let Some(&step) = self.steps.front()
             && self.work_on(step, others, cx)
         {
@@ -163,14 +171,14 @@ impl Change {
             if let Some(op) = &mut self.enclosing {
                 op.complete(Effect::Observed, (), cx);
             }
-            return Progress::Ended;
+            return FaultStatus::Ended;
         }
 
         if self.timer_ns <= cx.now_ns {
             self.timer_ns = cx.now_ns + POLL_NS;
             cx.schedule.push(self.timer_ns, ScheduleEntry::Turn(self.id));
         }
-        Progress::Running
+        FaultStatus::Running
     }
 }
 
@@ -191,7 +199,7 @@ impl Attempt {
 fn check(kind: &Kind, node: usize, others: &RunningFaults, cx: &Context<'_>) -> Result<(), String> {
     let name = cx.name(node);
     let is_member = cx.cluster().is_member(node);
-    let members = cx.cluster().members_beside(node).len();
+    let members = cx.cluster().members_of_same_role(node).len();
 
     match kind {
         Kind::Join { .. } if is_member || others.changes().any(|change| change.node == node) => {

@@ -1,10 +1,10 @@
 //! The nemesis: begins and ends faults, and records the evidence of each.
 //!
-//! Each family of faults is a state machine in a file of its own, and `running.rs` dispatches to them. They see the rest of the
-//! run only through a [`Context`], and `wiring.rs` connects that to the conductor.
+//! Each family of faults is a state machine in a file of its own, and `running.rs` dispatches to them. They see the
+//! rest of the run only through a [`Context`], and `wiring.rs` connects that to the conductor.
 //!
-//! A fault's op begins with `invoke`. It completes with `ok` if its effect was observed, and otherwise with `info`. A fault that
-//! is impossible, perhaps because its node is down, completes with `fail` and the reason.
+//! A fault's op begins with `invoke`. It completes with `ok` if its effect was observed, and otherwise with `info`. A
+//! fault that is impossible, perhaps because its node is down, completes with `fail` and the reason.
 
 mod actions;
 mod admission;
@@ -21,7 +21,6 @@ mod machines;
 mod membership;
 mod ops;
 mod pauses;
-mod probation;
 mod queries;
 mod reboots;
 mod running;
@@ -31,6 +30,7 @@ mod tests;
 mod upgrade_commands;
 mod versions;
 mod wiring;
+mod write_check;
 
 use std::collections::BTreeMap;
 
@@ -47,8 +47,8 @@ use daemons::DaemonFault;
 pub(super) use exits::NodeExit;
 use flaps::Flap;
 use links::LinkFault;
-use machines::Degradation;
-use membership::Change;
+use machines::MachineFault;
+use membership::MembershipChange;
 use ops::OpenOp;
 use pauses::Pause;
 use reboots::Reboot;
@@ -74,7 +74,7 @@ pub(super) struct Nemesis {
     hits: BTreeMap<u32, Option<CallHit>>,
     /// How many actions have run while a call was held.
     actions_for_calls: usize,
-    /// The partition around the nodes that the heal has left out. It is not a running fault, so that nothing lifts it.
+    /// The partition around the nodes that the heal has left out. It is not a running fault, so that nothing heals it.
     left_out: Option<LinkFault>,
 }
 
@@ -83,7 +83,7 @@ pub(super) struct Nemesis {
 pub(super) struct NotApplied(pub String);
 
 impl Nemesis {
-    /// Begins a fault. The history says so if that is impossible.
+    /// Begins a fault, or records in the history that it is impossible.
     fn inject(&mut self, fault: &Fault, cx: &mut Context<'_>) {
         let begun = if cx.is_quiet {
             Err(NotApplied("a test has asked for a pause of the faults".to_owned()))
@@ -102,7 +102,7 @@ impl Nemesis {
         cx.schedule.fault_ended(cx.now_ns, fault.id);
     }
 
-    /// Begins a fault, or says why that is impossible without recording it.
+    /// Begins a fault, or returns why that is impossible without recording it.
     pub fn try_to_inject(&mut self, fault: &Fault, cx: &mut Context<'_>) -> Result<(), NotApplied> {
         if fault.fault.changes_version() {
             self.rollout.change_version(fault, &mut self.running, cx)?;
@@ -131,12 +131,16 @@ impl Nemesis {
                 Err(NotApplied("the servers of a suite can't have this fault".to_owned()))
             }
             _ if fault.process().is_some() => DaemonFault::begin(fault, others, cx).map(RunningFault::Daemon),
-            kind if kind.changes_members() => Change::begin(fault, others, cx).map(RunningFault::Change),
+            kind if kind.changes_members() => {
+                MembershipChange::begin(fault, others, cx).map(RunningFault::MembershipChange)
+            }
             kind if kind.ends_lives() => Reboot::begin(fault, others, cx).map(RunningFault::Reboot),
             Kind::Pause { .. } => Pause::begin(fault, cx).map(RunningFault::Pause),
             Kind::Stutter { .. } => Stutter::begin(fault, cx).map(RunningFault::Stutter),
             Kind::Action { .. } => Action::begin(fault, cx).map(RunningFault::Action),
-            kind if kind.needs_disk() || kind.is_of_clock() => Degradation::begin(fault, cx).map(RunningFault::Machine),
+            kind if kind.needs_disk() || kind.is_of_clock() => {
+                MachineFault::begin(fault, cx).map(RunningFault::Machine)
+            }
             kind if kind.remote_call().is_some() => CallFault::begin(fault, cx).map(RunningFault::Call),
             Kind::Flap { .. } => Flap::begin(fault, cx).map(RunningFault::Flap),
             kind => {
@@ -147,12 +151,12 @@ impl Nemesis {
     }
 
     /// Asks the fault with this id to end. Most faults first have to wait for the executor.
-    pub fn lift(&mut self, id: u32, cx: &mut Context<'_>) {
-        self.running.update(id, cx, &mut RunningFault::lift);
+    pub fn heal(&mut self, id: u32, cx: &mut Context<'_>) {
+        self.running.update(id, cx, &mut RunningFault::heal);
     }
 
     /// Schedules the end of every running fault.
-    pub fn lift_all(&mut self, cx: &mut Context<'_>) {
+    pub fn heal_all(&mut self, cx: &mut Context<'_>) {
         for id in self.running.ids() {
             cx.schedule_in(0, ScheduleEntry::Lift(id));
         }
@@ -161,12 +165,12 @@ impl Nemesis {
     /// Handles a timer that the fault with this id has set.
     pub fn on_timer(&mut self, id: u32, cx: &mut Context<'_>) {
         match self.running.get(id) {
-            Some(RunningFault::Change(change)) if change.is_hopeless(cx) => self.give_up_changes(cx),
+            Some(RunningFault::MembershipChange(change)) if change.is_hopeless(cx) => self.give_up_changes(cx),
             _ => self.running.update(id, cx, &mut RunningFault::on_timer),
         }
     }
 
-    /// Tells the user which faults were impossible, of the plan and of the `repeated` ones that extended it.
+    /// Adds a note on which faults were impossible, of the plan and of the `repeated` ones that extended it.
     pub fn note_skipped_faults(&mut self, repeated: usize, cx: &mut Context<'_>) {
         if self.skipped.is_empty() {
             return;

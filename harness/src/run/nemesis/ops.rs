@@ -8,7 +8,7 @@ use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::{Fault, Kind};
 
 use super::context::{Context, Notice};
-use super::running::Progress;
+use super::running::FaultStatus;
 use crate::run::recorder::Type;
 
 /// An op whose `invoke` is in the history.
@@ -48,10 +48,10 @@ impl OpenOp {
     }
 
     /// Records the completion of a fault that ends with it. The system may lose data as it recovers.
-    pub fn conclude(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) -> Progress {
+    pub fn conclude(&mut self, effect: Effect, evidence: impl Serialize, cx: &mut Context<'_>) -> FaultStatus {
         self.complete(effect, evidence, cx);
         cx.notify(Notice::Disruption);
-        Progress::Ended
+        FaultStatus::Ended
     }
 
     /// Records that the fault was not applied.

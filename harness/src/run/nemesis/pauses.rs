@@ -1,19 +1,20 @@
-//! `pause`: a node is stopped until the fault is lifted, or until the node exits.
+//! `pause`: a node is stopped until the fault is healed, or until the node exits.
 //!
 //! ```text
-//! Stopping --stopped--> Stopped --lifted, then inspected--> Continuing --continued--> ended
+//! Stopping --stopped--> Stopped --healed, then inspected--> Continuing --continued--> ended
 //! any state --the node exits, then inspected--> ended, without a `resume`
 //! ```
 //!
-//! Only the executor's observations count as evidence, because a busy host stops a process late. And a node that writes while it
-//! is stopped runs somewhere else, perhaps in a container. So the op completes at the inspection, when this is known.
+//! Only the executor's observations count as evidence, because a busy host stops a process late. And a node that writes
+//! while it is stopped runs somewhere else, perhaps in a container. So the op completes at the inspection, when this is
+//! known.
 
 use temblor_checkers::faults::evidence::PauseEvidence;
 use temblor_workloads::plan::Fault;
 
 use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
-use super::running::Progress;
+use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
 use crate::host::text::counted;
 use crate::run::order::{Order, Signalled};
@@ -24,7 +25,7 @@ pub(super) struct Pause {
     op: OpenOp,
     node: usize,
     state: State,
-    is_lifted: bool,
+    is_healed: bool,
     has_exited: bool,
 }
 
@@ -46,24 +47,24 @@ impl Pause {
     pub fn begin(fault: &Fault, cx: &mut Context<'_>) -> Result<Self, NotApplied> {
         let node = stop_target(fault, cx)?;
         let op = OpenOp::invoke(ops::at_node(fault, cx.name(node)), cx);
-        Ok(Self { id: fault.id, op, node, state: State::Stopping, is_lifted: false, has_exited: false })
+        Ok(Self { id: fault.id, op, node, state: State::Stopping, is_healed: false, has_exited: false })
     }
 
     pub fn has_stopped(&self) -> bool {
         !matches!(self.state, State::Stopping)
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
-        if !self.is_lifted && matches!(self.state, State::Stopped { .. }) {
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        if !self.is_healed && matches!(self.state, State::Stopped { .. }) {
             cx.orders.push(Order::Inspect { fault: self.id });
         }
-        self.is_lifted = true;
-        Progress::Running
+        self.is_healed = true;
+        FaultStatus::Running
     }
 
     /// Handles the result of SIGSTOP.
-    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
-        let State::Stopping = self.state else { return Progress::Running };
+    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+        let State::Stopping = self.state else { return FaultStatus::Running };
         let mut evidence = PauseEvidence::default();
         evidence.after_us = Some(signal.after_ns / 1_000);
 
@@ -75,14 +76,14 @@ impl Pause {
             self.state = State::Stopped { since_ns: cx.now_ns, evidence: None };
         }
 
-        if self.is_lifted {
+        if self.is_healed {
             cx.orders.push(Order::Inspect { fault: self.id });
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the amount of output since the node was stopped, and lets the node continue if it is still there.
-    pub fn on_inspected(&mut self, bytes_written: u64, cx: &mut Context<'_>) -> Progress {
+    pub fn on_inspected(&mut self, bytes_written: u64, cx: &mut Context<'_>) -> FaultStatus {
         if let State::Stopped { evidence: Some(evidence), .. } = &self.state {
             // A stopped process can't write, so any output means that the service runs elsewhere.
             let effect = match bytes_written {
@@ -93,39 +94,39 @@ impl Pause {
         }
 
         if self.has_exited {
-            return Progress::Ended;
+            return FaultStatus::Ended;
         }
         if let State::Stopped { since_ns, .. } = self.state {
             self.resume(since_ns, cx);
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the result of SIGCONT.
-    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
-        let State::Continuing { since_ns, resume } = &mut self.state else { return Progress::Running };
+    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
+        let State::Continuing { since_ns, resume } = &mut self.state else { return FaultStatus::Running };
         let mut evidence = PauseEvidence::default();
         evidence.stopped_us = Some(cx.us_since(*since_ns));
         resume.complete(Effect::observed_if(signal.seen), evidence, cx);
 
-        // After an exit, another fault may have stopped the node's next life.
+        // After an exit, another fault may have stopped the node's next incarnation.
         if !self.has_exited {
-            cx.nodes[self.node].stopped_by = None;
+            cx.nodes[self.node].paused_by = None;
         }
-        Progress::Ended
+        FaultStatus::Ended
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if exit.node == self.node && !self.has_exited {
             self.has_exited = true;
-            cx.nodes[self.node].stopped_by = None;
+            cx.nodes[self.node].paused_by = None;
             cx.orders.push(Order::Inspect { fault: self.id });
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     fn resume(&mut self, since_ns: u64, cx: &mut Context<'_>) {
-        assert_eq!(cx.nodes[self.node].stopped_by, Some(self.id), "only a stopped node resumes");
+        assert_eq!(cx.nodes[self.node].paused_by, Some(self.id), "only a stopped node resumes");
 
         let mut resume = *self.op.fields.clone();
         resume.f = "resume".to_owned();
@@ -137,11 +138,11 @@ impl Pause {
 /// Orders the node of a fault to stop, unless it is down or another fault stops it. Returns the node.
 pub(super) fn stop_target(fault: &Fault, cx: &mut Context<'_>) -> Result<usize, NotApplied> {
     let node = cx.running_target(fault)?;
-    if cx.nodes[node].stopped_by.is_some() {
+    if cx.nodes[node].paused_by.is_some() {
         return Err(NotApplied(format!("{} is paused already", cx.name(node))));
     }
 
-    cx.nodes[node].stopped_by = Some(fault.id);
+    cx.nodes[node].paused_by = Some(fault.id);
     cx.orders.push(Order::Stop { fault: fault.id, node });
     Ok(node)
 }

@@ -1,11 +1,11 @@
-//! What the rest of a run asks about the running faults, and what faults ask about each other.
+//! Read-only queries about the running faults, for the rest of a run and for other faults.
 
 use temblor_checkers::faults::CallHit;
 
 use super::Nemesis;
 use super::context::Context;
 use super::daemons::DaemonFault;
-use super::membership::Change;
+use super::membership::MembershipChange;
 use super::reboots::Reboot;
 use super::running::{RunningFault, RunningFaults};
 
@@ -24,11 +24,11 @@ impl Nemesis {
         self.running.get(id).is_none_or(RunningFault::is_in_force)
     }
 
-    /// Whether a fault that has begun has met its call, or has done its work.
-    pub fn has_struck(&self, id: u32) -> bool {
+    /// Whether a fault that has begun has hit its call, or has done its work.
+    pub fn has_hit(&self, id: u32) -> bool {
         match self.running.get(id) {
             Some(RunningFault::Reboot(reboot)) => reboot.is_recorded(),
-            Some(RunningFault::Machine(degradation)) => !degradation.is_armed(),
+            Some(RunningFault::Machine(machine_fault)) => !machine_fault.is_armed(),
             _ => self.is_in_force(id),
         }
     }
@@ -45,14 +45,14 @@ impl Nemesis {
 
     /// Whether no fault is running, except for crashes whose nodes have been started again.
     pub fn is_undisturbed(&self) -> bool {
-        self.has_only_crashes() && self.running.reboots().all(Reboot::is_lifted)
+        self.has_only_crashes() && self.running.reboots().all(Reboot::is_healed)
     }
 
-    /// Whether a crash or an error has struck, and is not over yet.
+    /// Whether a crash or an error has hit, and is not over yet.
     pub fn is_handling_a_fault(&self) -> bool {
         self.running.iter().any(|fault| match fault {
             RunningFault::Reboot(reboot) => reboot.victims().next().is_some(),
-            RunningFault::Machine(degradation) => degradation.is_ending(),
+            RunningFault::Machine(machine_fault) => machine_fault.is_ending(),
             _ => false,
         })
     }
@@ -67,12 +67,12 @@ impl Nemesis {
         self.running.iter().any(|fault| matches!(fault, RunningFault::Action(_)))
     }
 
-    /// Whether a change of the members is under way.
+    /// Whether a membership change is under way.
     pub fn is_changing(&self) -> bool {
-        self.running.changes().any(Change::is_under_way)
+        self.running.changes().any(MembershipChange::is_under_way)
     }
 
-    /// Whether a change of the members is under way, or a node that has left waits to come back.
+    /// Whether a membership change is under way, or a node that has left waits to come back.
     pub fn has_membership_change(&self) -> bool {
         self.running.changes().next().is_some()
     }
@@ -92,7 +92,7 @@ impl Nemesis {
         &self.queued
     }
 
-    /// The call that a `call` fault has hit, if any; `None` unless this is the id of one that is over.
+    /// The call that a `call` fault has hit, if any. The outer `None` means that no such fault has ended under this id.
     pub fn hit_of(&self, id: u32) -> Option<&Option<CallHit>> {
         self.hits.get(&id)
     }
@@ -106,9 +106,9 @@ impl RunningFaults {
         })
     }
 
-    pub fn changes(&self) -> impl Iterator<Item = &Change> {
+    pub fn changes(&self) -> impl Iterator<Item = &MembershipChange> {
         self.iter().filter_map(|fault| match fault {
-            RunningFault::Change(change) => Some(change),
+            RunningFault::MembershipChange(change) => Some(change),
             _ => None,
         })
     }
@@ -133,6 +133,6 @@ impl RunningFaults {
 
     /// Whether a fault acts on the processes of a running node, so that an operator would not restart it now.
     pub fn is_busy_with(&self, node: usize, cx: &Context<'_>) -> bool {
-        cx.nodes[node].stopped_by.is_some() || self.is_shutting_down(node) || self.daemon_faults(node).next().is_some()
+        cx.nodes[node].paused_by.is_some() || self.is_shutting_down(node) || self.daemon_faults(node).next().is_some()
     }
 }

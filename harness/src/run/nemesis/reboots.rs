@@ -1,14 +1,16 @@
 //! Faults that kill nodes, damage their files, and restart them.
 //!
-//! A fault takes a list of [`RebootStep`]s. Before the first one it may wait for a trigger or a shutdown (`reboots/waits.rs`).
-//! Each of its nodes then goes through these states (`reboots/kills.rs` and `reboots/restarts.rs`):
+//! A fault takes a list of [`RebootStep`]s. Before the first one it may wait for a trigger or a shutdown
+//! (`reboots/waits.rs`). Each of its nodes then goes through these states (`reboots/kills.rs` and
+//! `reboots/restarts.rs`):
 //!
 //! ```text
-//! up --killed--> dying --exited, then its files are damaged--> down --a step, or lifted--> starting --ready or exited--> done
+//! up --killed--> dying --exited, then its files are damaged--> down
+//! down --a step, or healed--> starting --ready or exited--> done
 //! ```
 //!
-//! A start waits for the end of the old process, so that no line counts for the wrong life. The op of a fault that leaves its nodes
-//! down completes when they are dead; that of any other fault when they are back.
+//! A start waits for the end of the old process, so that no line counts for the wrong incarnation. The op of a fault
+//! that leaves its nodes down completes when they are dead; that of any other fault when they are back.
 
 mod kills;
 mod restarts;
@@ -26,11 +28,12 @@ use temblor_workloads::reboot::{RebootStep, steps};
 use super::NotApplied;
 use super::context::{Context, Notice};
 use super::ops::{self, Effect, OpenOp};
-use super::running::{Progress, RunningFault, RunningFaults};
+use super::running::{FaultStatus, RunningFault, RunningFaults};
 use crate::run::order::{Admin, Order};
 use crate::run::schedule::{ScheduleEntry, position};
 pub(super) use restarts::RestartEnd;
 
+/// A fault that kills nodes, and may damage their files and restart them.
 #[derive(Debug)]
 pub(super) struct Reboot {
     id: u32,
@@ -39,9 +42,9 @@ pub(super) struct Reboot {
     kind: Kind,
     steps: VecDeque<RebootStep>,
     wait: Option<Wait>,
-    /// Whether the nodes that are still down restart when the fault is lifted.
+    /// Whether the nodes that are still down restart when the fault is healed.
     returns: bool,
-    is_lifted: bool,
+    is_healed: bool,
 
     /// The nodes that are being killed, or whose files are being damaged.
     dying: BTreeSet<usize>,
@@ -80,7 +83,7 @@ enum Wait {
 
 #[derive(Debug, Default, Serialize)]
 struct Evidence {
-    /// What the disk says about the call that triggered the fault.
+    /// The disk's description of the call that triggered the fault.
     #[serde(flatten)]
     trigger: Map<String, Value>,
     #[serde(flatten)]
@@ -158,19 +161,19 @@ impl Reboot {
     /// The restart of a node that has stopped because of the fault with this id.
     pub fn of_stopped(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let kind = Kind::Kill { node: cx.name(node).to_owned() };
-        Self { is_lifted: true, down: BTreeSet::from([node]), ..Self::new(id, kind) }
+        Self { is_healed: true, down: BTreeSet::from([node]), ..Self::new(id, kind) }
     }
 
     /// The kill and the restart of a running node, after the fault with this id.
     pub fn of_running(id: u32, node: usize, cx: &Context<'_>) -> Self {
         let name = cx.name(node).to_owned();
         let steps = VecDeque::from([RebootStep::Kill(name.clone())]);
-        Self { is_lifted: true, steps, ..Self::new(id, Kind::Kill { node: name }) }
+        Self { is_healed: true, steps, ..Self::new(id, Kind::Kill { node: name }) }
     }
 
     /// Lets this reboot take the place of a fault that has ended.
-    pub fn follow(self) -> Progress {
-        Progress::FollowedBy(Box::new(RunningFault::Reboot(self)))
+    pub fn follow(self) -> FaultStatus {
+        FaultStatus::FollowedBy(Box::new(RunningFault::Reboot(self)))
     }
 
     fn new(id: u32, kind: Kind) -> Self {
@@ -181,7 +184,7 @@ impl Reboot {
             steps: VecDeque::new(),
             wait: None,
             returns: true,
-            is_lifted: false,
+            is_healed: false,
             dying: BTreeSet::new(),
             down: BTreeSet::new(),
             starting: BTreeSet::new(),
@@ -194,7 +197,7 @@ impl Reboot {
         }
     }
 
-    /// Whether the fault is still going to kill or start a node, without being lifted.
+    /// Whether the fault is still going to kill or start a node, without being healed.
     pub fn is_under_way(&self) -> bool {
         !self.kind.leaves_down() || matches!(self.wait, Some(Wait::Shutdown { .. })) || !self.dying.is_empty()
     }
@@ -209,8 +212,8 @@ impl Reboot {
         self.op.is_none()
     }
 
-    pub fn is_lifted(&self) -> bool {
-        self.is_lifted
+    pub fn is_healed(&self) -> bool {
+        self.is_healed
     }
 
     pub fn changes_version(&self) -> bool {
@@ -223,8 +226,8 @@ impl Reboot {
     }
 
     /// Skips the remaining steps, and restarts the nodes that are still down.
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.is_lifted = true;
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        self.is_healed = true;
         match self.wait {
             // If the node has just written, the executor is killing it already.
             Some(Wait::Trigger { .. }) => return self.disarm(cx),
@@ -239,25 +242,25 @@ impl Reboot {
     }
 
     /// Does all that is possible now.
-    pub fn advance(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn advance(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         let is_done = self.take_steps(cx) && self.dying.is_empty();
         if is_done && self.kind.leaves_down() {
             self.complete(cx);
             // A closed loop has no other node to go on with.
-            self.is_lifted |= cx.task.plan.surroundings.closed_loop && self.returns;
+            self.is_healed |= cx.task.plan.surroundings.closed_loop && self.returns;
         }
-        if is_done && self.is_lifted {
+        if is_done && self.is_healed {
             self.restart_all(cx);
         }
 
         self.stop_awaiting_faulty(cx);
         if !is_done || !self.starting.is_empty() {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         self.complete(cx);
-        let awaits_lift = self.returns && self.kind.leaves_down() && !self.is_lifted;
-        if awaits_lift { Progress::Running } else { Progress::Ended }
+        let awaits_heal = self.returns && self.kind.leaves_down() && !self.is_healed;
+        if awaits_heal { FaultStatus::Running } else { FaultStatus::Ended }
     }
 
     /// Takes steps until one has to wait. Returns whether all are done.

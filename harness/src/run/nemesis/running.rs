@@ -1,7 +1,7 @@
 //! The faults that have begun and not ended, and the dispatch to their families.
 //!
-//! The methods of [`RunningFault`], here and in `exits.rs`, match without a wildcard. So a new family does not compile until it
-//! handles each of them.
+//! The methods of [`RunningFault`], here and in `exits.rs`, match without a wildcard. So a new family does not compile
+//! until it handles each of them.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use super::context::Context;
 use super::daemons::DaemonFault;
 use super::flaps::Flap;
 use super::links::LinkFault;
-use super::machines::Degradation;
-use super::membership::Change;
+use super::machines::MachineFault;
+use super::membership::MembershipChange;
 use super::pauses::Pause;
-use super::probation::Probation;
 use super::reboots::Reboot;
 use super::stutters::Stutter;
+use super::write_check::WriteCheck;
 
 /// The running faults, by their ids.
 #[derive(Debug, Default)]
@@ -33,16 +33,16 @@ pub(super) enum RunningFault {
     Call(CallFault),
     Reboot(Reboot),
     Action(Action),
-    Machine(Degradation),
-    Probation(Probation),
+    Machine(MachineFault),
+    WriteCheck(WriteCheck),
     Daemon(DaemonFault),
-    Change(Change),
+    MembershipChange(MembershipChange),
 }
 
-/// What an event has made of a fault.
+/// The status of a fault after an event.
 #[derive(Debug)]
 #[must_use]
-pub(super) enum Progress {
+pub(super) enum FaultStatus {
     Running,
     Ended,
     /// The fault has ended, but its node needs more work. That runs under the same id, and has no op of its own.
@@ -50,7 +50,7 @@ pub(super) enum Progress {
 }
 
 /// Passes an event to a fault, which also gets to see the other faults.
-pub(super) type Handler<'a> = dyn FnMut(&mut RunningFault, &RunningFaults, &mut Context<'_>) -> Progress + 'a;
+pub(super) type Handler<'a> = dyn FnMut(&mut RunningFault, &RunningFaults, &mut Context<'_>) -> FaultStatus + 'a;
 
 impl RunningFaults {
     /// Adds a fault that has just begun, and lets it take its first steps.
@@ -58,21 +58,22 @@ impl RunningFaults {
         self.0.insert(id, Box::new(fault));
         self.update(id, cx, &mut |fault, others, cx| match fault {
             RunningFault::Reboot(reboot) => reboot.advance(cx),
-            RunningFault::Change(change) => change.advance(others, cx),
-            RunningFault::Probation(probation) => probation.start_timer(cx),
-            _ => Progress::Running,
+            RunningFault::MembershipChange(change) => change.advance(others, cx),
+            RunningFault::WriteCheck(write_check) => write_check.start_timer(cx),
+            _ => FaultStatus::Running,
         });
     }
 
-    /// Passes an event to the fault with this id. Timers and results can outlive their fault, so an unknown id is ignored.
+    /// Passes an event to the fault with this id. Timers and results can outlive their fault, so an unknown id is
+    /// ignored.
     pub fn update(&mut self, id: u32, cx: &mut Context<'_>, handle: &mut Handler<'_>) {
         let Some(mut fault) = self.0.remove(&id) else { return };
         match handle(&mut fault, self, cx) {
-            Progress::Running => {
+            FaultStatus::Running => {
                 self.0.insert(id, fault);
             }
-            Progress::Ended => cx.schedule.fault_ended(cx.now_ns, id),
-            Progress::FollowedBy(next) => {
+            FaultStatus::Ended => cx.schedule.fault_ended(cx.now_ns, id),
+            FaultStatus::FollowedBy(next) => {
                 cx.schedule.fault_ended(cx.now_ns, id);
                 self.add(id, *next, cx);
             }
@@ -123,36 +124,36 @@ impl RunningFaults {
 
 impl RunningFault {
     /// Asks the fault to end. This can happen more than once: when its time is over, and at the heal.
-    pub fn lift(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self {
-            Self::Pause(pause) => pause.lift(cx),
-            Self::Stutter(stutter) => stutter.lift(cx),
-            Self::Links(links) => links.lift(cx),
-            Self::Flap(flap) => flap.lift(cx),
-            Self::Call(call) => call.lift(cx),
-            Self::Reboot(reboot) => reboot.lift(cx),
-            Self::Action(action) => action.lift(cx),
-            Self::Machine(degradation) => degradation.lift(cx),
-            Self::Probation(probation) => probation.lift(others, cx),
-            Self::Daemon(daemon) => daemon.lift(cx),
-            Self::Change(change) => change.lift(others, cx),
+            Self::Pause(pause) => pause.heal(cx),
+            Self::Stutter(stutter) => stutter.heal(cx),
+            Self::Links(links) => links.heal(cx),
+            Self::Flap(flap) => flap.heal(cx),
+            Self::Call(call) => call.heal(cx),
+            Self::Reboot(reboot) => reboot.heal(cx),
+            Self::Action(action) => action.heal(cx),
+            Self::Machine(machine_fault) => machine_fault.heal(cx),
+            Self::WriteCheck(write_check) => write_check.heal(others, cx),
+            Self::Daemon(daemon) => daemon.heal(cx),
+            Self::MembershipChange(change) => change.heal(others, cx),
         }
     }
 
     /// Handles a timer that the fault has set.
-    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    pub fn on_timer(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         match self {
             Self::Stutter(stutter) => stutter.on_timer(cx),
             Self::Flap(flap) => flap.on_timer(cx),
             Self::Call(call) => call.on_timer(others, cx),
             Self::Reboot(reboot) => reboot.on_timer(cx),
-            Self::Change(change) => change.on_timer(others, cx),
+            Self::MembershipChange(change) => change.on_timer(others, cx),
             Self::Pause(_)
             | Self::Links(_)
             | Self::Action(_)
             | Self::Machine(_)
-            | Self::Probation(_)
-            | Self::Daemon(_) => Progress::Running,
+            | Self::WriteCheck(_)
+            | Self::Daemon(_) => FaultStatus::Running,
         }
     }
 
@@ -163,8 +164,8 @@ impl RunningFault {
             Self::Links(links) => links.lasts(),
             Self::Reboot(reboot) => reboot.is_in_force(),
             Self::Daemon(daemon) => daemon.is_in_force(),
-            Self::Action(_) | Self::Change(_) => false,
-            Self::Stutter(_) | Self::Flap(_) | Self::Call(_) | Self::Machine(_) | Self::Probation(_) => true,
+            Self::Action(_) | Self::MembershipChange(_) => false,
+            Self::Stutter(_) | Self::Flap(_) | Self::Call(_) | Self::Machine(_) | Self::WriteCheck(_) => true,
         }
     }
 
@@ -172,16 +173,16 @@ impl RunningFault {
     pub fn is_armed(&self) -> bool {
         match self {
             Self::Reboot(reboot) => reboot.is_armed(),
-            Self::Machine(degradation) => degradation.is_armed(),
+            Self::Machine(machine_fault) => machine_fault.is_armed(),
             Self::Call(_) => true,
             Self::Pause(_)
             | Self::Stutter(_)
             | Self::Links(_)
             | Self::Flap(_)
             | Self::Action(_)
-            | Self::Probation(_)
+            | Self::WriteCheck(_)
             | Self::Daemon(_)
-            | Self::Change(_) => false,
+            | Self::MembershipChange(_) => false,
         }
     }
 }

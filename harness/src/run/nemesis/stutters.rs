@@ -1,13 +1,13 @@
 //! `stutter`: a node is stopped and continued in turns.
 //!
 //! ```text
-//! Stopping --stopped--> Stopped --timer or lifted--> Continuing --continued--> Running --timer--> Stopping
-//! Running --lifted--> ended
+//! Stopping --stopped--> Stopped --timer or healed--> Continuing --continued--> Running --timer--> Stopping
+//! Running --healed--> ended
 //! any state --the node exits--> ended
 //! ```
 //!
-//! A busy host stops a process late. So each timer starts when the executor reports the signal's effect, and the time in which the
-//! node was stopped is measured, not taken from the plan.
+//! A busy host stops a process late. So each timer starts when the executor reports the signal's effect, and the time
+//! in which the node was stopped is measured, not taken from the plan.
 
 use temblor_checkers::faults::evidence::StutterEvidence;
 use temblor_workloads::plan::{Fault, Kind};
@@ -15,7 +15,7 @@ use temblor_workloads::plan::{Fault, Kind};
 use super::context::Context;
 use super::ops::{self, Effect, OpenOp};
 use super::pauses::{runs_elsewhere, stop_target, uses_relay};
-use super::running::Progress;
+use super::running::FaultStatus;
 use super::{NodeExit, NotApplied};
 use crate::run::order::{Order, Signalled};
 use crate::run::schedule::ScheduleEntry;
@@ -28,7 +28,7 @@ pub(super) struct Stutter {
     stopped_us: u64,
     running_us: u64,
     state: State,
-    is_lifted: bool,
+    is_healed: bool,
     /// How often the node was seen stopped.
     stops: u64,
     /// The total length of the stops, in ns.
@@ -59,24 +59,24 @@ impl Stutter {
             stopped_us,
             running_us,
             state: State::Stopping,
-            is_lifted: false,
+            is_healed: false,
             stops: 0,
             stopped_in_all_ns: 0,
             bytes_written: 0,
         })
     }
 
-    pub fn lift(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.is_lifted = true;
+    pub fn heal(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        self.is_healed = true;
         match self.state {
             State::Running => self.conclude(cx),
             State::Stopped { .. } => self.on_timer(cx),
-            // The executor's next report continues it.
-            State::Stopping | State::Continuing { .. } => Progress::Running,
+            // The executor's next report moves the fault on.
+            State::Stopping | State::Continuing { .. } => FaultStatus::Running,
         }
     }
 
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         match self.state {
             State::Running => {
                 self.state = State::Stopping;
@@ -88,11 +88,11 @@ impl Stutter {
             }
             State::Stopping | State::Continuing { .. } => {}
         }
-        Progress::Running
+        FaultStatus::Running
     }
 
     /// Handles the result of SIGSTOP.
-    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
+    pub fn on_stopped(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         if let Some(program) = signal.relay {
             self.op.fields.reason = Some(uses_relay(program));
         } else if signal.seen {
@@ -104,7 +104,7 @@ impl Stutter {
     }
 
     /// Handles the result of SIGCONT.
-    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> Progress {
+    pub fn on_continued(&mut self, signal: &Signalled, cx: &mut Context<'_>) -> FaultStatus {
         self.bytes_written += signal.restless;
         if signal.seen
             && let State::Continuing { since_ns } = self.state
@@ -116,21 +116,21 @@ impl Stutter {
         self.stay_for(self.running_us, cx)
     }
 
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
-        if exit.node == self.node { self.conclude(cx) } else { Progress::Running }
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+        if exit.node == self.node { self.conclude(cx) } else { FaultStatus::Running }
     }
 
-    /// Sets the timer for the current state, unless the fault was lifted while a signal was on its way.
-    fn stay_for(&mut self, length_us: u64, cx: &mut Context<'_>) -> Progress {
-        if self.is_lifted {
-            return self.lift(cx);
+    /// Sets the timer for the current state, unless the fault was healed while a signal was on its way.
+    fn stay_for(&mut self, length_us: u64, cx: &mut Context<'_>) -> FaultStatus {
+        if self.is_healed {
+            return self.heal(cx);
         }
         cx.schedule_in(length_us * 1_000, ScheduleEntry::Turn(self.id));
-        Progress::Running
+        FaultStatus::Running
     }
 
-    fn conclude(&mut self, cx: &mut Context<'_>) -> Progress {
-        cx.nodes[self.node].stopped_by = None;
+    fn conclude(&mut self, cx: &mut Context<'_>) -> FaultStatus {
+        cx.nodes[self.node].paused_by = None;
 
         let mut evidence = StutterEvidence::default();
         evidence.stops = self.stops;

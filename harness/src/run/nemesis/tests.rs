@@ -20,7 +20,7 @@ use super::context::{Context, Notice};
 use super::{Nemesis, NodeExit};
 use crate::run::commands::Outbox;
 use crate::run::conductor::Task;
-use crate::run::jobs::JobTimers;
+use crate::run::machine_commands::CommandTimers;
 use crate::run::nodes::state::{ClusterNode, Stage};
 use crate::run::order::{Event, Order, Outcome};
 use crate::run::phases::state::Phases;
@@ -125,7 +125,7 @@ impl Rig {
             orders: &mut self.orders,
             schedule: &mut self.schedule,
             triggers: &mut Triggers::default(),
-            job_timers: &mut JobTimers::default(),
+            command_timers: &mut CommandTimers::default(),
             notices: Vec::new(),
         };
         let result = call(&mut self.nemesis, &mut cx);
@@ -148,8 +148,8 @@ impl Rig {
         self.call(|nemesis, cx| nemesis.inject(&fault, cx));
     }
 
-    fn lift(&mut self) {
-        self.call(|nemesis, cx| nemesis.lift(1, cx));
+    fn heal(&mut self) {
+        self.call(|nemesis, cx| nemesis.heal(1, cx));
     }
 
     fn event(&mut self, event: Event) {
@@ -179,7 +179,7 @@ impl Rig {
     fn tick(&mut self) {
         self.now_ns = self.schedule.next_ns().expect("a timer is set");
         match self.schedule.pop(self.now_ns) {
-            Some(ScheduleEntry::Lift(id)) => self.call(|nemesis, cx| nemesis.lift(id, cx)),
+            Some(ScheduleEntry::Lift(id)) => self.call(|nemesis, cx| nemesis.heal(id, cx)),
             Some(ScheduleEntry::Turn(id)) => self.call(|nemesis, cx| nemesis.on_timer(id, cx)),
             other => panic!("faults set no {other:?}"),
         }

@@ -28,8 +28,8 @@ use crate::testbed::machines::control::JobId;
 #[derive(Debug)]
 pub(super) struct UpgradeCommand {
     key: &'static str,
-    /// A node of the role that the command is for.
-    beside: usize,
+    /// Any node of the role that the command is for.
+    role_node: usize,
     attempt: Option<Attempt>,
     attempts: usize,
     /// How the last attempt failed.
@@ -37,7 +37,7 @@ pub(super) struct UpgradeCommand {
     /// The earliest time for the next attempt, in ns.
     retry_ns: u64,
     /// Since when no fault has been running, in ns.
-    calm_since_ns: u64,
+    fault_free_since_ns: u64,
 }
 
 impl Nemesis {
@@ -51,11 +51,11 @@ impl Nemesis {
 
         let limit_ns = cx.layout.upgrade.limit.map_or(cx.task.ready_ns(), |us| us.saturating_mul(1_000));
         if !self.running.is_empty() {
-            command.calm_since_ns = cx.now_ns;
-        } else if cx.now_ns - command.calm_since_ns > limit_ns {
+            command.fault_free_since_ns = cx.now_ns;
+        } else if cx.now_ns - command.fault_free_since_ns > limit_ns {
             return self.rollout.fail_command(&format!("within {} s", seconds(limit_ns / 1_000)), cx);
         } else {
-            cx.notify(Notice::ProlongHeal(command.calm_since_ns.saturating_add(limit_ns)));
+            cx.notify(Notice::ProlongHeal(command.fault_free_since_ns.saturating_add(limit_ns)));
         }
 
         if let Some(attempt) = &mut command.attempt {
@@ -65,7 +65,7 @@ impl Nemesis {
         } else if cx.now_ns >= command.retry_ns && !self.running.reboots().any(Reboot::changes_version) {
             command.run_on_next_member(cx);
         }
-        cx.job_timers.set(JobId::Upgrade, cx.now_ns + POLL_NS);
+        cx.command_timers.set(JobId::Upgrade, cx.now_ns + POLL_NS);
     }
 
     /// Handles the end of an attempt.
@@ -92,10 +92,10 @@ impl Rollout {
         let all = cx.task.plan.faults.iter().chain(cx.scripts.planned());
         let changes = Vec::from_iter(all.filter(|other| other.fault.changes_version()));
         let named = changes.iter().filter_map(|change| cx.target(change).ok());
-        let mut members = named.flat_map(|named| cx.cluster().members_beside(named));
+        let mut members = named.flat_map(|named| cx.cluster().members_of_same_role(named));
         let is_complete = members.all(|member| cx.nodes[member].is_upgraded == is_upgrade(fault));
 
-        // Finishing an upgrade is what closes the way back, unless a command opens it again.
+        // Finishing an upgrade rules out a downgrade, unless a command allows it again.
         let [_, [before_downgrade, _]] = Upgrade::KEYS;
         let mut later = changes.iter().skip_while(|change| change.id != fault.id);
         let goes_back = is_upgrade(fault) && !cx.layout.refuses_downgrades && later.any(|change| !is_upgrade(change));
@@ -118,8 +118,8 @@ impl Rollout {
         self.command.as_ref()?.attempt
     }
 
-    /// Returns whether the description has a command with this key.
-    fn begin_command(&mut self, key: &'static str, beside: usize, cx: &mut Context<'_>) -> bool {
+    /// Begins the command with this key. Returns whether the description has one.
+    fn begin_command(&mut self, key: &'static str, role_node: usize, cx: &mut Context<'_>) -> bool {
         if cx.layout.upgrade.command(key).is_none() {
             return false;
         }
@@ -127,14 +127,14 @@ impl Rollout {
         assert!(self.command.is_none(), "one command runs at a time");
         self.command = Some(UpgradeCommand {
             key,
-            beside,
+            role_node,
             attempt: None,
             attempts: 0,
             failure: None,
             retry_ns: cx.now_ns,
-            calm_since_ns: cx.now_ns,
+            fault_free_since_ns: cx.now_ns,
         });
-        cx.job_timers.set(JobId::Upgrade, cx.now_ns);
+        cx.command_timers.set(JobId::Upgrade, cx.now_ns);
         true
     }
 
@@ -177,13 +177,13 @@ impl Rollout {
 
 impl UpgradeCommand {
     fn run_on_next_member(&mut self, cx: &mut Context<'_>) {
-        let mut able = cx.cluster().members_beside(self.beside);
-        able.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.cluster().is_reachable_member(*node));
-        if able.is_empty() {
+        let mut candidates = cx.cluster().members_of_same_role(self.role_node);
+        candidates.retain(|node| cx.nodes[*node].stage == Stage::Ready && cx.cluster().is_reachable_member(*node));
+        if candidates.is_empty() {
             return;
         }
 
-        let member = able[self.attempts % able.len()];
+        let member = candidates[self.attempts % candidates.len()];
         self.attempt = Some(Attempt::new(member, cx.now_ns));
         self.attempts += 1;
         order(member, Admin::Upgrade(self.key), cx);

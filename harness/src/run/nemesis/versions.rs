@@ -23,7 +23,7 @@ use crate::run::nodes::state::Stage;
 pub(super) struct Rollout {
     /// The command before or after the changes, until it has succeeded.
     pub command: Option<UpgradeCommand>,
-    /// The key of the latest command that has begun the way up or down.
+    /// The key of the latest command that has prepared an upgrade or a downgrade.
     pub prepared: Option<&'static str>,
     /// Why the rollout has stopped, if a command has failed.
     pub failure: Option<String>,
@@ -34,7 +34,8 @@ pub(super) struct Rollout {
 }
 
 impl Nemesis {
-    /// Keeps the changes that still wait when the main phase ends. A run must not pass with half an upgrade because restarts are slow.
+    /// Keeps the changes that still wait when the main phase ends. A run must not pass with half an upgrade because
+    /// restarts are slow.
     pub fn keep_version_changes(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.task.plan.faults;
         self.rollout.late = cx.schedule.take_faults(|at| faults[at].fault.changes_version());
@@ -49,7 +50,7 @@ impl Nemesis {
         !self.rollout.late.is_empty()
     }
 
-    /// Notes the nodes that a plan with upgrades has left with the old version, although it does not go back.
+    /// Adds a note if a plan with upgrades, and without a downgrade, has left nodes with the old version.
     pub fn note_versions(&mut self, cx: &mut Context<'_>) {
         let faults = &cx.task.plan.faults;
         let planned = faults.iter().filter(|fault| is_upgrade(fault)).count();
@@ -113,13 +114,13 @@ impl Rollout {
         Some(at)
     }
 
-    /// Why an operator would not go on, if so.
+    /// Why an operator would stop the rollout now, if so.
     pub fn stop_reason(&self, cx: &Context<'_>) -> Option<String> {
         if self.failure.is_some() {
             return self.failure.clone();
         }
         let failed =
-            self.changed.iter().find(|&&node| cx.nodes[node].is_troubled || cx.nodes[node].refusal.is_some())?;
+            self.changed.iter().find(|&&node| cx.nodes[node].has_misbehaved || cx.nodes[node].refusal.is_some())?;
         Some(format!("{} has failed since its version changed", cx.name(*failed)))
     }
 
@@ -133,7 +134,7 @@ impl Rollout {
         }
 
         let named = cx.target(fault)?;
-        let mut members = cx.cluster().members_beside(named);
+        let mut members = cx.cluster().members_of_same_role(named);
         members.sort_by_key(|node| *node < named);
         members.into_iter().find(|node| cx.nodes[*node].is_upgraded != is_upgrade(fault)).ok_or_else(|| {
             NotApplied(format!("every member has the {} version", if is_upgrade(fault) { "new" } else { "old" }))

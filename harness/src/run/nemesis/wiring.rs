@@ -5,7 +5,6 @@ use temblor_workloads::plan::Fault;
 use super::Nemesis;
 use super::context::{Context, Notice};
 use crate::run::conductor::Conductor;
-use crate::run::order::Order;
 use crate::run::phases::Phase;
 use crate::testbed::machines::calls::CallNotice;
 
@@ -32,7 +31,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Begins a fault under load. The history says so if that is impossible.
+    /// Begins a fault under load, or records in the history that it is impossible.
     pub(in crate::run) fn inject(&mut self, fault: &Fault) {
         self.resume_load();
         self.count_fault_in_loop(&fault.fault);
@@ -44,8 +43,9 @@ impl Conductor<'_> {
 
     /// Begins the next version change that the main phase had no time for, and lets the heal wait for it.
     pub(in crate::run) fn change_version_late(&mut self) {
-        self.orders.push(Order::Watch);
-        self.phases.enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.task.ready_ns(), again: false });
+        self.start_measuring_lag();
+        self.phases
+            .enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.task.ready_ns(), is_extra_time: false });
 
         if let Some(at) = self.with_nemesis(|nemesis, cx| nemesis.rollout.next_late_change(&nemesis.running, cx)) {
             self.begin_fault(at);
@@ -53,16 +53,16 @@ impl Conductor<'_> {
     }
 
     /// Passes what the proxy has seen to the recording of calls, or to the fault that it is about.
-    pub(in crate::run) fn noticed_call(&mut self, now_ns: u64, notice: CallNotice) {
+    pub(in crate::run) fn handle_call_notice(&mut self, now_ns: u64, notice: CallNotice) {
         self.set_time(now_ns);
         match notice {
             CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
             CallNotice::Seen(_) => {}
             CallNotice::Answered { id, latest, likeness, access } => {
-                self.sightings.calls.answer(id, likeness, latest, access);
+                self.coverage.calls.answer(id, likeness, latest, access);
             }
             CallNotice::Held { id, caller } => self.with_nemesis(|nemesis, cx| nemesis.on_call_held(id, caller, cx)),
-            CallNotice::Written(id) => self.with_nemesis(|nemesis, cx| nemesis.on_rival_write(id, cx)),
+            CallNotice::Written(id) => self.with_nemesis(|nemesis, cx| nemesis.on_concurrent_write(id, cx)),
             CallNotice::Ended { id, hit } => {
                 let hit = hit.map(|hit| hit.named(&self.task.plan.nodes));
                 self.with_nemesis(|nemesis, cx| nemesis.on_call_ended(id, hit, cx));
@@ -88,7 +88,7 @@ impl Conductor<'_> {
             orders: &mut self.orders,
             schedule: &mut self.schedule,
             triggers: &mut self.triggers,
-            job_timers: &mut self.job_timers,
+            command_timers: &mut self.command_timers,
             notices: Vec::new(),
         };
         (&mut self.nemesis, cx)
@@ -104,15 +104,15 @@ impl Conductor<'_> {
                     self.reached.restarts += 1;
                     self.phases.await_daemons_until(self.now_ns + self.task.ready_ns());
                 }
-                Notice::Left(node) => self.obligations.crashed(node),
-                Notice::Joined(node) => self.obligations.joined(node),
-                Notice::Explain { node, what } => self.explain(node, what),
-                Notice::Acted { name, result } => self.reached.acted(&name, result),
-                Notice::Crashed(id) => self.sightings.crashes.push(id.into()),
-                Notice::Incomplete(id) => self.sightings.incomplete.push(id),
+                Notice::Left(node) => self.obligations.exempt(node),
+                Notice::Joined(node) => self.obligations.record_join(node),
+                Notice::Explain { node, what } => self.report_misbehaviour(node, what),
+                Notice::Acted { name, result } => self.reached.count_action(&name, result),
+                Notice::Crashed(id) => self.coverage.crashes.push(id.into()),
+                Notice::Incomplete(id) => self.coverage.incomplete.push(id),
                 Notice::NoteOnce(note) if self.report.notes.contains(&note) => {}
                 Notice::Note(note) | Notice::NoteOnce(note) => self.report.notes.push(note),
-                Notice::Write(node) => self.write_beside(node),
+                Notice::Write(node) => self.send_conflicting_write(node),
                 Notice::Inject(fault) => self.inject(&fault),
                 Notice::Wake(id) => self.with_nemesis(|nemesis, cx| nemesis.on_timer(id, cx)),
             }

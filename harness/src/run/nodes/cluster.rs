@@ -1,4 +1,4 @@
-//! The nodes as a cluster: their roles, their leaders, and which of them take requests.
+//! Queries about the nodes as a cluster: their roles, their leaders, and which of them take requests.
 
 use serde_json::{Value, json};
 use temblor_checkers::guarantees::Guarantees;
@@ -10,17 +10,17 @@ use crate::systems::daemons::test_commands::When;
 use crate::systems::daemons::{Layout, MemberView};
 
 impl Conductor<'_> {
-    /// The same run in a cluster with roles and set-up steps.
+    /// Sets the roles, set-up steps and tests of the cluster.
     pub(crate) fn with_layout(self, layout: Layout) -> Self {
         Self { layout, ..self }
     }
 
-    /// The same run of a system with these guarantees.
+    /// Sets what the system guarantees.
     pub(crate) fn with_guarantees(self, guarantees: Guarantees) -> Self {
         Self { guarantees, ..self }
     }
 
-    /// What changes of the members have done so far.
+    /// The current membership of the cluster.
     pub(crate) fn view(&self) -> &MemberView {
         &self.view
     }
@@ -38,9 +38,9 @@ impl Conductor<'_> {
                 self.view.absent.insert(node);
             }
             if !self.cluster().serves(node) {
-                self.obligations.crashed(node);
-                // A second leader may still come, so only a `settled` command shortens the wait. Lines that end a leadership are
-                // read too late even for that.
+                self.obligations.exempt(node);
+                // A second leader may still come, so only a `settled` command shortens the wait. Lines that end a
+                // leadership are read too late even for that.
                 if !self.layout.has_event_logs && self.layout.tests.iter().any(|test| test.when == When::Settled) {
                     self.obligations.add_candidate(node);
                 }
@@ -68,25 +68,26 @@ impl Conductor<'_> {
         is_unseen && !self.phases.is_interrupted()
     }
 
-    /// All such nodes.
+    /// The nodes that are members, and have an adapter.
     pub(in crate::run) fn serving(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).collect()
     }
 
     /// The node that gets the requests for a name in the plan. While that one is not a member, the next one does.
     pub(in crate::run) fn addressee(&self, name: &str) -> usize {
-        let (node, count) = (self.cluster().meant(name), self.nodes.len());
+        let node = self.cluster().resolve_name(name);
+        let count = self.nodes.len();
         (node..node + count).map(|other| other % count).find(|other| self.cluster().serves(*other)).unwrap_or(node)
     }
 
-    /// A claim to lead as the history has it. The terms of each role are its own.
+    /// A claim to lead, as the history records it. Each role has its own terms.
     pub(crate) fn claim_of(&self, node: usize, mut claim: Value) -> Value {
         if let role @ 1.. = self.layout.role_of(node) {
             let name = &self.layout.roles[role].name;
             claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
         }
-        // So are those of each cluster that a suite starts.
-        if let Some(name) = self.cluster_of_server(node) {
+        // Each cluster that a suite starts has its own terms too.
+        if let Some(name) = self.user_tests.suite.cluster_of_server(node) {
             claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
         }
         claim

@@ -1,4 +1,4 @@
-//! What a real system's machines tell of their daemons: which one ended, and what their logs show of crashes and errors.
+//! Handles the crashes of a real system's daemons, as their exit statuses and their logs show them.
 
 use serde_json::json;
 use temblor_checkers::logs::without_ids;
@@ -10,11 +10,11 @@ use crate::store::backtrace::bare_exception;
 use crate::store::crash_texts::Meaning;
 use crate::systems::daemons::{Excuse, Hit, MemoryReport};
 
-/// How many forbidden lines of one life are recorded whatever they say, and how many different ones at most.
+/// How many forbidden lines of one incarnation are recorded whatever they say, and how many different ones at most.
 const LINES_MAX: usize = 10;
 const MESSAGES_MAX: usize = 100;
 
-/// The forbidden lines of one life that are in the history, without their IDs.
+/// The forbidden lines of one incarnation that are in the history, without their IDs.
 #[derive(Debug, Default)]
 pub(in crate::run) struct RecordedLines(Vec<String>);
 
@@ -31,32 +31,39 @@ impl RecordedLines {
 }
 
 impl Conductor<'_> {
-    /// Names the daemon whose end is the node's next exit, if it is one.
-    pub(in crate::run) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
+    /// Records which daemon has caused the node's next exit, if one has.
+    pub(in crate::run) fn set_exit_cause(&mut self, node: usize, daemon: Option<String>) {
         self.nodes[node].ended_daemon = daemon;
     }
 
-    /// Takes a line of a log that is forbidden, or that would be if the description had the key.
-    pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
+    /// Handles a log line that is forbidden, or that would be if the description forbade crashes.
+    pub(in crate::run) fn handle_forbidden_line(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
         self.set_time(now_ns);
-        let (is_memory_error, is_crash) = (self.take_memory_report(node, &hit), hit.is_crash());
+        let is_memory_error = self.check_memory_error(node, &hit);
+        let is_crash = hit.is_crash();
         let shows_crash = (is_crash || hit.memory == Some(MemoryReport::Error)) && hit.excuse.is_none();
-        if let Some(fault) = self.disk_excuse(node).filter(|_| shows_crash && !is_memory_error) {
+        if shows_crash
+            && !is_memory_error
+            && let Some(fault) = self.disk_excuse(node)
+        {
             self.list_crash(node, fault, &hit.lines);
         }
+
         let is_forbidden_crash = is_crash && hit.is_forbidden;
         hit.is_forbidden |= is_memory_error;
         if is_memory_error {
             hit.excuse = None;
         }
         if !is_crash && !hit.is_forbidden {
-            return self.take_uncertain_line(node, hit);
+            return self.handle_uncertain_line(node, hit);
         }
         if hit.excuse.is_some() || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
             return self.note_dead_thread(node, &hit);
         }
+
         let message = hit.message();
-        let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
+        let name = self.name(node);
+        let Hit { process, text, lines, is_forbidden, .. } = hit;
         let is_member = self.cluster().is_member(node);
         let may_exit = self.nodes[node].impaired_by.is_some()
             || !is_member
@@ -71,7 +78,7 @@ impl Conductor<'_> {
                 false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
             };
             if !is_excused {
-                self.nodes[node].supervised.entry(process.clone()).or_default().crash = Some(message.clone());
+                self.nodes[node].daemons.entry(process.clone()).or_default().crash = Some(message.clone());
             }
             let beginning = format!("the log of {process} shows a crash on ");
             if !self.report.notes.iter().any(|note| note.starts_with(&beginning)) {
@@ -93,12 +100,12 @@ impl Conductor<'_> {
     }
 
     /// Handles a line that proves no crash by itself.
-    fn take_uncertain_line(&mut self, node: usize, hit: Hit) {
+    fn handle_uncertain_line(&mut self, node: usize, hit: Hit) {
         match hit.meaning {
             Some(Meaning::Exception) => {
                 let is_promised = if hit.memory.is_some() { self.guarantees.memory_safe } else { hit.forbids_crashes };
                 if is_promised && let Some(line) = bare_exception(&hit.lines[0]) {
-                    let daemon = self.nodes[node].supervised.entry(hit.process).or_default();
+                    let daemon = self.nodes[node].daemons.entry(hit.process).or_default();
                     daemon.exception = Some((line.to_owned(), self.now_ns));
                 }
             }
@@ -116,7 +123,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes the first thread of a program whose death is no violation.
+    /// Adds a note about the first thread of a program whose death is no violation.
     fn note_dead_thread(&mut self, node: usize, hit: &Hit) {
         let beginning = format!("a thread of {} died on ", hit.process);
         let advice = match hit.excuse {
@@ -139,19 +146,20 @@ impl Conductor<'_> {
         (0..self.nodes.len()).filter(|node| is_owed(*node) && self.nodes[*node].stage != Stage::Ready).collect()
     }
 
-    /// Takes the latest error in the logs of such a node.
+    /// Records the latest error in the logs of a node that is not ready.
     pub(in crate::run) fn set_error(&mut self, node: usize, error: Option<String>) {
         self.nodes[node].error = self.nodes[node].refusal.clone().or(error);
     }
 
-    /// Takes the end of a daemon or an adapter that nobody killed. A fatal signal makes it a crash, and so does one in its log.
+    /// Marks a node as crashed if a daemon or an adapter that nobody killed has died of a fatal signal, or has logged a
+    /// crash.
     pub(super) fn note_crash(&mut self, node: usize, daemon: Option<&str>, status: &str) {
         let state = &mut self.nodes[node];
-        let is_logged = state.supervised.get(daemon.unwrap_or(Hit::ADAPTER)).is_some_and(|of| of.crash.is_some());
+        let is_logged = state.daemons.get(daemon.unwrap_or(Hit::ADAPTER)).is_some_and(|state| state.crash.is_some());
         state.has_crashed |= is_logged || crash_signal(status).is_some();
     }
 
-    /// Takes the status with which a node has exited.
+    /// Counts the exit of a joining node as a crash, if its status is a fatal signal.
     pub(super) fn note_crash_in_join(&mut self, node: usize, status: &str, how: &str) {
         if self.counts_crashes(node) && crash_signal(status).is_some() {
             self.crashed_in_join(node, how);
@@ -163,13 +171,13 @@ impl Conductor<'_> {
     }
 
     fn crashed_in_join(&mut self, node: usize, how: &str) {
-        // A single one is no violation, so it would go unseen.
+        // A single crash is no violation, so without a note it would go unseen.
         let note = format!("{} crashed while it was joining ({how})", self.name(node));
         if self.nodes[node].crashes_in_join.is_empty() && !self.report.notes.contains(&note) {
             self.report.notes.push(note);
         }
-        let life = (self.nodes[node].incarnation, self.last_exit_ns(node));
-        self.nodes[node].crashes_in_join.insert(life);
+        let crash = (self.nodes[node].incarnation, self.last_exit_ns(node));
+        self.nodes[node].crashes_in_join.insert(crash);
         if self.cluster().has_failed_to_join(node) {
             self.cut_short_for_exit(node);
         }

@@ -1,4 +1,5 @@
-//! What a fault of a disk excuses. A node may then exit or crash, and the run lists that. A memory error may still be a violation.
+//! Decides which exits and crashes a disk fault excuses, and lists them for the report. A memory error may still be a
+//! violation.
 
 use serde_json::{Value, json};
 use temblor_checkers::faults::{FILES_INTACT, RecoveryStep};
@@ -10,10 +11,10 @@ use crate::run::recorder::Type;
 use crate::store::excused_exits::Stop;
 use crate::systems::daemons::{Hit, MemoryReport};
 
-/// The most stops that a run lists. A daemon under a restart policy may exit for ever.
+/// The most excused exits and crashes that a run lists. A daemon under a restart policy may exit for ever.
 const STOPS_MAX: usize = 1_000;
 
-/// A program that exits within so many ns after it has logged a dereference of null has died of it.
+/// A program that exits within this time after it has logged a dereference of null has died of it, in ns.
 pub(super) const FATAL_WITHIN_NS: u64 = 3_000_000_000;
 
 /// A logged dereference of nil or null, which its program may have caught.
@@ -25,13 +26,14 @@ pub(in crate::run) struct Dereference {
 }
 
 impl Conductor<'_> {
-    /// Takes a line of a log. Returns whether it is a memory error that even an I/O error does not excuse.
-    pub(super) fn take_memory_report(&mut self, node: usize, hit: &Hit) -> bool {
+    /// Checks a log line for a memory error. Returns whether it shows one that even an I/O error does not excuse.
+    pub(super) fn check_memory_error(&mut self, node: usize, hit: &Hit) -> bool {
         let state = &mut self.nodes[node];
         match hit.memory {
             Some(MemoryReport::Error) => return self.note_memory_error(node),
             Some(MemoryReport::ErrorIfFatal) if state.impaired_by.is_some() => {
-                let (process, line) = (hit.process.clone(), hit.lines[0].clone());
+                let process = hit.process.clone();
+                let line = hit.lines[0].clone();
                 state.dereference = Some(Dereference { process, line, at_ns: self.now_ns });
             }
             Some(MemoryReport::BusError) => state.dereference = None,
@@ -40,14 +42,15 @@ impl Conductor<'_> {
         false
     }
 
-    /// Takes a memory error of a node. Returns whether that is a violation even after an I/O error.
+    /// Records a memory error of a node. Returns whether that is a violation even after an I/O error.
     fn note_memory_error(&mut self, node: usize) -> bool {
         let is_violation = self.guarantees.memory_safe && !self.nodes[node].disk_excuse.has_damaged_files();
         self.nodes[node].has_memory_error |= is_violation;
         is_violation
     }
 
-    /// Takes the end of a daemon or an adapter that nobody killed. A memory error that has caused it is added to the op's value.
+    /// Handles the exit of a daemon or an adapter that nobody killed. Adds a memory error that caused it to the op's
+    /// value.
     pub(super) fn note_unforced_exit(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
         let is_cause = |logged: &mut Dereference| {
             logged.process == daemon.unwrap_or(Hit::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
@@ -62,24 +65,26 @@ impl Conductor<'_> {
         }
     }
 
-    /// Takes the status of a daemon that got SIGTERM.
+    /// Handles the exit status of a daemon that got SIGTERM.
     pub(in crate::run) fn note_termination(&mut self, node: usize, daemon: &str, status: &str) {
         if is_segmentation_fault(status) {
             self.note_memory_error(node);
         }
-        if let Some(fault) = self.disk_excuse(node).filter(|_| crash_signal(status).is_some()) {
+        if crash_signal(status).is_some()
+            && let Some(fault) = self.disk_excuse(node)
+        {
             self.list_excused_exit(node, fault, Some(daemon), status);
         }
     }
 
     /// Records that the failed calls of a node have left none of its files incomplete.
-    pub(in crate::run) fn files_intact(&mut self, now_ns: u64, node: usize) {
+    pub(in crate::run) fn record_files_intact(&mut self, now_ns: u64, node: usize) {
         self.set_time(now_ns);
         self.recorder.nemesis(Type::Info, FILES_INTACT, &json!({ "node": self.name(node) }));
         self.nodes[node].recover(RecoveryStep::FilesIntact, self.task.header);
     }
 
-    /// The name of the fault of its disk that lets a node stop now.
+    /// The name of the disk fault that currently excuses an exit of this node, if any.
     pub(in crate::run) fn disk_excuse(&self, node: usize) -> Option<&'static str> {
         let state = &self.nodes[node];
         if state.has_to_recover() {
@@ -91,31 +96,35 @@ impl Conductor<'_> {
 
     /// Lists the exit of a node or of one of its daemons, which this fault excuses.
     pub(super) fn list_excused_exit(&mut self, node: usize, fault: &'static str, daemon: Option<&str>, status: &str) {
-        // The crash in its log belongs to this exit.
-        let logged = self.nodes[node].logged_crash.take().filter(|at| self.stops[*at].status.is_none());
-        let crash_lines = logged.map(|at| std::mem::take(&mut self.stops[at].crash_lines)).unwrap_or_default();
+        // The crash in the node's log belongs to this exit.
+        let logged = self.nodes[node].logged_crash.take().filter(|at| self.excused_exits[*at].status.is_none());
+        let crash_lines = logged.map(|at| std::mem::take(&mut self.excused_exits[at].crash_lines)).unwrap_or_default();
         if !self.nodes[node].has_memory_error {
-            let stop = self.stop_now(node, fault, daemon);
-            self.add_stop(Stop { status: Some(status.to_owned()), crash_lines, ..stop });
+            let stop = self.excused_exit_now(node, fault, daemon);
+            self.list_excused(Stop { status: Some(status.to_owned()), crash_lines, ..stop });
         }
     }
 
-    /// Lists the first crash in the log of a node's life, which this fault excuses.
+    /// Lists the first crash in the log of a node's incarnation, which this fault excuses.
     pub(super) fn list_crash(&mut self, node: usize, fault: &'static str, lines: &[String]) {
         if self.nodes[node].logged_crash.is_none() {
-            let stop = self.stop_now(node, fault, None);
-            self.nodes[node].logged_crash = self.add_stop(Stop { crash_lines: lines.to_vec(), ..stop });
+            let stop = self.excused_exit_now(node, fault, None);
+            self.nodes[node].logged_crash = self.list_excused(Stop { crash_lines: lines.to_vec(), ..stop });
         }
     }
 
-    /// All that were listed. A crash that has moved to its exit is empty.
+    /// The excused exits and crashes. A crash that has been merged into its exit is left out.
     pub(in crate::run) fn excused_stops(&self) -> Vec<Stop> {
-        self.stops.iter().filter(|stop| stop.status.is_some() || !stop.crash_lines.is_empty()).cloned().collect()
+        self.excused_exits
+            .iter()
+            .filter(|stop| stop.status.is_some() || !stop.crash_lines.is_empty())
+            .cloned()
+            .collect()
     }
 
-    fn stop_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> Stop {
+    fn excused_exit_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> Stop {
         let state = &self.nodes[node];
-        let restarted_ns = daemon.and_then(|daemon| state.supervised.get(daemon)).map_or(0, |of| of.started_ns);
+        let restarted_ns = daemon.and_then(|daemon| state.daemons.get(daemon)).map_or(0, |state| state.started_ns);
         Stop {
             node: self.name(node).to_owned(),
             daemon: daemon.map(str::to_owned),
@@ -126,10 +135,10 @@ impl Conductor<'_> {
         }
     }
 
-    /// Returns its position, if there is room.
-    fn add_stop(&mut self, stop: Stop) -> Option<usize> {
-        let position = Some(self.stops.len()).filter(|count| *count < STOPS_MAX)?;
-        self.stops.push(stop);
+    /// Lists an excused exit or crash. Returns its position in the list, unless that is full.
+    fn list_excused(&mut self, stop: Stop) -> Option<usize> {
+        let position = Some(self.excused_exits.len()).filter(|count| *count < STOPS_MAX)?;
+        self.excused_exits.push(stop);
         Some(position)
     }
 }

@@ -1,4 +1,5 @@
-//! Reports about the messages of one group, such as a topic. The checker compares them; the conductor only has to wait for them.
+//! Reports about the messages of one group, such as a topic. The checker compares them; the conductor only has to wait
+//! for them.
 
 use serde_json::Value;
 use temblor_checkers::messaging::Subscriptions;
@@ -21,7 +22,7 @@ impl Conductor<'_> {
                 message
             }
             ("deliver", Some(message), _) => {
-                self.delivered(node, message);
+                self.handle_delivery(node, message);
                 message
             }
             // A log may go on by itself, so not every entry after the heal can be waited for.

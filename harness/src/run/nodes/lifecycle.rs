@@ -12,13 +12,13 @@ use crate::run::order::{Misdeed, Order};
 
 impl Conductor<'_> {
     /// Starts a node, with its existing files.
-    pub(in crate::run) fn begin_life(&mut self, node: usize) {
+    pub(in crate::run) fn start_node(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
-        self.happened(STARTS, node);
+        self.fire_event(STARTS, node);
         self.orders.push(self.nodes[node].start_order(node, self.task.plan));
     }
 
-    pub(in crate::run) fn not_started(&mut self, node: usize, why: &str) {
+    pub(in crate::run) fn handle_failed_start(&mut self, node: usize, why: &str) {
         self.nodes[node].stage = Stage::Down;
         if !self.with_nemesis(|nemesis, cx| nemesis.on_failed_start(node, why, cx)) {
             let failure = format!("failed to start node {}: {why}", self.name(node));
@@ -27,9 +27,9 @@ impl Conductor<'_> {
         }
     }
 
-    /// Records a node's misbehaviour. The user sees only the first one.
-    pub(in crate::run) fn explain(&mut self, node: usize, what: String) {
-        if !std::mem::replace(&mut self.nodes[node].is_troubled, true) {
+    /// Reports a node's misbehaviour to the user. Only its first one is shown.
+    pub(in crate::run) fn report_misbehaviour(&mut self, node: usize, what: String) {
+        if !std::mem::replace(&mut self.nodes[node].has_misbehaved, true) {
             if self.is_scripted() {
                 self.orders.push(Command::News(format!("{} {what}", self.name(node))));
             }
@@ -37,8 +37,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Ends a misbehaving node.
-    pub(in crate::run) fn misbehaved(&mut self, node: usize, misdeed: Misdeed) {
+    /// Records a node's misbehaviour, and kills the node.
+    pub(in crate::run) fn handle_misbehaviour(&mut self, node: usize, misdeed: Misdeed) {
         let (f, value, what) = match misdeed {
             Misdeed::Silent(reason) => {
                 ("silent", json!({ "reason": reason, "requests": 1 }), format!("did not reply: {reason}"))
@@ -50,32 +50,33 @@ impl Conductor<'_> {
             Misdeed::Breach(reason) => ("breach", json!({ "reason": reason }), reason),
         };
         self.recorder.node(self.name(node), f, &value);
-        self.explain(node, what);
-        self.nodes[node].is_expelled = true;
+        self.report_misbehaviour(node, what);
+        self.nodes[node].is_killed_for_misbehaving = true;
         self.orders.push(Order::Kill(node));
     }
 
-    /// Handles the end of a node, by a kill or by itself.
-    pub(in crate::run) fn exited(&mut self, node: usize, status: &str, why: Option<String>) {
+    /// Handles the exit of a node, whether or not it was killed.
+    pub(in crate::run) fn handle_exit(&mut self, node: usize, status: &str, why: Option<String>) {
         self.note_possible_data_loss();
         let is_unstarted = self.is_unstarted(node);
         self.nodes[node].unready_ns = self.unready_ns(node);
         self.nodes[node].stage = Stage::Down;
         let killed_by = self.nodes[node].killed_by.take();
-        let of_daemon = match killed_by {
+        let daemon_killed_by = match killed_by {
             Some(_) => None,
             None => self.with_nemesis(|nemesis, cx| nemesis.blame_killed_daemon(node, cx)),
         };
 
-        let (mut value, daemon) = (json!({ "status": status }), self.nodes[node].ended_daemon.take());
+        let mut value = json!({ "status": status });
+        let daemon = self.nodes[node].ended_daemon.take();
         let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
         if killed_by.is_none()
             && self.nodes[node].impaired_by.is_none()
             && self.cluster().is_member(node)
-            && of_daemon.is_none()
+            && daemon_killed_by.is_none()
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
-            self.explain(node, format!("exited by itself ({how}){why}"));
+            self.report_misbehaviour(node, format!("exited by itself ({how}){why}"));
             self.drop_fatal_error(node, daemon.as_deref());
             self.cut_short_for_exit(node);
         }
@@ -83,7 +84,7 @@ impl Conductor<'_> {
         if killed_by.is_none() {
             self.note_crash(node, daemon.as_deref(), status);
             self.note_unforced_exit(node, daemon.as_deref(), status, &mut value);
-            if let Some(fault) = self.disk_excuse(node).or(of_daemon.map(|_| "kill-process")) {
+            if let Some(fault) = self.disk_excuse(node).or(daemon_killed_by.map(|_| "kill-process")) {
                 self.list_excused_exit(node, fault, daemon.as_deref(), status);
             }
         }
@@ -97,19 +98,19 @@ impl Conductor<'_> {
             self.obligations.excuse_unacknowledged(node);
         }
         if self.task.header.crashes == Crashes::Stop {
-            self.obligations.crashed(node);
+            self.obligations.exempt(node);
         }
         self.fail_unread(node);
-        self.abandon(Some(node), ("crashed", "the node exited before it answered"));
+        self.abandon_requests(Some(node), ("crashed", "the node exited before it answered"));
 
-        let exit = NodeExit { node, status, how: &how, killed_by, daemon_killed_by: of_daemon };
+        let exit = NodeExit { node, status, how: &how, killed_by, daemon_killed_by };
         self.with_nemesis(|nemesis, cx| nemesis.on_node_exit(&exit, cx));
         self.end_executions(Some(node), "its own machine ended");
         self.with_nemesis(|nemesis, cx| nemesis.after_node_exit(&exit, cx));
 
         self.retry_steps_of(node);
         if is_unstarted {
-            self.never_started(node, &format!("exited during the start ({how})"));
+            self.record_failed_start(node, &format!("exited during the start ({how})"));
         }
     }
 }

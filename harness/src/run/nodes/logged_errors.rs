@@ -6,7 +6,7 @@ use crate::store::logged_errors::{LoggedError, LoggedErrors};
 use crate::systems::daemons::Hit;
 
 impl Conductor<'_> {
-    pub(in crate::run) fn take_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
+    pub(in crate::run) fn handle_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
         self.set_time(now_ns);
         // The latest error is held back, because its program may be dying of it.
         if let Some((earlier, _)) = self.nodes[node].last_logged_error.replace((error, now_ns)) {

@@ -1,4 +1,5 @@
-//! The reports that nodes have offered. What a bundled model promises about a report is only owed if they have.
+//! Tracks the kinds of events that nodes offer to report in `init_ok`. A bundled model's promise about a kind of event
+//! applies only if a node has offered it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ impl Offers {
         self.delivering.get(&node).copied()
     }
 
-    pub fn take(&mut self, indication: &Indication) {
+    pub fn record_report(&mut self, indication: &Indication) {
         let f = match indication {
             Indication::Broadcast(_) => return,
             Indication::Deliver(..) => "deliver",
@@ -36,8 +37,8 @@ impl Offers {
         self.made.extend(self.offered.take(f));
     }
 
-    /// Those that a promise needs, and that no node has made.
-    pub fn unkept(&self, header: &Header) -> BTreeSet<&'static str> {
+    /// The kinds of events that a promise needs, and that nodes have offered but never reported.
+    pub fn unreported(&self, header: &Header) -> BTreeSet<&'static str> {
         let needed = header.promises.keys().filter_map(|name| find(name)?.report());
         needed.filter(|f| self.offered.contains(*f) && !self.made.contains(*f)).collect()
     }

@@ -1,7 +1,7 @@
 //! Publishers and subscribers: the roles of a real system that only send messages, or only receive them.
 //!
-//! No key declares them. A publisher's role has no way to report deliveries, while another role has one. A subscriber's role refuses
-//! `broadcast` as not supported, or has no adapter.
+//! No key declares them. A publisher's role has no way to report deliveries, while another role has one. A subscriber's
+//! role refuses `broadcast` as not supported, or has no adapter.
 
 use temblor_workloads::plan::Ask;
 
@@ -15,10 +15,10 @@ impl Conductor<'_> {
             return Vec::new();
         }
 
-        // A whole role decides, so that one deaf node is never taken for a publisher.
+        // The decision is made for a whole role, so that one node that receives nothing is never taken for a publisher.
         let mut publishers = Vec::new();
         for (position, role) in self.layout.roles.iter().enumerate() {
-            let sends = role.serves && !self.requests.is_of_subscribers(position);
+            let sends = role.serves && !self.requests.is_subscriber_role(position);
             let was_ready = role.nodes.iter().any(|node| self.offers.has_deliveries(*node).is_some());
             if sends && was_ready && !role.nodes.iter().any(|node| self.shows_deliveries(*node)) {
                 publishers.extend(&role.nodes);
@@ -41,26 +41,26 @@ impl Conductor<'_> {
             return;
         }
         for node in self.publishers() {
-            self.obligations.only_sends(node);
+            self.obligations.mark_send_only(node);
         }
     }
 
     /// The node that gets a broadcast which was meant for this one.
     pub(in crate::run) fn sender_for(&self, node: usize) -> usize {
-        if !self.requests.is_of_subscribers(self.layout.role_of(node)) {
+        if !self.requests.is_subscriber_role(self.layout.role_of(node)) {
             return node;
         }
-        let mut senders = self.senders_beside(node);
+        let mut senders = self.senders_in_other_roles(node);
         senders.retain(|sender| !self.cluster().stays_faulty(*sender));
         if senders.is_empty() { node } else { senders[node % senders.len()] }
     }
 
     /// The nodes of other roles that may take broadcasts.
-    pub(in crate::run) fn senders_beside(&self, node: usize) -> Vec<usize> {
+    pub(in crate::run) fn senders_in_other_roles(&self, node: usize) -> Vec<usize> {
         let mut senders = self.serving();
         senders.retain(|other| {
             let role = self.layout.role_of(*other);
-            role != self.layout.role_of(node) && !self.requests.is_of_subscribers(role)
+            role != self.layout.role_of(node) && !self.requests.is_subscriber_role(role)
         });
         senders
     }

@@ -1,12 +1,10 @@
-//! Tracks *daemons* (a node's server processes) that exit and are restarted under their restart policies.
+//! Tracks daemons that exit and are restarted under their restart policies.
 //!
 //! The node's supervisor restarts them. This file records that in the history, and looks for crash loops: it keeps the
-//! *drain* (the time to settle after all faults are healed) open until it is clear whether a daemon keeps exiting. A
-//! *life* is the time from one start of a daemon to its exit.
+//! drain open until it is clear whether a daemon keeps exiting.
 //!
-//! The conductor (the run's state machine) calls `daemon_exited` and `daemon_restarted` as those happen,
-//! `watches_restarts` whenever the drain could end, and `note_restarts` at the end. `task.bound_ms` is the time to
-//! settle, and `task.ready_ns()` the time that a node gets to start.
+//! The conductor calls `daemon_exited` and `daemon_restarted` as those happen, `watches_restarts` whenever the drain
+//! could end, and `note_restarts` at the end.
 
 use serde_json::json;
 use temblor_checkers::faults::RecoveryStep;
@@ -34,29 +32,30 @@ pub(crate) struct DaemonExit {
     pub steps_down: bool,
 }
 
-/// One daemon of one node.
+/// The state of one daemon under its restart policy.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Supervised {
-    /// The latest log line of this life that shows a crash. It is held until the daemon exits, and recorded then.
+pub(in crate::run) struct DaemonState {
+    /// The latest log line of this incarnation that shows a crash. It is held until the daemon exits, and recorded
+    /// then.
     pub crash: Option<String>,
-    /// The latest failed assertion or dereference of null in this life, with its time in ns. It is a crash if the
-    /// daemon did not catch it.
+    /// The latest failed assertion or dereference of null in this incarnation, with its time in ns. It is a crash if
+    /// the daemon did not catch it.
     pub exception: Option<(String, u64)>,
     exits: u64,
     /// The status and the error of the last exit.
-    how: String,
+    last_exit: String,
     /// When the daemon last exited, in ns.
     exited_ns: u64,
     /// When the daemon last started, in ns.
     pub(super) started_ns: u64,
-    /// The length of the last completed life, in ns.
-    lived_ns: u64,
+    /// The length of the last completed incarnation, in ns.
+    uptime_ns: u64,
     is_down: bool,
     /// Whether the daemon has exited after the cluster had started.
     is_watched: bool,
 }
 
-impl Supervised {
+impl DaemonState {
     /// Records that the daemon starts with its node.
     pub fn begin(&mut self, now_ns: u64) {
         self.started_ns = now_ns;
@@ -82,7 +81,7 @@ impl Conductor<'_> {
     /// Records the exit of a daemon, with the crash that caused it if there is one.
     pub(in crate::run) fn daemon_exited(&mut self, now_ns: u64, node: usize, exit: DaemonExit) {
         self.set_time(now_ns);
-        self.nodes[node].supervised.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
+        self.nodes[node].daemons.entry(exit.daemon.clone()).or_default().blame_exception(&exit, now_ns);
         let DaemonExit { daemon, status, error, steps_down, .. } = exit;
         // Mark the node as crashed if the daemon logged a crash or died of a fatal signal.
         self.note_crash(node, Some(&daemon), &status);
@@ -90,18 +89,18 @@ impl Conductor<'_> {
         let name = self.name(node);
         let booted_ns = self.nodes[node].started_ns;
         let is_scripted = self.is_scripted();
-        let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
-        state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
+        let state = self.nodes[node].daemons.entry(daemon.clone()).or_default();
+        state.uptime_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
         state.exits += 1;
         state.exited_ns = now_ns;
         state.is_down = true;
         state.is_watched = !self.phases.is_starting();
-        state.how = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
+        state.last_exit = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
 
         // The first exit is shown at once if the cluster is still starting, or is run for the user's script.
         if state.exits == 1 && (is_scripted || !state.is_watched) {
             self.orders
-                .push(Command::News(format!("{daemon} on {name} exited and is being restarted ({})", state.how)));
+                .push(Command::News(format!("{daemon} on {name} exited and is being restarted ({})", state.last_exit)));
         }
 
         let mut value = json!({ "process": daemon, "status": status, "steps_down": steps_down });
@@ -141,10 +140,10 @@ impl Conductor<'_> {
         self.recorder.node(self.name(node), "process-start", &value);
 
         self.note_possible_data_loss();
-        // No disk fault has failed a write of the new life yet.
+        // No disk fault has failed a write of the new incarnation yet.
         self.nodes[node].failed_write = None;
-        let state = self.nodes[node].supervised.entry(daemon).or_default();
-        // `crash` and `exception` are kept, because a log line of the new life may have been read already.
+        let state = self.nodes[node].daemons.entry(daemon).or_default();
+        // `crash` and `exception` are kept, because a log line of the new incarnation may have been read already.
         state.started_ns = now_ns;
         state.is_down = false;
     }
@@ -163,7 +162,7 @@ impl Conductor<'_> {
 
         // The run is already decided if a user's test failed before any fault, which points to a broken set-up, or if a
         // daemon exited after the time to settle.
-        if self.own_tests.has_failed_before_faults()
+        if self.user_tests.has_failed_before_faults()
             || watched.iter().any(|(.., state)| state.exited_ns > healed_ns + settle_ns)
         {
             return false;
@@ -193,7 +192,7 @@ impl Conductor<'_> {
     }
 
     /// How long a restarted daemon must run to count as stable, in ns.
-    fn required_uptime_ns(&self, daemon: &Supervised) -> u64 {
+    fn required_uptime_ns(&self, daemon: &DaemonState) -> u64 {
         // A run that is set to end as soon as possible watches only for the minimum.
         if self.phases.ends_early() {
             return WATCH_NS;
@@ -201,20 +200,19 @@ impl Conductor<'_> {
 
         // The lives in a crash loop may be longer than the time to settle, so the last one is doubled, within limits.
         let settle_ns = self.task.bound_ms * 1_000_000;
-        (2 * daemon.lived_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS)
+        (2 * daemon.uptime_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS)
     }
 
     /// Records how busy the host was during the drain, if it may be why a daemon exited after the time to settle.
-    /// `lateness` is how long the harness and the nodes waited for a CPU.
-    pub(in crate::run) fn record_lag_behind_exits(&mut self, lateness: Lateness) {
+    pub(in crate::run) fn record_lag_behind_exits(&mut self, lag: Lateness) {
         if self.exited_daemons().any(|(.., state)| state.exited_ns > self.phases.drain_begun_ns()) {
-            self.record_lateness(lateness, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
+            self.record_lag(lag, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
         }
     }
 
     /// When a daemon of this node last exited, in ns; 0 if none has.
     pub(in crate::run) fn last_exit_ns(&self, node: usize) -> u64 {
-        self.nodes[node].supervised.values().map(|state| state.exited_ns).max().unwrap_or(0)
+        self.nodes[node].daemons.values().map(|state| state.exited_ns).max().unwrap_or(0)
     }
 
     /// The number of exits of all daemons.
@@ -227,7 +225,11 @@ impl Conductor<'_> {
     pub(in crate::run) fn note_restarts(&mut self) {
         let mut notes = Vec::from_iter(self.exited_daemons().map(|(node, daemon, state)| {
             let times = counted(state.exits, "time", "times");
-            format!("{daemon} on {} exited {times} under its restart policy, last with {}", self.name(node), state.how)
+            format!(
+                "{daemon} on {} exited {times} under its restart policy, last with {}",
+                self.name(node),
+                state.last_exit
+            )
         }));
 
         for node in self.unready() {
@@ -241,9 +243,9 @@ impl Conductor<'_> {
     }
 
     /// The node, name and state of each daemon that has ever exited.
-    fn exited_daemons(&self) -> impl Iterator<Item = (usize, &String, &Supervised)> {
+    fn exited_daemons(&self) -> impl Iterator<Item = (usize, &String, &DaemonState)> {
         let all = self.nodes.iter().enumerate();
-        all.flat_map(|(node, owner)| owner.supervised.iter().map(move |(name, state)| (node, name, state)))
+        all.flat_map(|(node, owner)| owner.daemons.iter().map(move |(name, state)| (node, name, state)))
             .filter(|(.., state)| state.exits > 0)
     }
 }

@@ -1,11 +1,6 @@
-//! What the conductor (the state machine of a run) knows about one node.
+//! The conductor's state for one node.
 //!
-//! A *life* lasts from a start of the node to its exit, and begins with the request `init`. A node of a real system
-//! runs one or more *daemons* (server processes). Faults are given by their ids, and requests by their numbers, which
-//! rise in the order of sending. A disk fault *impairs* a node: until it has recovered, it is *excused* if it stops.
-//!
-//! The *heal* ends all faults at the end of the plan. A `ready` command is the user's check that a node is up, and a
-//! *forbidden line* is a log line that counts as a violation.
+//! Faults are identified by their ids, and requests by their numbers, which rise in the order of sending.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,63 +16,64 @@ use crate::store::logged_errors::LoggedError;
 /// One node of the cluster.
 #[derive(Debug, Default)]
 pub struct ClusterNode {
-    /// The number of the node's life, from 1; 0 before the first.
+    /// The number of the node's incarnation, from 1; 0 before the first.
     pub incarnation: u32,
-    /// The state of this life.
+    /// The state of this incarnation.
     pub stage: Stage,
-    /// The beginning of this life, in ns.
+    /// The beginning of this incarnation, in ns.
     pub started_ns: u64,
-    /// The longest of the node's earlier lives since it was last ready, in ns.
+    /// The longest time that an earlier incarnation spent starting since the node was last ready, in ns.
     pub unready_ns: u64,
     /// Why the node refused `init`, if it did.
     pub refusal: Option<String>,
-    /// How the node's `ready` command last failed in this life.
+    /// How the node's `ready` command last failed in this incarnation.
     pub(in crate::run) failed_check: Option<String>,
     /// Whether the user has been shown a failure of the `ready` command.
     pub(in crate::run) is_failed_check_shown: bool,
     /// What the node's daemons have done under their restart policies, by their names.
-    pub(in crate::run) supervised: BTreeMap<String, super::restarts::Supervised>,
-    /// The fault that has ended this life, or is about to.
+    pub(in crate::run) daemons: BTreeMap<String, super::restarts::DaemonState>,
+    /// The fault that has ended this incarnation, or is about to.
     pub killed_by: Option<u32>,
-    /// The fault that has begun this life, until the node is ready.
+    /// The fault that has begun this incarnation, until the node is ready.
     pub restarted_by: Option<u32>,
     /// The fault that would have restarted the node, had the heal not left it out.
     pub kept_down_by: Option<u32>,
     /// The fault that currently pauses the node.
-    pub stopped_by: Option<u32>,
-    /// The latest fault that impaired the node: a disk error, or a damaged file. `None` once the node has recovered.
+    pub paused_by: Option<u32>,
+    /// The latest fault that impaired the node, by a disk error or a damaged file, and so excuses its exit. `None` once
+    /// the node has recovered.
     pub impaired_by: Option<u32>,
-    /// The fault that has made a write or a sync of this life fail.
+    /// The fault that has made a write or a sync of this incarnation fail.
     pub(in crate::run) failed_write: Option<u32>,
     /// How far the node has recovered from disk faults.
     pub(in crate::run) disk_excuse: DiskExcuse,
     /// Whether a disk fault has ever impaired the node.
     pub(in crate::run) was_impaired: bool,
-    /// Whether this life has had a memory error that is a violation.
+    /// Whether this incarnation has had a memory error that is a violation.
     pub(in crate::run) has_memory_error: bool,
-    /// The index of the crash in this life's log, in the conductor's list of excused exits and crashes.
+    /// The index of the crash in this incarnation's log, in the conductor's list of excused exits and crashes.
     pub(in crate::run) logged_crash: Option<usize>,
     /// The latest log line about a bad dereference since a disk error. It is a memory error if its program now exits.
     pub(in crate::run) dereference: Option<super::excuses::Dereference>,
-    /// The latest programming error in its logs, with the time in ns.
+    /// The latest programming error in the node's logs, with the time in ns.
     pub(in crate::run) last_logged_error: Option<(LoggedError, u64)>,
     /// The last disk fault after which the node stopped.
     pub stopped_after: Option<u32>,
-    /// When the last error of its disk ended, in ns, if the system claims to recover from that.
+    /// When the last error of the node's disk ended, in ns, if the system claims to recover from that.
     pub restored_ns: Option<u64>,
     /// The number of the latest write that the node served.
-    pub written: u64,
+    pub last_served_write: u64,
     /// The number of the latest write that the node failed to serve.
-    pub unwritten: u64,
-    /// The daemon whose end is ending this life.
+    pub last_failed_write: u64,
+    /// The daemon whose end is ending this incarnation.
     pub ended_daemon: Option<String>,
-    /// Whether the history has a crash of one of its programs, in any life.
+    /// Whether the history has a crash of one of the node's programs, in any incarnation.
     pub has_crashed: bool,
-    /// Whether it is a node of a suite, and has no server that listens.
+    /// Whether this is a node of a suite, and has no server that listens.
     pub(in crate::run) is_vacant: bool,
-    /// The latest error in its logs, if it is not ready.
+    /// The latest error in the node's logs, if it is not ready.
     pub error: Option<String>,
-    /// The forbidden lines of this life that are recorded, by whether they were excused.
+    /// The forbidden lines of this incarnation that are recorded, by whether they were excused.
     pub(in crate::run) forbidden_lines: [super::crashes::RecordedLines; 2],
     /// The crashes since the node last began to join the cluster. Each is identified by the node's incarnation, and the
     /// time of the last exit of one of its daemons before, in ns.
@@ -91,28 +87,28 @@ pub struct ClusterNode {
     /// The number of invalid lines from the node.
     pub nonsense: u64,
     /// The requests without any reply whose time-outs passed since the node last replied in time.
-    pub ignored: BTreeSet<u64>,
-    /// All requests of this life that timed out and still have no reply.
+    pub missed_requests: BTreeSet<u64>,
+    /// All requests of this incarnation that timed out and still have no reply.
     pub(in crate::run) timed_out: BTreeMap<u64, TimedOut>,
     /// When the node last served a request that had timed out, in ns.
     pub served_late_ns: Option<u64>,
     /// The client and `msg_id` of each request that was still in its input when it exited.
     pub(in crate::run) unread: Vec<(u32, u64)>,
     /// The number of the newest request, of any client, when the node last replied.
-    pub answered: u64,
-    /// The types of replies that it sent in the wrong form.
-    pub misfits: BTreeSet<&'static str>,
+    pub latest_request_at_reply: u64,
+    /// The types of replies that the node sent in the wrong form.
+    pub malformed_replies: BTreeSet<&'static str>,
     /// Whether the node misbehaved or exited without a fault.
-    pub is_troubled: bool,
-    /// Whether the harness ended it for its misbehaviour.
-    pub is_expelled: bool,
+    pub has_misbehaved: bool,
+    /// Whether temblor killed the node for misbehaving.
+    pub is_killed_for_misbehaving: bool,
     /// Whether the node is a member of the cluster.
     pub membership: MemberState,
-    /// Whether the node's next or current life has the new version.
+    /// Whether the node's next or current incarnation has the new version.
     pub is_upgraded: bool,
 }
 
-/// The state of a node's life.
+/// The state of a node's incarnation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
     /// The node is down.
@@ -124,7 +120,7 @@ pub enum Stage {
     Ready,
 }
 
-/// A node's place in the cluster.
+/// Whether a node is a member of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// The node is a member.
@@ -139,13 +135,13 @@ pub enum MemberState {
 }
 
 impl ClusterNode {
-    /// Begins a life, which is not blamed for the open requests of an earlier one.
+    /// Begins an incarnation, which is not blamed for the open requests of an earlier one.
     pub fn begin(&mut self, now_ns: u64) {
         self.incarnation += 1;
         self.stage = Stage::Starting;
         self.started_ns = now_ns;
 
-        // Forget what went wrong in the last life.
+        // Forget what went wrong in the last incarnation.
         self.refusal = None;
         self.error = None;
         self.forbidden_lines = Default::default();
@@ -156,14 +152,14 @@ impl ClusterNode {
         self.failed_write = None;
 
         self.disk_excuse.advance(RecoveryStep::Started);
-        for daemon in self.supervised.values_mut() {
+        for daemon in self.daemons.values_mut() {
             daemon.begin(now_ns);
         }
-        self.ignored.clear();
+        self.missed_requests.clear();
         self.timed_out.clear();
     }
 
-    /// The order that starts the current life of the node at this position.
+    /// The order that starts the current incarnation of the node at this position.
     pub fn start_order(&self, node: usize, plan: &Plan) -> Order {
         let seed = mix(plan.seed, &[node as u64, u64::from(self.incarnation)]);
         Order::Start { node, life: Life { incarnation: self.incarnation, seed } }
@@ -180,7 +176,7 @@ impl ClusterNode {
         }
     }
 
-    /// Whether this life began after an error of the disk from which the system claims to recover.
+    /// Whether this incarnation began after an error of the disk from which the system claims to recover.
     pub fn has_to_recover(&self) -> bool {
         self.restored_ns.is_some_and(|restored_ns| self.started_ns >= restored_ns)
     }

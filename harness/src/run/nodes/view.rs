@@ -1,4 +1,4 @@
-//! Questions about the cluster that several parts of a run ask: who is a member, who leads, and who can be reached.
+//! Read-only queries about the cluster: which nodes are members, which lead, and which can be reached.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl ClusterView<'_> {
     }
 
     /// The members with the same role as this node.
-    pub fn members_beside(&self, node: usize) -> Vec<usize> {
+    pub fn members_of_same_role(&self, node: usize) -> Vec<usize> {
         self.layout.role(node).nodes.iter().copied().filter(|other| self.is_member(*other)).collect()
     }
 
@@ -59,14 +59,14 @@ impl ClusterView<'_> {
         self.phases.leaves_faulty_out() && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
     }
 
-    /// Whether a node has crashed twice in its join, and that decides the verdict.
+    /// Whether a node has crashed twice while it was joining, and that decides the verdict.
     pub fn has_failed_to_join(&self, node: usize) -> bool {
         let is_judged =
             self.task.header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
         is_judged && self.nodes[node].membership == MemberState::Joining && self.nodes[node].crashes_in_join.len() > 1
     }
 
-    /// The node that has claimed last to lead the role at this position.
+    /// The node that last claimed to lead the role at this position.
     pub fn leader_of(&self, role: usize) -> Option<usize> {
         self.leaders.get(&role).map(|(_, node)| *node)
     }
@@ -77,7 +77,7 @@ impl ClusterView<'_> {
     }
 
     /// The node that a name in an operation or a fault means now.
-    pub fn meant(&self, name: &str) -> usize {
+    pub fn resolve_name(&self, name: &str) -> usize {
         self.phases.swapped_with(position(self.task.plan, name))
     }
 }

@@ -1,9 +1,7 @@
 //! Describes what a run is waiting for at the moment that it is interrupted.
 //!
-//! Whoever cut the run short can then tell a node that hangs after its restart from a run that was merely long.
-//!
-//! A run starts its nodes, plays its plan in sections (*scenes*), ends all faults (the *heal*), lets the system settle,
-//! and makes its final checks. Each `LagAfter*` phase measures the host's load, and counts as the phase before it.
+//! The user can then tell a node that hangs after its restart from a run that was merely long. Each `LagAfter*` phase
+//! counts as the phase before it.
 
 use serde::{Deserialize, Serialize};
 

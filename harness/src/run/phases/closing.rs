@@ -1,15 +1,11 @@
 //! Ends a run, from its final reads to `drained`, the last line of the history.
 //!
-//! Before this, the *drain* gave the healed system time to meet its *obligations*: the deliveries that it still owed.
-//! Unmet obligations and unanswered requests count against the system, unless *lateness* (waiting for a CPU on a busy
-//! host) or an overloaded node explains them. `drained` is then `info` instead of `ok`.
+//! Unmet obligations and unanswered requests count against the system, unless lag on the host or an overloaded node
+//! explains them. `drained` is then `info` instead of `ok`.
 //!
-//! The remaining steps are the final writes (the *rewrite*), the user's final tests and a comparison of the replicas.
-//!
-//! Those steps are optional and live in other files, so control returns here in this order: `close` after the final
-//! reads, `enter_rewrite` before the writes, `conclude_run` after them, `end_checks` after the tests and the
-//! comparison, and then `drained`. `task.bound_ms` is the time to settle; `plan.settle_us` overrides its default, for
-//! the user's own node programs or by `--settle`. A *real system* (`is_real`) consists of third-party servers.
+//! The final writes, the user's final tests and the comparison of the replicas are optional, and live in other files.
+//! Control returns here in this order: `end_final_reads`, `enter_final_writes`, `conclude_run` after the writes,
+//! `end_checks` after the tests and the comparison, and then `record_drained`.
 
 use serde_json::{Map, Value, json};
 use temblor_workloads::plan::Plan;
@@ -27,7 +23,7 @@ use crate::store::record::facts::Blame;
 
 /// What the drain and the final reads have shown.
 #[derive(Debug)]
-pub(in crate::run) struct Conclusion {
+pub(in crate::run) struct DrainResult {
     /// Whether nothing is owed.
     met: bool,
     /// The type of the `drained` line.
@@ -37,44 +33,44 @@ pub(in crate::run) struct Conclusion {
 }
 
 impl Conductor<'_> {
-    /// Ends the final reads and begins the next step. `met` means that no obligation is left, and `read_lateness` is
-    /// the lateness during those reads.
-    pub(in crate::run) fn close(&mut self, met: bool, read_lateness: Lateness) {
-        let mut conclusion = self.conclude_reads(met, read_lateness);
+    /// Ends the final reads and begins the next step. `met` means that no obligation is left, and `read_lag` is
+    /// the lag during those reads.
+    pub(in crate::run) fn end_final_reads(&mut self, met: bool, read_lag: Lateness) {
+        let mut drain_result = self.conclude_reads(met, read_lag);
         if !self.phases.readiness.unready.is_empty() {
-            conclusion.value["unready"] = json!(self.phases.readiness.unready);
+            drain_result.value["unready"] = json!(self.phases.readiness.unready);
         }
         // Publishers only send messages, so the checker must expect no deliveries from them.
         let publishers = Vec::from_iter(self.publishers().into_iter().map(|node| self.name(node)));
         if !publishers.is_empty() {
-            conclusion.value["senders_only"] = json!(publishers);
+            drain_result.value["senders_only"] = json!(publishers);
         }
 
-        // A plan may keep *faulty* nodes down or cut off after the heal, so that the others are checked without them.
+        // A plan may keep faulty nodes down or cut off after the heal, so that the others are checked without them.
         // Whether they return depends on how the others have done.
-        self.decide_return(&conclusion);
-        // `begin_rewrite` returns false if this run has no final writes. Those could repair a wrong replica, so a
+        self.decide_return(&drain_result);
+        // `begin_final_writes` returns false if this run has no final writes. Those could repair a wrong replica, so a
         // comparison may come first.
-        if conclusion.kind == Type::Ok && self.begin_rewrite() {
-            self.compare_and_rewrite(conclusion);
+        if drain_result.kind == Type::Ok && self.begin_final_writes() {
+            self.compare_before_final_writes(drain_result);
         } else {
-            self.conclude_run(conclusion);
+            self.conclude_run(drain_result);
         }
     }
 
     /// Times out the open requests, and decides whether the system is to blame for what is missing.
-    fn conclude_reads(&mut self, met: bool, read_lateness: Lateness) -> Conclusion {
-        // Use the lateness of the drain, unless that of the heal excuses a restarted node that is still not ready.
-        let restart_lateness = if self.awaits_restart() { self.phases.restart_lateness } else { None };
-        let lateness = restart_lateness.unwrap_or(self.report.lateness);
+    fn conclude_reads(&mut self, met: bool, read_lag: Lateness) -> DrainResult {
+        // Use the lag of the drain, unless that of the heal excuses a restarted node that is still not ready.
+        let restart_lag = if self.awaits_restart() { self.phases.restart_lag } else { None };
+        let lag = restart_lag.unwrap_or(self.report.lateness);
         let overloaded = (0..self.nodes.len()).find(|node| self.has_backlog(*node) && self.owes_replies(*node));
-        // Lateness excuses a missed time limit if the harness lost a tenth of that time, or a node a third.
-        let is_late = restart_lateness.is_some()
+        // Lag excuses a missed time limit if the harness lost a tenth of that time, or a node a third.
+        let is_late = restart_lag.is_some()
             || overloaded.is_some()
-            || lateness.excuses(self.task.bound_ms * 1_000_000)
-            || read_lateness.excuses(TIMEOUT_NS);
+            || lag.excuses(self.task.bound_ms * 1_000_000)
+            || read_lag.excuses(TIMEOUT_NS);
 
-        // Lateness may explain why a node is silent, but it doesn't show that the node works.
+        // Lag may explain why a node is silent, but it doesn't show that the node works.
         let mut maybe_silent = Vec::new();
         if is_late {
             maybe_silent = self.possibly_silent_nodes();
@@ -82,7 +78,7 @@ impl Conductor<'_> {
             self.report_silence();
         }
         // End the open requests to all nodes (`None`) as `info`, with this error.
-        self.abandon(None, ("timeout", "no answer by the end of the drain"));
+        self.abandon_requests(None, ("timeout", "no answer by the end of the drain"));
 
         // A run may have several rounds of final reads, but gets these notes once.
         if !self.phases.has_request_notes {
@@ -98,7 +94,7 @@ impl Conductor<'_> {
         } else if !is_late {
             (Type::Ok, json!({ "unmet": unmet }))
         } else {
-            let late_us = lateness.worst_us().max(read_lateness.worst_us());
+            let late_us = lag.worst_us().max(read_lag.worst_us());
             let mut value = json!({ "unmet": unmet, "late_us": late_us });
             match overloaded {
                 Some(node) => value["overloaded"] = json!(self.name(node)),
@@ -109,11 +105,11 @@ impl Conductor<'_> {
         };
 
         // Add how long replicas were behind, if they caught up only in the extra time for a busy host.
-        self.record_overdue(&mut value);
+        self.record_extra_time(&mut value);
         if !maybe_silent.is_empty() {
             value["maybe_silent"] = maybe_silent.into_iter().map(|node| self.name(node)).collect();
         }
-        Conclusion { met, kind, value }
+        DrainResult { met, kind, value }
     }
 
     /// Whether a node has recently served a request that had timed out. Such a node is overloaded, not silent.
@@ -124,7 +120,7 @@ impl Conductor<'_> {
     /// Whether a node has requests that timed out without a reply, or are still open.
     fn owes_replies(&self, node: usize) -> bool {
         // Requests are numbered, so "since 0" means any open request.
-        !self.nodes[node].ignored.is_empty() || self.requests.clients().is_asked_since(node, 0)
+        !self.nodes[node].missed_requests.is_empty() || self.requests.clients().is_asked_since(node, 0)
     }
 
     /// The nodes with missed requests that neither a backlog nor a disk fault explains.
@@ -136,51 +132,51 @@ impl Conductor<'_> {
     }
 
     /// Goes on with the final writes.
-    pub(super) fn enter_rewrite(&mut self, conclusion: Conclusion) {
+    pub(super) fn enter_final_writes(&mut self, drain_result: DrainResult) {
         self.start_measuring_lag();
-        self.phases.rewrite.begun_ns = self.now_ns;
-        self.phases.current = Phase::Rewriting(self.now_ns, conclusion);
+        self.phases.final_writes.begun_ns = self.now_ns;
+        self.phases.current = Phase::FinalWrites(self.now_ns, drain_result);
     }
 
     /// Ends the run after its last tests and the comparison of its replicas, if it has those.
-    pub(super) fn conclude_run(&mut self, conclusion: Conclusion) {
+    pub(super) fn conclude_run(&mut self, drain_result: DrainResult) {
         if self.layout.tests.is_empty() {
-            self.compare_at_end(conclusion)
+            self.compare_at_end(drain_result)
         } else {
             // `None`: the final tests have not begun yet.
-            self.poll_final_tests(conclusion, None)
+            self.poll_final_tests(drain_result, None)
         }
     }
 
     /// Ends the run after its last check, unless it needs another drain.
-    pub(super) fn end_checks(&mut self, conclusion: Conclusion) {
+    pub(super) fn end_checks(&mut self, drain_result: DrainResult) {
         if self.obligations.take_unexpected_delivery() && !self.obligations.met() {
             // A message has reached its first node since the drain, and may be on its way to the others.
             self.start_measuring_lag();
             // `false`: this drain is not a repetition for a busy host.
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, false));
         } else if self.will_faulty_nodes_return() {
-            self.bring_back_faulty_nodes(conclusion);
+            self.bring_back_faulty_nodes(drain_result);
         } else {
-            self.drained(conclusion);
+            self.record_drained(drain_result);
         }
     }
 
     /// Ends the run, with notes about everything that is still open.
-    pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
-        self.abandon(None, ("timeout", "no answer by the end of the drain"));
+    pub(in crate::run) fn record_drained(&mut self, DrainResult { met, kind, mut value }: DrainResult) {
+        self.abandon_requests(None, ("timeout", "no answer by the end of the drain"));
         // End the user's tests that are still running on any node (`None`), with this excuse.
         self.end_executions(None, "the run ended");
 
         // Add notes for the user on what the run did not test: skipped faults, waits that ended before a recovery,
-        // nodes that were not upgraded or healed, background tests without a success, and operator commands that
+        // nodes that were not upgraded or healed, background requests without a success, and operator commands that
         // always failed.
-        let repeated = self.phases.overtime.repeated.len();
+        let repeated = self.phases.extension.repeated.len();
         self.with_nemesis(|nemesis, cx| nemesis.note_skipped_faults(repeated, cx));
         self.note_forced_scenes();
         self.with_nemesis(Nemesis::note_versions);
         self.note_faulty();
-        self.note_idle_background();
+        self.user_tests.background.note_unsuccessful(&self.layout, &mut self.report.notes);
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
 
         // A daemon that never got ready makes the run inconclusive, but only if the others met the obligations without
@@ -213,14 +209,14 @@ impl Conductor<'_> {
 
         // These are kinds of events that nodes announced they would report, and never did. Listing them keeps the
         // checker from treating them as optional. This is meant for the user's own programs, which have `settle_us`.
-        let unkept = self.offers.unkept(self.task.header);
-        if !unkept.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
-            value["offered"] = json!(unkept);
+        let unreported = self.offers.unreported(self.task.header);
+        if !unreported.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
+            value["offered"] = json!(unreported);
         }
 
-        self.own_tests.add_to_drained(value);
+        self.user_tests.add_to_drained(value);
         // The run's longest wait for a CPU excuses nothing, but explains why the plan's timing was missed.
-        if let Some(delay_us) = self.phases.samples.delay_us() {
+        if let Some(delay_us) = self.phases.lag_samples.delay_us() {
             value["delayed_us"] = delay_us.into();
         }
     }
@@ -232,7 +228,7 @@ impl Conductor<'_> {
             if open > 0 {
                 let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
                 self.recorder.node(self.name(node), "silent", &value);
-                self.explain(node, format!("left {} unanswered", counted(open, "request", "requests")));
+                self.report_misbehaviour(node, format!("left {} unanswered", counted(open, "request", "requests")));
             }
         }
     }
@@ -245,9 +241,10 @@ impl Conductor<'_> {
             return 0;
         }
 
-        // Count the open requests, and those that have timed out since the node last replied (`ignored`).
+        // Count the open requests, and those that have timed out since the node last replied.
         let unanswered = self.requests.clients().unanswered(Some(node));
-        unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count() + self.nodes[node].ignored.len()
+        unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count()
+            + self.nodes[node].missed_requests.len()
     }
 
     /// Whether an unanswered request counts against its node. A node that answers later requests is not silent, and may
@@ -262,7 +259,6 @@ impl Conductor<'_> {
             self.task.is_real && (!self.phases.has_heal_begun || pending.msg_id <= self.phases.recovery.since);
         let may_lose = *maelstrom || (settle_us.is_some() || is_real_before_heal) && !faults.is_empty();
 
-        // `answered` is the number of the newest request at the time of the node's last reply.
-        !may_lose || pending.msg_id > self.nodes[pending.node].answered
+        !may_lose || pending.msg_id > self.nodes[pending.node].latest_request_at_reply
     }
 }

@@ -1,10 +1,7 @@
-//! Evaluates the conditions that a scene waits for, and lifts the faults that a scene ends.
+//! Evaluates the conditions that a scene waits for, and heals the faults that a scene ends.
 //!
-//! A *scene* is a section of a plan. The plan's clock stops before it until one of the conditions in its `until` list
-//! holds, so that the plan keeps its order on a system of any speed. Requests are numbered in the order of sending.
-//!
-//! While a scene waits, `holds` is polled and `probe_for` sends *probes*: writes that are not in the plan. `addressee`
-//! maps a name in the plan to the node that now gets its requests.
+//! The plan's clock stops before a scene until one of the conditions in its `until` list holds, so that the plan keeps
+//! its order on a system of any speed. Meanwhile the conductor polls `holds`, and `probe_for` sends probes.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +13,10 @@ use crate::run::schedule::ScheduleEntry;
 
 /// How far the faults of the plan have got, by their ids.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Progress {
+pub(in crate::run) struct FaultProgress {
     pub begun: BTreeSet<u32>,
-    /// The faults that a scene has lifted, and that must not begin any more.
-    pub lifted: BTreeSet<u32>,
+    /// The faults that a scene has healed, and that must not begin any more.
+    pub healed: BTreeSet<u32>,
 }
 
 impl Conductor<'_> {
@@ -30,13 +27,15 @@ impl Conductor<'_> {
             Condition::Answered(names) => names.iter().all(|name| self.has_answered_scene(name)),
             // The fault is over, or has taken effect. One that waits for a disk call must have met that call.
             Condition::Fault(id) => {
-                self.phases.scenes.faults.lifted.contains(id)
-                    || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_struck(*id)
+                self.phases.scenes.faults.healed.contains(id)
+                    || self.phases.scenes.faults.begun.contains(id) && self.nemesis.has_hit(*id)
             }
 
-            Condition::Connected { node, port } => self.connections.has_connected(self.cluster().meant(node), *port),
+            Condition::Connected { node, port } => {
+                self.connections.has_connected(self.cluster().resolve_name(node), *port)
+            }
             Condition::Leads(name) => {
-                let node = self.cluster().meant(name);
+                let node = self.cluster().resolve_name(name);
                 self.cluster().leader_of(self.layout.role_of(node)) == Some(node)
             }
 
@@ -98,12 +97,12 @@ impl Conductor<'_> {
         self.phases.probe_rounds += 1;
     }
 
-    /// Lifts the faults with these ids. Those that have not begun are dropped.
-    pub(super) fn lift_or_drop(&mut self, ids: &[u32]) {
+    /// Heals the faults with these ids. Those that have not begun are dropped.
+    pub(super) fn heal_or_drop(&mut self, ids: &[u32]) {
         for id in ids {
             // The fault may still be waiting for its trigger.
             self.cancel_wait(*id);
-            if self.phases.scenes.faults.lifted.insert(*id) {
+            if self.phases.scenes.faults.healed.insert(*id) {
                 self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
             }
         }

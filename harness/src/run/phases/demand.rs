@@ -1,9 +1,9 @@
-//! Holds a system whose events come from logs to its promise to work after `settle`.
+//! Checks that a system whose events come from logs works again after `settle`.
 //!
-//! The *demand* follows the drain. It lasts until the logs show all that the promises owe, including a fresh message,
+//! The demand follows the drain. It lasts until the logs show all that the promises require, including a fresh message,
 //! or until what is missing has had another `settle`. The conductor does not see those events, so it asks the executor.
 //!
-//! During the plan, the conductor only records the *stretches* without faults that are longer than `settle`.
+//! During the main phase, the conductor only records the fault-free periods that are longer than `settle`.
 
 use serde_json::json;
 use temblor_checkers::logs::{DEMAND, FAULT_FREE, Owed};
@@ -30,13 +30,13 @@ pub(in crate::run) struct Demand {
     began_ns: u64,
     /// When the latest preview was requested, in ns.
     asked_ns: u64,
-    /// When the next one is due, in ns.
+    /// When the next preview is due, in ns.
     pub(super) poll_ns: u64,
     /// Whether the drain's obligations were met and, once the demand is over, its own.
     met: bool,
     /// Whether the drain repeated an earlier one.
-    again: bool,
-    drain_lateness: Lateness,
+    is_extra_time: bool,
+    drain_lag: Lateness,
 }
 
 impl Conductor<'_> {
@@ -69,9 +69,9 @@ impl Conductor<'_> {
     }
 
     /// Begins the demand after a drain, and has fresh messages sent where temblor can do so.
-    pub(super) fn begin_demand(&mut self, met: bool, again: bool, lateness: Lateness) {
+    pub(super) fn begin_demand(&mut self, met: bool, is_extra_time: bool, lag: Lateness) {
         // The lag of the host's other processes only stands in for nodes that are starting.
-        let drain_lateness = if self.has_restarting_faults() { lateness } else { lateness.of_settled_nodes() };
+        let drain_lag = if self.has_restarting_faults() { lag } else { lag.of_settled_nodes() };
         self.start_measuring_lag();
         self.recorder.nemesis(Type::Info, DEMAND, &json!({}));
         if self.demands_deliveries() {
@@ -94,8 +94,8 @@ impl Conductor<'_> {
             asked_ns: now_ns,
             poll_ns: now_ns,
             met,
-            again,
-            drain_lateness,
+            is_extra_time,
+            drain_lag,
         });
     }
 
@@ -136,13 +136,14 @@ impl Conductor<'_> {
 
     /// Goes on as after any drain. The drain and the demand each give the system its time to settle, so their lags
     /// don't add up.
-    pub(super) fn end_demand(&mut self, demand: Demand, lateness: Lateness) {
-        let worst = demand.drain_lateness.max(lateness.of_settled_nodes());
-        self.repeat_or_end_drain(worst, demand.met, demand.again);
+    pub(super) fn end_demand(&mut self, demand: Demand, lag: Lateness) {
+        let worst = demand.drain_lag.max(lag.of_settled_nodes());
+        self.repeat_or_end_drain(worst, demand.met, demand.is_extra_time);
     }
 
-    /// Records a stretch without faults once it has ended, if it was longer than the time to settle.
-    pub(in crate::run) fn follow_stretch(&mut self) {
+    /// Tracks the current fault-free period, and records it once it has ended, if it was longer than the time to
+    /// settle.
+    pub(in crate::run) fn track_fault_free_period(&mut self) {
         if !self.guarantees.watches_logs {
             return;
         }
@@ -205,12 +206,12 @@ mod tests {
                     demands += 1;
                     conductor.apply(now_ns, Input::Owed(Some(owed)));
                 } else if matches!(command.into_order(), Some(Order::Weigh)) {
-                    let lateness = match conductor.phases.current {
-                        Phase::LagBeforeDemand { again: false, .. } => of_drain,
-                        Phase::LagAfterDemand(demand) if !demand.again => of_demand,
+                    let lag = match conductor.phases.current {
+                        Phase::LagBeforeDemand { is_extra_time: false, .. } => of_drain,
+                        Phase::LagAfterDemand(demand) if !demand.is_extra_time => of_demand,
                         _ => Lateness::default(),
                     };
-                    conductor.react(now_ns, Event::Weighed(lateness));
+                    conductor.react(now_ns, Event::Weighed(lag));
                 }
             }
         }

@@ -1,14 +1,9 @@
-//! The drain: the phase between the heal of all faults and the final reads, in which the system gets time to settle.
+//! Runs the drain, between the heal and the final reads. Without it, a slow delivery would look like a lost one.
 //!
-//! Without it, a slow delivery would look like a lost one. The system *owes* replies to open requests, and its
-//! *obligations*: the messages or writes that each node has yet to show. The drain ends once nothing has been owed for
-//! a short *calm* period, or at the *bound*, the time that the system may take to settle. The executor then measures
-//! the lag (time spent waiting for a CPU), because a drain on an overloaded host may have to be repeated.
+//! The drain ends once all obligations have stayed met for a short time, or when the time to settle (`task.bound_ms`)
+//! is up. The executor then measures the host's lag, because a drain on an overloaded host may have to be repeated.
 //!
-//! The conductor (the run's state machine) calls `begin_drain` when the heal ends, and then `poll_drain` at each
-//! `poll_ns`. The bound is `task.bound_ms`: the plan's `settle_us` if it has one, or else the system's default. A *real
-//! system* (`is_real`) consists of third-party servers, and a *daemon* is one of their processes. *Polls of logs* are
-//! the reads of the Kafka-style workload.
+//! The conductor calls `begin_drain` when the heal ends, and then `poll_drain` at each `poll_ns`.
 
 use serde_json::{Value, json};
 use temblor_workloads::faults::class_of;
@@ -23,16 +18,16 @@ use crate::run::recorder::Type;
 use crate::run::requests::TIMEOUT_NS;
 use crate::run::schedule::ScheduleEntry;
 
-/// How long nothing may be owed before the drain ends, in ns, if the plan says how long nodes have to agree.
-const CALM_NS: u64 = 250_000_000;
+/// How long all obligations must stay met before the drain ends, in ns, if the plan has a time to settle.
+const STABLE_NS: u64 = 250_000_000;
 
 /// The state of a drain.
 #[derive(Debug)]
 pub(in crate::run) struct Drain {
-    /// The time from which the bound counts, in ns. Progress of the system can move it forward.
+    /// The time from which the time to settle counts, in ns. Progress of the system can move it forward.
     begun_ns: u64,
     /// Whether this drain repeats an earlier one, during which the host was busy.
-    again: bool,
+    is_extra_time: bool,
     /// The time since which nothing is owed, if so.
     met_since: Option<u64>,
     reads: ReadSchedule,
@@ -45,10 +40,10 @@ pub(in crate::run) struct Drain {
 }
 
 impl Drain {
-    pub(super) fn begin(now_ns: u64, again: bool) -> Self {
+    pub(super) fn begin(now_ns: u64, is_extra_time: bool) -> Self {
         Self {
             begun_ns: now_ns,
-            again,
+            is_extra_time,
             met_since: None,
             reads: ReadSchedule::begin(now_ns),
             unmet: usize::MAX,
@@ -59,7 +54,7 @@ impl Drain {
 }
 
 impl Conductor<'_> {
-    /// Records the heal and begins the drain. If the system's `ok` means "delivered", each running node gets a *probe*:
+    /// Records the heal and begins the drain. If the system's `ok` means "delivered", each running node gets a probe:
     /// one more broadcast, which must be delivered everywhere.
     pub(super) fn begin_drain(&mut self) {
         let kind = self.abandon_unfinished_heal();
@@ -78,7 +73,7 @@ impl Conductor<'_> {
         let mut value = self.forget_faulty();
         self.add_heal_caveats(&mut value);
         self.recorder.nemesis(kind, "heal", &value);
-        self.own_tests.note_heal_complete(self.now_ns);
+        self.user_tests.note_heal_complete(self.now_ns);
 
         // The time to settle begins: only lag, counter reads and served requests from now on count.
         self.start_measuring_lag();
@@ -95,13 +90,11 @@ impl Conductor<'_> {
     /// Stops waiting for whatever the heal has not finished in time. Returns the type of the heal's history entry,
     /// which is `ok` only if no fault remains.
     fn abandon_unfinished_heal(&mut self) -> Type {
-        // These waits end first, so they don't count as remaining faults. A probation is the wait for a node to show
-        // that it has recovered from a disk error.
-        // `unready_daemon` describes the first daemon that a fault restarted and that never got ready.
+        // These waits end first, so they don't count as remaining faults.
         self.phases.unready_daemon = self.with_nemesis(Nemesis::give_up_daemons);
         self.give_up_first_start();
         self.with_nemesis(Nemesis::give_up_upgrade_command);
-        self.with_nemesis(Nemesis::give_up_probations);
+        self.with_nemesis(Nemesis::give_up_write_checks);
 
         // An unfinished membership change does count, so it is abandoned only afterwards.
         let kind = if self.nemesis.is_idle() { Type::Ok } else { Type::Info };
@@ -141,11 +134,11 @@ impl Conductor<'_> {
     pub(super) fn poll_drain(&mut self, mut drain: Drain) {
         let now_ns = self.now_ns;
         let bound_ns = self.task.bound_ms * 1_000_000;
-        let calm_ns = self.required_calm_ns(bound_ns);
+        let stable_ns = self.required_stable_ns(bound_ns);
 
         let is_answered = self.requests.clients().awaited().next().is_none();
         // In extra time (a drain that is repeated for a busy host), track how long replicas stay behind.
-        self.update_overdue(is_answered);
+        self.update_extra_time(is_answered);
         // Recovered means that the writes and reads owed after the heal were served, and restarted nodes are ready.
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
@@ -159,10 +152,10 @@ impl Conductor<'_> {
         // If a read has lacked what its node had shown before, the drain takes the whole bound (unless it is already in
         // extra time): stopping as soon as the replies agree would let a flaky replica pass.
         // Unlike `has_time`, `has_time_to_settle` counts from the start of the drain, without extensions.
-        let is_over = if self.obligations.has_read_regressed && self.phases.recovery.overdue.is_none() {
+        let is_over = if self.obligations.has_read_regressed && self.phases.recovery.extra_time.is_none() {
             !self.has_time_to_settle()
         } else {
-            drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time
+            drain.met_since.is_some_and(|since| now_ns - since >= stable_ns) || !has_time
         };
 
         // No request would show that a node without clients hangs, so its `ready` command runs from half time on.
@@ -175,9 +168,9 @@ impl Conductor<'_> {
         if (is_over && !self.watches_restarts() && !self.awaits_readiness()) || is_cluster_down {
             let met = drain.met_since.is_some();
             if self.makes_demand() && !is_cluster_down {
-                self.await_lag_report(Phase::LagBeforeDemand { met, again: drain.again });
+                self.await_lag_report(Phase::LagBeforeDemand { met, is_extra_time: drain.is_extra_time });
             } else {
-                self.await_lag_report(Phase::LagAfterDrain { met, again: drain.again });
+                self.await_lag_report(Phase::LagAfterDrain { met, is_extra_time: drain.is_extra_time });
             }
             return;
         }
@@ -193,7 +186,7 @@ impl Conductor<'_> {
     }
 
     /// How long nothing may be owed before the drain ends. This is the whole bound if settling cannot be observed.
-    fn required_calm_ns(&self, bound_ns: u64) -> u64 {
+    fn required_stable_ns(&self, bound_ns: u64) -> u64 {
         // Some runs are set to end as soon as nothing is owed.
         if self.phases.ends_early {
             return 0;
@@ -204,7 +197,7 @@ impl Conductor<'_> {
         }
         // The user's tests are the only load, and no final test depends on the whole time having passed.
         if self.has_only_tests() && !self.awaits_settling() {
-            return CALM_NS.min(bound_ns);
+            return STABLE_NS.min(bound_ns);
         }
 
         // Some workloads, such as queues, also hide when the nodes of a real system agree. So does a counter, until
@@ -218,10 +211,10 @@ impl Conductor<'_> {
         // the acknowledged adds may still change, and gets all of that time.
         let default_ns = bound_ns / 10 + 50_000_000;
         match self.task.plan.settle_us {
-            // The plan asks for only a moment of calm, rather than a tenth of the bound.
-            None if self.task.plan.surroundings.short_drain => CALM_NS.min(default_ns),
+            // The plan asks for only a short wait, rather than a tenth of the bound.
+            None if self.task.plan.surroundings.short_drain => STABLE_NS.min(default_ns),
             None => default_ns,
-            Some(_) if self.obligations.is_exact() => CALM_NS.min(bound_ns),
+            Some(_) if self.obligations.is_exact() => STABLE_NS.min(bound_ns),
             Some(_) => bound_ns,
         }
     }

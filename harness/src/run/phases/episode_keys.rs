@@ -1,15 +1,11 @@
 //! Checks between two episodes that the registers of the first can still be read and written.
 //!
-//! A long plan is a series of *episodes*, between which the system must fully recover. Each has one or more *scenes*
-//! (sections). A *disruption* is a moment at which the system may lose data, such as a restart.
-//!
 //! The check cannot wait for the end of the run: a key may refuse writes only until the next restart. A write repairs a
 //! wrong copy, so each node has to serve the old value first. A few keys are only read, because a later restart may
 //! still lose their values.
 //!
-//! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails. The
-//! writes are an *early rewrite*: `rewrite.rs` sends them, and `poll_early_rewrite` reports when all have succeeded.
-//! Only third-party servers (`is_real`) are checked. `task.bound_ms` is their time to recover.
+//! The wait before a scene calls `begin_key_check`, and then polls `advance_key_check` until it passes or fails.
+//! `final_writes.rs` sends the writes. Only real systems are checked.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +25,8 @@ const RETRY_NS: u64 = 250_000_000;
 /// The fewest keys with which the check leaves some unwritten. With fewer, all are written again.
 const KEYS_TO_SPARE_ONE: usize = 3;
 
-/// The state of the check of an episode's keys.
+/// The state of the check of an episode's keys. A disruption is a moment at which the system may lose data, such as a
+/// restart.
 #[derive(Debug, Default)]
 pub(in crate::run) struct EpisodeKeys {
     /// The number of the last request before the episode.
@@ -51,7 +48,7 @@ impl EpisodeKeys {
         self.served.clear();
     }
 
-    /// Notes a request that succeeded.
+    /// Records a request that succeeded.
     pub fn note_served(&mut self, pending: Pending) {
         if let Asked::Read(key) = pending.asked
             && pending.msg_id > self.disrupted_after
@@ -81,7 +78,7 @@ impl Conductor<'_> {
         // Check this episode's keys, and the lowest of all the plan's keys (`extent.keys`) as a sample of earlier
         // episodes. The others keep their old values, which a later fault may lose.
         let mut keys = self.keys_written_since(self.phases.scenes.keys.begun_after);
-        keys.extend(self.phases.extent.keys.first());
+        keys.extend(self.phases.plan_values.keys.first());
         self.phases.scenes.keys.keys = keys;
         self.set_key_deadline();
         true
@@ -89,12 +86,12 @@ impl Conductor<'_> {
 
     /// Sends the reads or writes that are due. The check fails if some key can't be read or written.
     pub(super) fn advance_key_check(&mut self) -> CheckState {
-        // The check reads until `advance_reads` has begun the rewrite.
-        if !self.phases.is_rewriting() {
+        // The check reads until `advance_reads` has begun the writes.
+        if !self.phases.is_writing_keys() {
             return self.advance_reads();
         }
 
-        if self.poll_early_rewrite() {
+        if self.poll_episode_writes() {
             CheckState::Passed
         } else if self.now_ns >= self.phases.scenes.keys.deadline_ns {
             CheckState::Failed
@@ -107,7 +104,7 @@ impl Conductor<'_> {
     fn advance_reads(&mut self) -> CheckState {
         let mut missing = self.missing_episode_reads();
         if missing.is_empty() {
-            self.begin_early_rewrite(self.keys_to_rewrite());
+            self.begin_episode_writes(self.keys_to_write());
             self.set_key_deadline();
             return CheckState::Pending;
         }
@@ -140,13 +137,13 @@ impl Conductor<'_> {
         if !self.report.notes.contains(&note) {
             self.report.notes.push(note);
         }
-        self.sightings.expired.push(self.phases.scenes.begun);
+        self.coverage.expired.push(self.phases.scenes.begun);
         CheckState::Passed
     }
 
     /// The keys of the check, except for an old one and a deleted one. Those stay as they are, to expose a later fault
     /// that loses an old write or a delete.
-    fn keys_to_rewrite(&self) -> BTreeSet<u64> {
+    fn keys_to_write(&self) -> BTreeSet<u64> {
         let mut keys = self.phases.scenes.keys.keys.clone();
         if keys.len() < KEYS_TO_SPARE_ONE {
             return keys;

@@ -1,20 +1,20 @@
-//! Handles the plan's *faulty* nodes, which are left out when all faults are healed at the end of the plan.
+//! Handles the nodes in the plan's `faulty` list, which the heal leaves out.
 //!
 //! This tests that the others recover without them. Faulty nodes are not restarted, and those that are running are cut
-//! off. The run does not wait for their deliveries (*obligations*) or replies.
+//! off. The run does not wait for their obligations.
 //!
 //! If the plan has `faulty_return`, they come back once the others have been read and compared. The system is then
 //! healed, given time to settle, and read a second time. The final writes wait until then, because they would repair a
 //! damaged copy.
 //!
-//! The conductor (the run's state machine) calls `leave_faulty_nodes_out` as the heal begins, `forget_faulty` as it
-//! ends, `decide_return` after the final reads, `bring_back_faulty_nodes` if they return, and `note_faulty` at the end.
+//! The conductor calls `leave_faulty_nodes_out` as the heal begins, `forget_faulty` as it ends, `decide_return` after
+//! the final reads, `bring_back_faulty_nodes` if they return, and `note_faulty` at the end.
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
 
 use super::Phase;
-use super::closing::Conclusion;
+use super::closing::DrainResult;
 use super::final_reads::FinalReads;
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::Nemesis;
@@ -32,7 +32,7 @@ pub(in crate::run) struct FaultyNodes {
 enum Absence {
     /// The other nodes have not been read yet.
     #[default]
-    Undecided,
+    Pending,
     /// The faulty nodes stay out, for this reason.
     Permanent(&'static str),
     /// The faulty nodes return, unless the remaining checks of the others fail.
@@ -64,24 +64,24 @@ impl Conductor<'_> {
             if self.task.plan.surroundings.faulty_return {
                 self.obligations.suspend(node);
             } else {
-                self.obligations.crashed(node);
+                self.obligations.exempt(node);
             }
             // End the node's open requests as `info`, with this error.
-            self.abandon(Some(node), ("cut-off", "the node is down or cut off for good"));
+            self.abandon_requests(Some(node), ("cut-off", "the node is down or cut off for good"));
         }
         if absent.is_empty() { json!({}) } else { json!({ "faulty": self.task.plan.faulty }) }
     }
 
     /// Decides whether the faulty nodes return, now that the others have been read.
-    pub(super) fn decide_return(&mut self, conclusion: &Conclusion) {
+    pub(super) fn decide_return(&mut self, drain_result: &DrainResult) {
         if !self.absent_nodes().is_empty() {
             self.phases.faulty.absence =
-                self.obstacle_to_return(conclusion).map_or(Absence::ReturnDue, Absence::Permanent);
+                self.obstacle_to_return(drain_result).map_or(Absence::ReturnDue, Absence::Permanent);
         }
     }
 
-    /// Why the faulty nodes must stay out, if they must. `conclusion` is the result of the others' final reads.
-    fn obstacle_to_return(&self, conclusion: &Conclusion) -> Option<&'static str> {
+    /// Why the faulty nodes must stay out, if they must. `drain_result` is the result of the others' final reads.
+    fn obstacle_to_return(&self, drain_result: &DrainResult) -> Option<&'static str> {
         if !self.task.plan.surroundings.faulty_return {
             return Some("the plan has `faulty` without `faulty_return`");
         }
@@ -92,7 +92,7 @@ impl Conductor<'_> {
             return Some("the run was interrupted");
         }
         // `Ok` means that the run can be judged. Otherwise something is still missing, and overload may be the reason.
-        if conclusion.kind != Type::Ok {
+        if drain_result.kind != Type::Ok {
             return Some("the host or a node was overloaded");
         }
 
@@ -139,22 +139,22 @@ impl Conductor<'_> {
     /// Whether the faulty nodes are going to return.
     pub(in crate::run) fn will_faulty_nodes_return(&self) -> bool {
         // While a return is due, the comparison of the replicas is closed only if they did not agree. The final writes
-        // (`rewrite`) give up if no node serves some key.
-        let has_failed = self.phases.replicas.is_closed || self.phases.rewrite.has_given_up;
+        // give up if no node serves some key.
+        let has_failed = self.phases.replicas.is_closed || self.phases.final_writes.has_given_up;
         self.phases.faulty.absence == Absence::ReturnDue && !has_failed
     }
 
     /// Reconnects and restarts the faulty nodes, and begins the second heal.
-    pub(super) fn bring_back_faulty_nodes(&mut self, conclusion: Conclusion) {
+    pub(super) fn bring_back_faulty_nodes(&mut self, drain_result: DrainResult) {
         assert!(self.will_faulty_nodes_return(), "nodes return once");
-        let mut value = conclusion.value;
+        let mut value = drain_result.value;
         value["nodes"] = json!(self.task.plan.faulty);
         self.recorder.nemesis(Type::Info, "return", &value);
 
         for node in self.absent_nodes() {
             self.obligations.resume(node);
             // The node owed no replies while it was away, so its timed-out requests are forgiven.
-            self.nodes[node].ignored.clear();
+            self.nodes[node].missed_requests.clear();
         }
         self.phases.faulty.absence = Absence::Returned;
 
@@ -164,8 +164,7 @@ impl Conductor<'_> {
 
         self.with_nemesis(Nemesis::bring_back_faulty);
         self.start_measuring_lag();
-        // `again` is set once this deadline has been extended, which lag on the host allows once.
-        self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: false };
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), is_extra_time: false };
     }
 
     /// Whether a node that has returned is not ready yet.
@@ -173,13 +172,13 @@ impl Conductor<'_> {
         self.phases.faulty.have_returned() && self.awaits_restart()
     }
 
-    /// Adds a note on what became of the faulty nodes, if they are third-party servers (`is_real`).
+    /// Adds a note on what became of the faulty nodes, if the system is a real one.
     pub(super) fn note_faulty(&mut self) {
         if !self.task.is_real {
             return;
         }
         let outcome = match self.phases.faulty.absence {
-            Absence::Undecided => return,
+            Absence::Pending => return,
             Absence::Permanent(why) => format!("was not checked in the end: {why}"),
             Absence::ReturnDue => "was not checked in the end: the other nodes did not pass their checks".to_owned(),
             Absence::Returned => "returned after the other nodes had been checked without it".to_owned(),

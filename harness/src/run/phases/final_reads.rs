@@ -1,20 +1,16 @@
 //! Reads the system's data after all faults are healed, so that the checker can see what has survived.
 //!
-//! During the *drain*, the system's time to settle, nodes that report nothing by themselves are read with growing
-//! pauses. The *final reads* follow the drain. The workload's `Finals` chooses their form:
+//! During the drain, nodes that report nothing by themselves are read with growing pauses. The final reads follow the
+//! drain, and the workload's [`Finals`] chooses their form:
 //!
 //! - `Content`: one request returns all that a node has.
 //! - `Keys`: each key is read.
 //! - `Series`: each key is a log, which a series of polls reads from beginning to end.
-//! - `Once`: a fixed list of requests. One may read a *part* of the data, which no other request makes up for.
+//! - `Once`: a fixed list of requests. One may read a part of the data that no other request covers.
 //!
-//! The drain calls `read_contents`. After it, the conductor (the run's state machine) calls `send_final_reads` once.
-//! Whenever those are answered or time out, it tries `read_next_finals` and `repeat_refused_reads`, until neither has
-//! more to do. Replies come back through `FinalReads::answer` and `note_refusal`.
-//!
-//! `task.bound_ms` is the time to settle; `plan.settle_us` is set only if the plan overrides the system's default for
-//! it. `must_recover()` means that the system has to serve again within that time, as every *real system* (third-party
-//! servers, `is_real`) does. An `Asked` is a request with its arguments.
+//! The drain calls `read_contents`. After it, the conductor calls `send_final_reads` once. Whenever those are answered
+//! or time out, it tries `read_next_finals` and `repeat_refused_reads`, until neither has more to do. Replies come back
+//! through `FinalReads::answer` and `note_refusal`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -29,7 +25,7 @@ use crate::run::conductor::Conductor;
 use crate::run::schedule::ScheduleEntry;
 
 /// The number of keys to read on every node at the end; others are read on one.
-const READ_EVERYWHERE: usize = 16;
+const KEYS_READ_ON_ALL_NODES: usize = 16;
 /// The time of the first read during the drain, in ns since the drain began.
 const FIRST_NS: u64 = 100_000_000;
 
@@ -107,7 +103,7 @@ impl Conductor<'_> {
     /// Reads a node's content.
     pub(in crate::run) fn read(&mut self, node: usize, asked: Asked) {
         if self.cluster().takes_requests(node) {
-            self.ask(node, asked);
+            self.send_request(node, asked);
         }
     }
 
@@ -116,8 +112,8 @@ impl Conductor<'_> {
         self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         self.reread_logs();
 
-        // The workload stops writing some keys (*holds them back*), so that no later write hides a lost one. Read those
-        // that the final requests below leave out.
+        // The workload stops writing some keys, so that no later write hides a lost one. Read those that the final
+        // requests below leave out.
         self.read_remaining_evidence();
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
@@ -129,8 +125,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Makes each node's adapter (client program) read the replicated log again, which alone reveals an entry that was
-    /// replaced after it was reported.
+    /// Makes each node's adapter read the replicated log again, which alone reveals an entry that was replaced after it
+    /// was reported.
     fn reread_logs(&mut self) {
         // This needs deliveries that report their positions in the log. Only in the crash-recovery model does the
         // checker accept a repeated position as no duplicate.
@@ -147,7 +143,7 @@ impl Conductor<'_> {
 
     /// Sends a fixed list of `(node, request)`. Reads of parts beyond a node's first batch are queued.
     fn read_each(&mut self, all: Vec<(usize, Asked)>) {
-        // Leave out a request that would be redirected, because only another role (group of like nodes) takes it.
+        // Leave out a request that would be redirected, because only another role takes it.
         let requests =
             Vec::from_iter(all.into_iter().filter(|(node, asked)| self.node_for_request(*node, *asked) == *node));
 
@@ -200,7 +196,8 @@ impl Conductor<'_> {
         !next.is_empty()
     }
 
-    /// Notes that a node has refused a request. If that was its final read, nothing shows what the node has in the end.
+    /// Records that a node has refused a request. If that was its final read, nothing shows what the node has in the
+    /// end.
     pub(in crate::run) fn note_refusal(&mut self, node: usize, asked: Asked) {
         let reads_all = matches!(self.workload.finals, Finals::Content(all) if all == asked);
         let is_final = reads_all && self.task.is_real && self.phases.finals.have_begun();
@@ -254,7 +251,7 @@ impl Conductor<'_> {
 
     /// Reads each key once more, the latest ones on every node, because a fault may have destroyed earlier writes.
     fn read_keys(&mut self, read: fn(u64) -> Asked) {
-        // Besides the plan's keys, read that of the test writes after the heal, and the substitutes: the keys that were
+        // Besides the plan's keys, read that of the probes after the heal, and the substitutes: the keys that were
         // written in place of held-back ones.
         let probed = self.is_probed_at_heal().then(|| self.probed_key());
         let serving = self.serving();
@@ -264,7 +261,7 @@ impl Conductor<'_> {
         // Both lists count from their newest key. Older keys are spread over the nodes in rotation.
         for (age, key) in planned.into_iter().enumerate().chain(substitutes.into_iter().rev().enumerate()) {
             for (at, &node) in serving.iter().enumerate() {
-                if age < READ_EVERYWHERE || at == age % serving.len() {
+                if age < KEYS_READ_ON_ALL_NODES || at == age % serving.len() {
                     self.read_soon(node, read(key));
                 }
             }
@@ -278,7 +275,7 @@ impl Conductor<'_> {
                 // Only the first poll is sent here. The workload marks the client, and continues from each reply.
                 let client = self.take_client(node);
                 self.workload_clients().begin_series(client);
-                self.ask_as(client, node, first(key));
+                self.send_request_as(client, node, first(key));
             }
         }
     }
@@ -296,13 +293,13 @@ impl Conductor<'_> {
         self.planned_keys().into_iter().chain(self.substitute_keys()).collect()
     }
 
-    /// The keys of the plan, and that of the probes (test writes) between its scenes (sections).
+    /// The keys of the plan, and that of the probes between its scenes.
     fn planned_keys(&self) -> BTreeSet<u64> {
         // The probes after the heal write `probed_key()`, and those between scenes the key before it.
         let scene_probe_key =
             (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
         // `extent.keys` are the keys that the plan uses.
-        self.phases.extent.keys.iter().copied().chain(scene_probe_key).collect()
+        self.phases.plan_values.keys.iter().copied().chain(scene_probe_key).collect()
     }
 
     /// Whether a checked property needs a read of all that each node has.
@@ -337,11 +334,11 @@ impl Conductor<'_> {
 
     /// Gives the final reads of a real system their time again, because a series of them has got further.
     pub(in crate::run) fn prolong_reading(&mut self) {
-        let most_ns = self.phases.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
+        let limit_ns = self.phases.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
         if self.task.is_real
             && let Phase::Reading(until_ns, _) = &mut self.phases.current
         {
-            *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(most_ns).max(*until_ns);
+            *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(limit_ns).max(*until_ns);
         }
     }
 
@@ -350,9 +347,9 @@ impl Conductor<'_> {
         match self.task.plan.settle_us {
             // Polling whole logs is of use only if it can end the drain early.
             None => !matches!(self.workload.finals, Finals::Series(_)) || self.tracks_log_polls(),
-            // A busy host has earned the system extra time (`overdue`). Only a read can then tell a node that is behind
-            // from one that was not asked.
-            Some(_) if self.phases.recovery.overdue.is_some() => true,
+            // A busy host has earned the system extra time. Only a read can then tell a node that is behind from one
+            // that was not asked.
+            Some(_) if self.phases.recovery.extra_time.is_some() => true,
             // These are the counter workloads. Maelstrom reads counters once, and more reads could help a node catch
             // up.
             Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),

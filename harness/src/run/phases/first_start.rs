@@ -1,12 +1,11 @@
 //! Supports plans that inject faults during a cluster's very first start.
 //!
-//! Usually the *main phase*, which plays the plan, waits for the cluster. Here it begins at once, and the start goes on
-//! within it. The history says when the start is complete: all nodes are ready and set up, and a write has succeeded. A
-//! failure before that point is classified separately.
+//! Usually the main phase waits for the cluster. Here it begins at once, and the start goes on within it. The history
+//! records when the start is complete: all nodes are ready and set up, and a write has succeeded. A failure before that
+//! point is classified separately.
 //!
-//! `begin_with_faults` begins such a run. After each event, `advance_start` starts the nodes and set-up *steps*
-//! (commands) that are due, and calls `record_first_start_progress`. `give_up_first_start` is called after the *heal*,
-//! which ends all faults. `is_in_first_start()` means `FirstStart::Open`.
+//! `begin_with_faults` begins the run. After each event, `advance_start` starts the nodes and set-up steps that are
+//! due, and calls `record_first_start_progress`. `give_up_first_start` is called after the heal.
 
 use serde_json::json;
 
@@ -54,8 +53,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Makes all data on simulated disks durable. Otherwise the first power failure would lose the set-up of the
-    /// cluster, which is long past in production.
+    /// Makes all data on served disks durable. Otherwise the first power failure would lose the set-up of the cluster,
+    /// which is long past in production.
     pub(super) fn flush_disks(&mut self) {
         if self.task.header.disk.is_some() {
             self.orders.push(Order::WriteBack);

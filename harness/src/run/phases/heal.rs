@@ -1,4 +1,4 @@
-//! The heal: the phase after the plan in which all faults are lifted, and nodes are restarted.
+//! Runs the heal: ends all faults after the main phase, and waits for the restarted nodes.
 
 use temblor_workloads::plan::Fault;
 
@@ -7,7 +7,7 @@ use crate::run::conductor::{Conductor, Task};
 use crate::run::nemesis::Nemesis;
 use crate::run::order::Lateness;
 
-/// The longest time until all faults are lifted, in ns; only a kernel that does not respond takes longer.
+/// The longest time until all faults are healed, in ns; only a kernel that does not respond takes longer.
 pub(super) const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;
 
 impl Task<'_> {
@@ -18,13 +18,13 @@ impl Task<'_> {
 }
 
 impl Conductor<'_> {
-    /// Begins the heal: cuts off the nodes that the plan leaves faulty, stops the load, and lifts all other faults.
-    pub(in crate::run) fn heal(&mut self) {
+    /// Begins the heal: cuts off the nodes that the plan leaves faulty, stops the load, and heals all other faults.
+    pub(in crate::run) fn begin_heal(&mut self) {
         self.leave_faulty_nodes_out();
         self.stop_tests_at_heal();
         self.stop_background();
-        self.sample_lateness();
-        self.with_nemesis(Nemesis::lift_all);
+        self.sample_lag();
+        self.with_nemesis(Nemesis::heal_all);
 
         // Nodes that have to start get their start-up time, which a busy host may extend.
         let mut span_ns = HEAL_TIMEOUT_NS;
@@ -37,7 +37,7 @@ impl Conductor<'_> {
             // to start.
             span_ns = 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
         }
-        self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
+        self.phases.current = Phase::Healing { until_ns: self.now_ns + span_ns, is_extra_time: false };
     }
 
     /// Whether a fault of the plan or of a script may lead to the restart of a node.
@@ -47,18 +47,18 @@ impl Conductor<'_> {
     }
 
     /// Gives a restarted node more time, once, if lag explains why it is not ready. Otherwise begins the drain.
-    pub(super) fn extend_or_end_heal(&mut self, lateness: Lateness, was_extended: bool) {
+    pub(super) fn extend_or_end_heal(&mut self, lag: Lateness, was_extended: bool) {
         // The second time, only the lag of the harness and the nodes counts, not that of the host's other processes.
-        let lateness = if was_extended { lateness.of_settled_nodes() } else { lateness };
-        let is_excused = lateness.excuses(self.task.ready_ns());
+        let lag = if was_extended { lag.of_settled_nodes() } else { lag };
+        let is_excused = lag.excuses(self.task.ready_ns());
         if is_excused && !was_extended {
             self.start_measuring_lag();
-            self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), again: true };
+            self.phases.current = Phase::Healing { until_ns: self.now_ns + self.task.ready_ns(), is_extra_time: true };
             return;
         }
 
         // Keep the lag if it excuses the node for not being ready.
-        self.phases.restart_lateness = is_excused.then_some(lateness);
+        self.phases.restart_lag = is_excused.then_some(lag);
         self.begin_drain();
     }
 }

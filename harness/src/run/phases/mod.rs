@@ -1,38 +1,37 @@
 //! The phases of a run, and the transitions between them. Each phase ends on a condition, and has a time limit.
 //!
-//! 1. *Start*: the nodes get ready.
-//! 2. *Main phase*: the plan's operations and faults happen, in sections called *scenes*.
-//! 3. *Heal*: all faults are lifted, and nodes are restarted.
-//! 4. *Drain*: the system gets time to settle, until it *owes* no more replies or deliveries. If those come from
-//!    logs, the *demand* follows: a wait for all that they still lack.
-//! 5. Final reads, final writes (the *rewrite*), the user's final tests, and a comparison of the replicas.
+//! 1. Start: the nodes get ready.
+//! 2. Main phase: the plan's operations and faults happen, scene by scene.
+//! 3. Heal: all faults end, and nodes are restarted.
+//! 4. Drain: the system gets time to meet its obligations. If its events come from logs, the demand follows.
+//! 5. Final reads, final writes, the user's final tests, and a comparison of the replicas.
 //!
-//! A missed time limit proves nothing if the host was too busy. So a timed phase asks the executor, which runs the
-//! nodes, to start measuring *lag*, the time spent waiting for a CPU (`Order::Watch`). At its end it requests the
-//! result, a `Lateness` (`Order::Weigh`), and waits for it in a `LagAfter*` phase. Enough lag earns more time.
+//! A missed time limit proves nothing if the host was too busy. So a timed phase has the executor measure the lag,
+//! which is the time spent waiting for a CPU. At its end it waits for the result, a [`Lateness`], in a `LagAfter*`
+//! phase. Enough lag earns extra time.
 //!
 //! After `begin_run`, the executor triggers `advance_phase` whenever the time of `look_ns` has come, and
 //! `handle_lag_report` with each result. `task.bound_ms` is the time to settle. `must_recover()` means that the system
-//! has to serve again within it, as every *real system* (third-party servers, `is_real`) does.
+//! has to serve again within it, as every real system does.
 
 pub(crate) mod awaited;
-mod catch_up;
 pub(super) mod closing;
 mod conditions;
 mod demand;
 mod drain;
 mod episode_keys;
+mod extension;
+mod extra_time;
 mod faulty_nodes;
 mod final_reads;
+mod final_writes;
 mod first_start;
 mod heal;
-mod lateness;
+mod lag;
 pub(super) mod obligations;
-mod overtime;
 mod readiness;
 mod recovery;
 mod replicas;
-mod rewrite;
 mod scenes;
 mod sets;
 pub(super) mod setup;
@@ -41,10 +40,10 @@ pub(super) mod state;
 
 use serde_json::json;
 
-use self::closing::Conclusion;
+use self::closing::DrainResult;
 use self::demand::Demand;
 use self::drain::Drain;
-use self::scenes::Wait;
+use self::scenes::SceneWait;
 use super::conductor::Conductor;
 use super::nemesis::Nemesis;
 use super::nodes::state::Stage;
@@ -56,7 +55,7 @@ use super::schedule::Schedule;
 /// The longest time for reading a node, in ns: that of any request.
 pub(super) const READ_TIMEOUT_NS: u64 = TIMEOUT_NS;
 /// How many times a run may restart a time limit because the host was too busy.
-pub(super) const EXTENSIONS_MAX: u32 = 4;
+pub(super) const EXTRA_TIMES_MAX: u32 = 4;
 /// The interval at which a phase polls its condition, in ns.
 const POLL_NS: u64 = 10_000_000;
 
@@ -77,23 +76,23 @@ pub(super) enum Phase {
     /// The main phase. Holds the time at which it or its current scene ends, in ns.
     Main(u64),
     /// The main phase waits for the system before a scene.
-    Waiting(Wait),
-    /// All faults are being lifted, and nodes restarted.
+    Waiting(SceneWait),
+    /// All faults are being healed, and nodes restarted.
     Healing {
         /// The deadline, in ns.
         until_ns: u64,
-        /// Whether nodes have their time once more, because the host was busy.
-        again: bool,
+        /// Whether the nodes have got extra time, because the host was busy.
+        is_extra_time: bool,
     },
     /// A restarted node did not get ready during the heal. Awaits the lag report.
     LagAfterHeal {
         /// Whether the heal had already been extended because the host was busy.
-        again: bool,
+        is_extra_time: bool,
     },
     /// The drain.
     Draining(Drain),
     /// A demand is next. Awaits the lag report, and holds what the drain has shown, as `LagAfterDrain` does.
-    LagBeforeDemand { met: bool, again: bool },
+    LagBeforeDemand { met: bool, is_extra_time: bool },
     /// The demand, at the end of a drain.
     Demanding(Demand),
     /// The demand is over. Awaits the lag report.
@@ -103,7 +102,7 @@ pub(super) enum Phase {
         /// Whether nothing is owed.
         met: bool,
         /// Whether the drain repeated an earlier one, during which the host was busy.
-        again: bool,
+        is_extra_time: bool,
     },
     /// The nodes are being read, with this deadline, in ns. Also holds the result of the drain: whether nothing is
     /// owed.
@@ -111,9 +110,9 @@ pub(super) enum Phase {
     /// The final reads are over. Awaits the lag report, and holds whether the drain ended with nothing owed.
     LagAfterReads(bool),
     /// Keys are being written again. Holds the time of the next check, in ns.
-    Rewriting(u64, Conclusion),
+    FinalWrites(u64, DrainResult),
     /// The final writes are over. Awaits the lag report.
-    LagAfterRewrite(Conclusion),
+    LagAfterWrites(DrainResult),
     /// The tests of the main phase are ending, or those after the heal are running.
     FinalTests {
         /// The time of the next check, in ns.
@@ -121,15 +120,15 @@ pub(super) enum Phase {
         /// When the tests after the heal began, in ns.
         since_ns: Option<u64>,
         /// What the drain has shown.
-        conclusion: Conclusion,
+        drain_result: DrainResult,
     },
     /// The final tests, which began at this time in ns, are over. Awaits the lag report.
-    LagAfterTests(u64, Conclusion),
+    LagAfterTests(u64, DrainResult),
     /// The replicas are being compared. Holds the time of the next check, in ns, and at the end of the run what the
     /// drain has shown.
-    Comparing(u64, Option<Conclusion>),
+    Comparing(u64, Option<DrainResult>),
     /// The replicas have not agreed in time. Awaits the lag report.
-    LagAfterComparison(Option<Conclusion>),
+    LagAfterComparison(Option<DrainResult>),
     /// The run is over.
     Over,
 }
@@ -140,7 +139,7 @@ impl Phase {
     pub(super) fn is_after_workload(&self) -> bool {
         matches!(
             self,
-            Self::LagAfterRewrite(_)
+            Self::LagAfterWrites(_)
                 | Self::FinalTests { .. }
                 | Self::LagAfterTests(..)
                 | Self::Comparing(_, Some(_))
@@ -150,8 +149,7 @@ impl Phase {
 }
 
 impl Conductor<'_> {
-    /// Begins the run, whose state the conductor holds, by starting the first nodes. Spares and nodes that serve no
-    /// clients are exempt: they owe nothing at first.
+    /// Begins the run by starting the first nodes. Spares and nodes that serve no clients owe nothing at first.
     pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.exempt_non_serving_nodes();
@@ -177,7 +175,7 @@ impl Conductor<'_> {
             Phase::Waiting(wait) => return wait.poll_ns,
             Phase::Draining(drain) => return drain.poll_ns,
             Phase::Demanding(demand) => return demand.poll_ns,
-            Phase::Rewriting(poll_ns, _)
+            Phase::FinalWrites(poll_ns, _)
             | Phase::Comparing(poll_ns, _)
             | Phase::Preparing { poll_ns, .. }
             | Phase::FinalTests { poll_ns, .. } => {
@@ -193,7 +191,7 @@ impl Conductor<'_> {
             // Logs that are being read again, and the pause before a refused read is retried, hold the phase open.
             Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             Phase::Reading(until_ns, _) if self.phases.finals.repeat_ns.is_some() => return *until_ns,
-            // Such a system may still owe a write, so wait for all open requests, not only for reads.
+            // This system may still owe a write, so wait for all open requests, not only for reads.
             Phase::Reading(until_ns, _) if self.must_recover() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)
             }
@@ -204,7 +202,7 @@ impl Conductor<'_> {
             | Phase::LagAfterDemand(_)
             | Phase::LagAfterDrain { .. }
             | Phase::LagAfterReads(_)
-            | Phase::LagAfterRewrite(_)
+            | Phase::LagAfterWrites(_)
             | Phase::LagAfterTests(..)
             | Phase::LagAfterComparison(_)
             | Phase::Over => return u64::MAX,
@@ -226,8 +224,8 @@ impl Conductor<'_> {
         match std::mem::replace(&mut self.phases.current, Phase::Over) {
             Phase::Starting(_) => self.end_start(),
             Phase::Preparing { since_ns, .. } => self.poll_preparation(since_ns),
-            Phase::FinalTests { since_ns, conclusion, .. } => self.poll_final_tests(conclusion, since_ns),
-            Phase::Comparing(_, conclusion) => self.poll_replicas(conclusion),
+            Phase::FinalTests { since_ns, drain_result, .. } => self.poll_final_tests(drain_result, since_ns),
+            Phase::Comparing(_, drain_result) => self.poll_replicas(drain_result),
             // The plan has ended, and the comparison of the replicas before the heal is still under way.
             Phase::Main(_) if self.is_comparing_before_heal() => self.compare_and_heal(),
             Phase::Main(_) => match self.next_scene() {
@@ -235,8 +233,8 @@ impl Conductor<'_> {
                 None => self.end_main_phase(),
             },
             Phase::Waiting(wait) => self.poll_scene(wait),
-            Phase::Healing { again, .. } if self.awaits_restart() => {
-                self.await_lag_report(Phase::LagAfterHeal { again });
+            Phase::Healing { is_extra_time, .. } if self.awaits_restart() => {
+                self.await_lag_report(Phase::LagAfterHeal { is_extra_time });
             }
 
             // Upgrades that the main phase had no time for are completed before the drain.
@@ -256,15 +254,15 @@ impl Conductor<'_> {
             }
 
             // Nodes that were left out of the heal return before the writes, which could repair their copies.
-            Phase::Rewriting(_, conclusion) if self.will_faulty_nodes_return() && self.is_rewrite_idle() => {
-                self.bring_back_faulty_nodes(conclusion)
+            Phase::FinalWrites(_, drain_result) if self.will_faulty_nodes_return() && self.are_final_writes_idle() => {
+                self.bring_back_faulty_nodes(drain_result)
             }
-            // `poll_rewrite` sends the requests that are due, and returns whether the rewrite is over.
-            Phase::Rewriting(_, conclusion) if self.poll_rewrite() => {
-                self.await_lag_report(Phase::LagAfterRewrite(conclusion));
+            // `poll_final_writes` sends the requests that are due, and returns whether the writes are over.
+            Phase::FinalWrites(_, drain_result) if self.poll_final_writes() => {
+                self.await_lag_report(Phase::LagAfterWrites(drain_result));
             }
-            Phase::Rewriting(_, conclusion) => {
-                self.phases.current = Phase::Rewriting(self.now_ns + POLL_NS, conclusion)
+            Phase::FinalWrites(_, drain_result) => {
+                self.phases.current = Phase::FinalWrites(self.now_ns + POLL_NS, drain_result)
             }
             phase @ (Phase::LagAfterStart
             | Phase::LagAfterHeal { .. }
@@ -272,7 +270,7 @@ impl Conductor<'_> {
             | Phase::LagAfterDemand(_)
             | Phase::LagAfterDrain { .. }
             | Phase::LagAfterReads(_)
-            | Phase::LagAfterRewrite(_)
+            | Phase::LagAfterWrites(_)
             | Phase::LagAfterTests(..)
             | Phase::LagAfterComparison(_)
             | Phase::Over) => self.phases.current = phase,
@@ -288,7 +286,7 @@ impl Conductor<'_> {
         }
 
         // Each extension leads back here, but the plan is dropped only before the first one.
-        if !self.phases.overtime.has_begun() {
+        if !self.phases.extension.has_begun() {
             self.drop_rest_of_plan();
         }
         if !self.cover_long_test() && !self.repeat_ineffective_faults() {
@@ -324,7 +322,7 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         self.phases.is_interrupted = true;
         // Record what the run was waiting for.
-        self.sightings.awaited = Some(self.awaited());
+        self.coverage.awaited = Some(self.awaited());
 
         // Nothing more of the plan may begin.
         self.cancel_trigger_waits();
@@ -345,7 +343,7 @@ impl Conductor<'_> {
                 self.recorder.nemesis(Type::Ok, "drained", &json!({}));
                 self.phases.current = Phase::Over;
             }
-            Phase::Starting(_) | Phase::LagAfterStart | Phase::Main(_) | Phase::Waiting(_) => self.heal(),
+            Phase::Starting(_) | Phase::LagAfterStart | Phase::Main(_) | Phase::Waiting(_) => self.begin_heal(),
             _ => self.end_at_once(),
         }
     }
@@ -363,89 +361,89 @@ impl Conductor<'_> {
     }
 
     /// Handles the executor's lag report, which is either a periodic sample or ends a `LagAfter*` phase.
-    pub(super) fn handle_lag_report(&mut self, lateness: Lateness) {
-        if self.record_sample(lateness) {
+    pub(super) fn handle_lag_report(&mut self, lag: Lateness) {
+        if self.record_sample(lag) {
             return;
         }
 
         match self.phases.current {
-            Phase::LagAfterStart => self.extend_or_fail_start(lateness),
-            Phase::LagAfterHeal { again } => self.extend_or_end_heal(lateness, again),
-            Phase::LagBeforeDemand { met, again } => self.begin_demand(met, again, lateness),
-            Phase::LagAfterDemand(demand) => self.end_demand(demand, lateness),
-            Phase::LagAfterDrain { met, again } => self.repeat_or_end_drain(lateness, met, again),
+            Phase::LagAfterStart => self.extend_or_fail_start(lag),
+            Phase::LagAfterHeal { is_extra_time } => self.extend_or_end_heal(lag, is_extra_time),
+            Phase::LagBeforeDemand { met, is_extra_time } => self.begin_demand(met, is_extra_time, lag),
+            Phase::LagAfterDemand(demand) => self.end_demand(demand, lag),
+            Phase::LagAfterDrain { met, is_extra_time } => self.repeat_or_end_drain(lag, met, is_extra_time),
             Phase::LagAfterReads(met) => {
                 // New obligations during the final reads need another drain: a node that had no CPU for seconds takes
                 // up its requests only now. `true` marks the drain as a repeated one.
                 let is_still_met = met && self.obligations.met();
-                if met && !is_still_met && self.grant_more_time() {
+                if met && !is_still_met && self.grant_extra_time() {
                     self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
                     return;
                 }
                 // Go on to the final writes or tests. The lag of the host's other processes no longer counts.
-                self.close(is_still_met, lateness.of_settled_nodes());
+                self.end_final_reads(is_still_met, lag.of_settled_nodes());
             }
-            _ => self.end_final_check(lateness),
+            _ => self.end_final_check(lag),
         }
     }
 
     /// Repeats the drain if lag explains why obligations are not `met`. Otherwise begins the final reads.
-    fn repeat_or_end_drain(&mut self, lateness: Lateness, met: bool, was_repeated: bool) {
+    fn repeat_or_end_drain(&mut self, lag: Lateness, met: bool, was_repeated: bool) {
         // Lag may also explain why a daemon exited during the drain.
-        self.record_lag_behind_exits(lateness);
+        self.record_lag_behind_exits(lag);
 
-        let lateness = if was_repeated { lateness.of_settled_nodes() } else { lateness };
-        if !met && lateness.excuses(self.task.bound_ms * 1_000_000) && self.grant_more_time() {
+        let lag = if was_repeated { lag.of_settled_nodes() } else { lag };
+        if !met && lag.excuses(self.task.bound_ms * 1_000_000) && self.grant_extra_time() {
             // Track which data and reads the nodes still owe beyond their time to settle.
             self.begin_extra_time();
             self.phases.current = Phase::Draining(Drain::begin(self.now_ns, true));
             return;
         }
 
-        self.report.lateness = lateness;
+        self.report.lateness = lag;
         self.start_measuring_lag();
         self.send_final_reads();
         self.phases.current = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met);
     }
 
     /// Moves on from the final writes, the final tests or a comparison. Lag matters only if they ran out of time.
-    fn end_final_check(&mut self, lateness: Lateness) {
+    fn end_final_check(&mut self, lag: Lateness) {
         match std::mem::replace(&mut self.phases.current, Phase::Over) {
-            Phase::LagAfterRewrite(conclusion) => {
-                if self.phases.rewrite.has_given_up {
-                    self.record_lateness(lateness, self.phases.rewrite.begun_ns, self.task.bound_ms * 1_000_000);
+            Phase::LagAfterWrites(drain_result) => {
+                if self.phases.final_writes.has_given_up {
+                    self.record_lag(lag, self.phases.final_writes.begun_ns, self.task.bound_ms * 1_000_000);
                 }
-                self.conclude_run(conclusion);
+                self.conclude_run(drain_result);
             }
-            Phase::LagAfterTests(since_ns, conclusion) => {
-                if let Some(limit_us) = self.own_tests.missed_limit_us() {
-                    self.record_lateness(lateness, since_ns, limit_us * 1_000);
+            Phase::LagAfterTests(since_ns, drain_result) => {
+                if let Some(limit_us) = self.user_tests.missed_limit_us() {
+                    self.record_lag(lag, since_ns, limit_us * 1_000);
                 }
-                self.compare_at_end(conclusion);
+                self.compare_at_end(drain_result);
             }
-            Phase::LagAfterComparison(conclusion) => self.extend_or_end_comparison(conclusion, lateness),
+            Phase::LagAfterComparison(drain_result) => self.extend_or_end_comparison(drain_result, lag),
             other => self.phases.current = other,
         }
     }
 
-    /// Uses up one of the run's extensions for a busy host, and measures lag anew. Returns false if none is left.
-    pub(super) fn grant_more_time(&mut self) -> bool {
-        let is_left = self.phases.extensions_left > 0;
+    /// Grants extra time for a busy host, and measures the lag anew. Returns false if the run has used it all up.
+    pub(super) fn grant_extra_time(&mut self) -> bool {
+        let is_left = self.phases.extra_times_left > 0;
         if is_left {
-            self.phases.extensions_left -= 1;
+            self.phases.extra_times_left -= 1;
             self.start_measuring_lag();
         }
         is_left
     }
 
-    /// Schedules the plan, and starts its clock, the lag samples and the background load. Simulated disks are flushed
+    /// Schedules the plan, and starts its clock, the lag samples and the background load. Served disks are flushed
     /// first, so that no power failure loses the cluster's set-up.
     pub(super) fn begin_main_phase(&mut self) {
         self.report.main_phase_ns = self.now_ns;
         self.schedule = Schedule::new(self.task.plan, self.now_ns);
         self.flush_disks();
 
-        // The executor must report the network messages that entries of the plan wait for.
+        // The executor must report the frames that entries of the plan wait for.
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
             self.orders.push(Order::LookOut(anchors));

@@ -1,10 +1,11 @@
-//! Tracks a run's *obligations*: what the nodes still *owe* before the run can end.
+//! Tracks the obligations that the nodes must meet before the run can end.
 //!
 //! Every correct node must deliver each message that a running node acknowledged or any node delivered. Depending on
 //! the workload, the nodes must also have a leader, decide on a value, reach a log index, or agree on a counter.
 //!
 //! A run ends when no obligation is left, not after a fixed time. This decides no verdict: the checkers use only the
-//! history. A message is *closed* once every correct node has it, so memory depends on the messages in flight.
+//! history. Only the number of a message is kept once every correct node has it, so memory depends on the messages in
+//! flight.
 
 mod counter;
 mod leaders;
@@ -14,28 +15,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use temblor_checkers::header::{Acknowledges, Header};
 
 use self::counter::Counter;
-use super::sets::{NodeSet, RunSet};
+use super::sets::{NodeSet, RangeSet};
 
 /// Open obligations of one run.
 #[derive(Debug, Default)]
 pub struct Obligations {
     /// The correct nodes, which owe every message.
-    live: NodeSet,
+    correct: NodeSet,
     /// The nodes that owe no messages, but may be the leader that the run waits for.
     candidates: NodeSet,
     /// The nodes that owe nothing now, but will again. A message stays open until they have it too.
     suspended: NodeSet,
     /// The messages that some node lacks, by their numbers.
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenMessage>,
     /// The numbers of the messages that every correct node has, stored as ranges.
-    closed: RunSet,
+    closed: RangeSet,
     /// Whether a node must deliver what it broadcast, also if no client got a reply.
     owes_own: bool,
     /// Whether an acknowledged message is owed even if its node is gone.
     owes_acknowledged: bool,
     /// Whether some node must lead.
     owes_leader: bool,
-    /// For each role (group of like nodes) that elects: the latest `(node, term)` to lead; `None` once that has ended.
+    /// For each role that elects: the latest `(node, term)` to lead; `None` once that has ended.
     leaders: BTreeMap<usize, Option<(usize, u64)>>,
     counter: Counter,
     /// The progress of consensus, if every node must decide on a value. A broadcast or an acknowledgement then counts
@@ -63,7 +64,7 @@ struct Decision {
 
 /// A message that some node still lacks.
 #[derive(Debug, Default)]
-struct Open {
+struct OpenMessage {
     delivered: NodeSet,
     acknowledged_by: NodeSet,
     /// The nodes that broadcast the message. They still owe it after a restart.
@@ -79,11 +80,11 @@ struct Open {
 impl Obligations {
     /// Creates the obligations of this many nodes, all of them correct.
     pub fn new(nodes: usize) -> Self {
-        let mut live = NodeSet::default();
+        let mut correct = NodeSet::default();
         for node in 0..nodes {
-            live.insert(node);
+            correct.insert(node);
         }
-        Self { live, ..Self::default() }
+        Self { correct, ..Self::default() }
     }
 
     /// Enables the obligations for the properties that the history's header promises or requires.
@@ -130,7 +131,7 @@ impl Obligations {
     }
 
     /// Records that nobody knows whether `message` was sent. It may still arrive at any time.
-    pub(crate) fn doubt(&mut self, message: u64) {
+    pub(crate) fn mark_in_doubt(&mut self, message: u64) {
         if !self.closed.contains(message) {
             let open = self.open.entry(message).or_default();
             open.is_in_doubt = open.delivered.is_empty();
@@ -138,8 +139,8 @@ impl Obligations {
     }
 
     /// Records that `node` delivers nothing. The others still owe what it acknowledges.
-    pub(crate) fn only_sends(&mut self, node: usize) {
-        self.live.remove(node);
+    pub(crate) fn mark_send_only(&mut self, node: usize) {
+        self.correct.remove(node);
         self.candidates.insert(node);
     }
 
@@ -166,7 +167,7 @@ impl Obligations {
             open.is_owed |= !std::mem::take(&mut open.delivered).is_empty();
         }
         let closed = std::mem::take(&mut self.closed).into_numbers();
-        self.open.extend(closed.map(|message| (message, Open { is_owed: true, ..Open::default() })));
+        self.open.extend(closed.map(|message| (message, OpenMessage { is_owed: true, ..OpenMessage::default() })));
     }
 
     /// Records that `node` delivered `message`.
@@ -178,23 +179,26 @@ impl Obligations {
             return;
         }
         let open = self.open.entry(message).or_default();
-        if std::mem::take(&mut open.is_in_doubt) && open.owed(&self.live) == 0 {
+        if std::mem::take(&mut open.is_in_doubt) && open.owed(&self.correct) == 0 {
             self.has_unexpected_delivery = true;
         }
 
         open.delivered.insert(node);
-        if open.delivered.is_superset(&self.live) && open.delivered.is_superset(&self.suspended) {
+        if open.delivered.is_superset(&self.correct) && open.delivered.is_superset(&self.suspended) {
             self.close(message);
         }
     }
 
     /// Records a read of all that `node` has. It owes again what it had shown before, and lacks now.
-    pub(crate) fn holds_only(&mut self, node: usize, messages: &BTreeSet<u64>) {
+    pub(crate) fn record_full_read(&mut self, node: usize, messages: &BTreeSet<u64>) {
         for message in std::mem::take(&mut self.closed).into_numbers() {
             if messages.contains(&message) {
                 self.closed.insert(message);
             } else {
-                self.open.insert(message, Open { delivered: self.live.clone(), is_owed: true, ..Open::default() });
+                self.open.insert(
+                    message,
+                    OpenMessage { delivered: self.correct.clone(), is_owed: true, ..OpenMessage::default() },
+                );
             }
         }
 
@@ -205,7 +209,7 @@ impl Obligations {
     }
 
     /// Records the position of a delivered message.
-    pub fn placed(&mut self, message: u64, position: u64) {
+    pub fn record_position(&mut self, message: u64, position: u64) {
         self.has_positions = true;
         if let Some(open) = self.open.get_mut(&message) {
             open.position = Some(position);
@@ -245,19 +249,18 @@ impl Obligations {
         }
     }
 
-    /// Records that a fault crashed `node`. It owes nothing more, and no longer leads (`exited`).
-    pub fn crashed(&mut self, node: usize) {
-        self.live.remove(node);
+    /// Exempts a node that has crashed, has left or serves no clients. It owes nothing more, and no longer leads.
+    pub fn exempt(&mut self, node: usize) {
+        self.correct.remove(node);
         self.candidates.remove(node);
         self.exited(node);
         self.excuse_unacknowledged(node);
         self.suspended.remove(node);
 
         // Close the messages that only this node lacked.
-        let complete = self
-            .open
-            .iter()
-            .filter(|(_, open)| open.delivered.is_superset(&self.live) && open.delivered.is_superset(&self.suspended));
+        let complete = self.open.iter().filter(|(_, open)| {
+            open.delivered.is_superset(&self.correct) && open.delivered.is_superset(&self.suspended)
+        });
         for message in Vec::from_iter(complete.map(|(message, _)| *message)) {
             self.close(message);
         }
@@ -265,8 +268,8 @@ impl Obligations {
 
     /// Stops waiting for `node` until it resumes, and ends its leadership.
     pub(crate) fn suspend(&mut self, node: usize) {
-        if self.live.contains(node) {
-            self.live.remove(node);
+        if self.correct.contains(node) {
+            self.correct.remove(node);
             self.suspended.insert(node);
         }
         self.candidates.remove(node);
@@ -277,49 +280,54 @@ impl Obligations {
     pub(crate) fn resume(&mut self, node: usize) {
         if self.suspended.contains(node) {
             self.suspended.remove(node);
-            self.live.insert(node);
+            self.correct.insert(node);
         }
     }
 
     /// Records that `node` begins anew, with an empty disk: it owes all that the others have.
-    pub fn joined(&mut self, node: usize) {
+    pub fn record_join(&mut self, node: usize) {
         self.indexes.remove(&node);
 
         // Closed messages are reopened, unless reaching the log index stands for them.
         if self.owed_index.is_none() {
             let closed = std::mem::take(&mut self.closed).into_numbers();
-            self.open.extend(closed.map(|message| (message, Open { delivered: self.live.clone(), ..Open::default() })));
+            self.open.extend(
+                closed.map(|message| {
+                    (message, OpenMessage { delivered: self.correct.clone(), ..OpenMessage::default() })
+                }),
+            );
         }
         for open in self.open.values_mut() {
             open.is_owed |= !open.delivered.is_empty();
             open.delivered.remove(node);
         }
-        self.live.insert(node);
+        self.correct.insert(node);
     }
 
     /// The number of open obligations: one for each missing delivery, for a promised leader that is missing, and for
-    /// each node whose counter (`miscounting`), decision or log index is behind.
+    /// each node whose counter, decision or log index is behind.
     pub fn unmet(&self) -> usize {
-        let deliveries: usize = self.open.values().map(|open| open.owed(&self.live)).sum();
-        deliveries + usize::from(self.lacks_leader()) + self.miscounting() + self.undecided() + self.behind()
+        let deliveries: usize = self.open.values().map(|open| open.owed(&self.correct)).sum();
+        deliveries + usize::from(self.lacks_leader()) + self.lagging_counters() + self.undecided() + self.behind()
     }
 
     /// Whether no obligation is left.
     pub fn met(&self) -> bool {
-        let is_settled = !self.lacks_leader() && self.miscounting() == 0 && self.undecided() == 0 && self.behind() == 0;
-        is_settled && self.open.values().all(|open| open.owed(&self.live) == 0)
+        let is_settled =
+            !self.lacks_leader() && self.lagging_counters() == 0 && self.undecided() == 0 && self.behind() == 0;
+        is_settled && self.open.values().all(|open| open.owed(&self.correct) == 0)
     }
 
     /// The number of nodes that must decide, since a running node proposed a value, and have not.
     fn undecided(&self) -> usize {
-        let owed = self.decision.iter().filter(|decision| decision.proposed_by.intersects(&self.live));
-        owed.map(|decision| self.live.count_not_in(&decision.decided)).sum()
+        let owed = self.decision.iter().filter(|decision| decision.proposed_by.intersects(&self.correct));
+        owed.map(|decision| self.correct.count_not_in(&decision.decided)).sum()
     }
 
     /// The number of nodes that have not reached the owed index.
     fn behind(&self) -> usize {
         let Some(owed) = &self.owed_index else { return 0 };
-        self.live.iter().filter(|node| self.indexes.get(node) < Some(owed)).count()
+        self.correct.iter().filter(|node| self.indexes.get(node) < Some(owed)).count()
     }
 
     fn close(&mut self, message: u64) {
@@ -328,18 +336,18 @@ impl Obligations {
     }
 }
 
-impl Open {
-    /// How many nodes in `live` must still deliver the message: none if only crashed nodes know it, and no node
+impl OpenMessage {
+    /// How many nodes in `correct` must still deliver the message: none if only crashed nodes know it, and no node
     /// delivered it.
-    fn owed(&self, live: &NodeSet) -> usize {
+    fn owed(&self, correct: &NodeSet) -> usize {
         if !self.is_owed
             && self.delivered.is_empty()
-            && !self.acknowledged_by.intersects(live)
-            && !self.broadcast_by.intersects(live)
+            && !self.acknowledged_by.intersects(correct)
+            && !self.broadcast_by.intersects(correct)
         {
             return 0;
         }
-        live.count_not_in(&self.delivered)
+        correct.count_not_in(&self.delivered)
     }
 }
 

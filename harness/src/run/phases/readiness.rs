@@ -1,12 +1,11 @@
 //! Runs the nodes' `ready` commands, to see whether a system works again where no request can show that.
 //!
-//! This happens before a *scene* (a section of the plan) and during the *drain*, the time to settle after all faults
-//! are healed. It matters for nodes without an *adapter*, the client program through which temblor sends requests. A
-//! command is retried until it succeeds, and its success counts until the checks are reset.
+//! This happens before a scene and during the drain, and matters for nodes without an adapter. A command is retried
+//! until it succeeds, and its success counts until the checks are reset.
 //!
 //! Callers poll `are_all_ready`, and each command's result comes back to `handle_readiness_outcome`. The drain calls
-//! `poll_ready_commands` from half time on, and `awaits_readiness` before it ends. A node's *role* (kind of node) says
-//! whether it has a command (`has_ready`) and an adapter (`serves`).
+//! `poll_ready_commands` from half time on, and `awaits_readiness` before it ends. A node's role determines whether it
+//! has a command (`has_ready`) and an adapter (`serves`).
 
 use std::collections::BTreeMap;
 
@@ -25,7 +24,7 @@ const SHORT_WAIT_NS: u64 = 2_000_000_000;
 /// The readiness checks of the current wait.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Readiness {
-    nodes: BTreeMap<usize, Check>,
+    nodes: BTreeMap<usize, ReadyCheck>,
     /// The number of commands so far, which is also the id of the latest.
     count: u32,
     /// When the nodes were first asked after the heal, in ns.
@@ -39,7 +38,7 @@ pub(in crate::run) struct Readiness {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Check {
+enum ReadyCheck {
     /// The command with this id is running.
     Running(u32),
     /// The command is due at this time, in ns, because it has failed or has not run yet.
@@ -55,19 +54,19 @@ impl Conductor<'_> {
         }));
 
         for node in asked.iter().copied() {
-            let check = self.phases.readiness.nodes.entry(node).or_insert(Check::Due(0));
-            if matches!(*check, Check::Due(retry_ns) if retry_ns <= self.now_ns) {
+            let check = self.phases.readiness.nodes.entry(node).or_insert(ReadyCheck::Due(0));
+            if matches!(*check, ReadyCheck::Due(retry_ns) if retry_ns <= self.now_ns) {
                 self.phases.readiness.count += 1;
                 let id = self.phases.readiness.count;
-                *check = Check::Running(id);
-                self.order_job(JobId::Readiness(id), node, Admin::CheckReady);
+                *check = ReadyCheck::Running(id);
+                self.order_machine_command(JobId::Readiness(id), node, Admin::CheckReady);
             }
         }
-        asked.iter().all(|node| self.phases.readiness.nodes[node] == Check::Passed)
+        asked.iter().all(|node| self.phases.readiness.nodes[node] == ReadyCheck::Passed)
     }
 
     /// Asks the nodes without an adapter whether they are ready again, since no request would show that one hangs.
-    /// Returns those that have not said so yet.
+    /// Returns those that have not passed the check yet.
     pub(super) fn poll_ready_commands(&mut self) -> Vec<usize> {
         let mut owing = Vec::from_iter((0..self.nodes.len()).filter(|node| self.owes_readiness(*node)));
         if owing.is_empty() || self.are_all_ready() {
@@ -75,7 +74,7 @@ impl Conductor<'_> {
         }
 
         self.phases.readiness.asked_ns.get_or_insert(self.now_ns);
-        owing.retain(|node| self.phases.readiness.nodes[node] != Check::Passed);
+        owing.retain(|node| self.phases.readiness.nodes[node] != ReadyCheck::Passed);
         owing
     }
 
@@ -106,14 +105,13 @@ impl Conductor<'_> {
     }
 
     /// Whether a liveness property may still be unmet. That is assumed if it is judged from logs, whose contents the
-    /// conductor (the plan's interpreter) does not see.
+    /// conductor does not see.
     fn may_owe_liveness(&self) -> bool {
         // `recovers` (nodes get ready and serve again after the heal) is left out, since `has_recovered` tracks it.
         let mut liveness =
             CHECKERS.iter().filter(|checker| checker.kind == PropertyKind::Liveness && checker.name != "recovers");
         // `settles_unseen`: no reply shows when the system has settled. `judges`: the property counts in this run.
         let is_unseen = self.settles_unseen() && liveness.any(|checker| judges(self.task.header, checker.name));
-        // Obligations are what the nodes visibly still owe, such as deliveries, decisions or a leader.
         is_unseen || !self.obligations.met() || !self.has_recovered()
     }
 
@@ -134,8 +132,8 @@ impl Conductor<'_> {
     /// Discards the results of all checks, and cancels the running commands.
     pub(in crate::run) fn reset_readiness_checks(&mut self) {
         for (node, check) in std::mem::take(&mut self.phases.readiness.nodes) {
-            if let Check::Running(id) = check {
-                self.order_job(JobId::Readiness(id), node, Admin::Cancel);
+            if let ReadyCheck::Running(id) = check {
+                self.order_machine_command(JobId::Readiness(id), node, Admin::Cancel);
             }
         }
     }
@@ -143,15 +141,16 @@ impl Conductor<'_> {
     /// Handles the outcome of a command, unless the checks have been reset since it began.
     pub(in crate::run) fn handle_readiness_outcome(&mut self, id: u32, outcome: &Outcome) {
         let readiness = &mut self.phases.readiness;
-        let Some((node, check)) = readiness.nodes.iter_mut().find(|(_, check)| **check == Check::Running(id)) else {
+        let Some((node, check)) = readiness.nodes.iter_mut().find(|(_, check)| **check == ReadyCheck::Running(id))
+        else {
             return;
         };
         match failure(outcome) {
             Some(reason) => {
-                *check = Check::Due(self.now_ns + RETRY_NS);
+                *check = ReadyCheck::Due(self.now_ns + RETRY_NS);
                 readiness.failures.insert(*node, reason);
             }
-            None => *check = Check::Passed,
+            None => *check = ReadyCheck::Passed,
         }
     }
 }

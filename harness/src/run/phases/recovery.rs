@@ -1,15 +1,13 @@
-//! Checks that a system serves again after its faults are healed: clients retry during the *drain*, its time to settle.
-//! This applies to third-party servers and to users' own node programs, but not to temblor's bundled algorithms.
+//! Checks that a system serves again after the heal, by retrying requests during the drain. This applies to real
+//! systems and to users' own node programs, but not to temblor's bundled algorithms.
 //!
-//! The system *owes* one write and one read, and a read of every key. The write is a *probe*: a request that is not in
-//! the plan. It could repair what a fault left behind, so it waits until the nodes have shown all the data that they
-//! must have (their *obligations*), unless the plan allows a probe right after the heal.
+//! The system must serve one probe write, one read, and a read of every key. The probe could repair what a fault left
+//! behind, so it waits until the nodes have met their obligations, unless the plan allows a probe right after the heal.
 //!
 //! Requests are numbered in the order of sending, so a number also marks a point in time.
 //!
-//! The `Conductor` is the run's state machine. It calls `begin_recovery` after the heal, and then `retry_owed_requests`
-//! until `has_recovered` holds or the time to settle (`bound_ms`) is up. Each successful reply reaches
-//! `Recovery::served`. A *real* system (`is_real`) consists of third-party servers.
+//! The conductor calls `begin_recovery` after the heal, and then `retry_owed_requests` until `has_recovered` holds or
+//! the time to settle is up. Each successful reply reaches `Recovery::served`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +17,14 @@ use temblor_workloads::workloads::Workload;
 use temblor_workloads::workloads::clients::Turn;
 use temblor_workloads::workloads::request::Effect;
 
-use super::catch_up::Overdue;
+use super::extra_time::ExtraTime;
 use crate::run::client_op::Asked;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::requests::clients::Pending;
 
 /// The most attempts within the time to settle.
-const ROUNDS: u64 = 40;
+const ROUNDS_MAX: u64 = 40;
 /// The shortest pause between two rounds of attempts, in ns.
 const PAUSE_NS: u64 = 50_000_000;
 /// The most keys that a node is asked for at a time.
@@ -61,18 +59,18 @@ pub(in crate::run) struct Recovery {
     /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
     pub written_ns: u64,
     /// What was still owed when the drain was first extended because the host was busy.
-    pub overdue: Option<Overdue>,
+    pub extra_time: Option<ExtraTime>,
 }
 
 /// The numbers and keys that a plan uses.
 #[derive(Debug)]
-pub(in crate::run) struct Extent {
+pub(in crate::run) struct PlanValues {
     /// The highest value that the plan writes or broadcasts. Probes use higher ones.
     pub last_number: u64,
     pub keys: BTreeSet<u64>,
 }
 
-impl Extent {
+impl PlanValues {
     /// Collects the numbers and keys of a plan.
     pub fn from_plan(plan: &Plan, workload: &Workload) -> Self {
         let numbers = plan.operations.iter().map(|operation| operation.number);
@@ -138,8 +136,8 @@ impl Conductor<'_> {
             return;
         }
 
-        // A second heal follows when nodes that were left out of the first one return. The tasks (long-running clients,
-        // such as watchers) then just go on, and those of a returning node have been waiting for it.
+        // A second heal follows when nodes that were left out of the first one return. Long-running clients, such as
+        // watchers, then just go on, and those of a returning node have been waiting for it.
         let is_second_heal = self.phases.faulty.have_returned();
         if !is_second_heal {
             self.begin_final_tasks();
@@ -259,7 +257,7 @@ impl Conductor<'_> {
 
     /// The pause between two rounds of attempts, in ns.
     pub(in crate::run) fn pause_ns(&self) -> u64 {
-        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
+        (self.task.bound_ms * 1_000_000 / ROUNDS_MAX).max(if self.phases.ends_early { 0 } else { PAUSE_NS })
     }
 
     /// Whether a node has an open request after the one with this number. Renewals of leases don't count: their holders
@@ -281,8 +279,8 @@ impl Conductor<'_> {
     }
 
     /// Sends a node a probe for the first key of the plan, so that it can conflict with an open request.
-    pub(in crate::run) fn write_beside(&mut self, node: usize) {
-        self.probe_key(node, self.phases.extent.keys.first().copied().unwrap_or(0));
+    pub(in crate::run) fn send_conflicting_write(&mut self, node: usize) {
+        self.probe_key(node, self.phases.plan_values.keys.first().copied().unwrap_or(0));
         self.phases.probe_rounds += 1;
     }
 
@@ -293,25 +291,25 @@ impl Conductor<'_> {
 
         // Each node and round has a value of its own.
         let number =
-            self.phases.extent.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
+            self.phases.plan_values.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
 
         // `asks` is the workload's kind of write. Routing may divert it from a key that must be read first, to keep a
         // lost write visible.
         let route = self.route(node, self.workload.asks, number, key);
         let plan = self.task.plan;
-        // The workload builds the request for this client's turn, and `ask_as` sends it.
+        // The workload builds the request for this client's turn, and `send_request_as` sends it.
         let turn = Turn::probe(client, node, route.ask, number, route.key);
         let asked = self.workload_clients().request(plan, turn);
-        self.ask_as(client, node, route.apply(asked));
+        self.send_request_as(client, node, route.apply(asked));
         // Send the reads that routing is waiting for, if any are due.
         self.send_evidence_reads();
     }
 
     /// The key that probes write. A write would hide what the faults left under a key, so the probes between scenes
-    /// (sections of the plan) share a key of their own, and those after the heal another.
+    /// share a key of their own, and those after the heal another.
     pub(super) fn probed_key(&self) -> u64 {
-        let last = self.phases.extent.keys.last().copied().unwrap_or(0);
+        let last = self.phases.plan_values.keys.last().copied().unwrap_or(0);
         // In a lock workload, each round takes a fresh key: an earlier lock may be held beyond the time to settle.
         if self.must_recover() && self.lease_ns() > 0 {
             return last.saturating_add(1 + self.phases.probe_rounds);

@@ -1,19 +1,18 @@
 //! Compares the replicas' own copies of the data, which can differ even if every client sees correct results.
 //!
-//! In a *round*, each node runs the user's command that prints its *copy*: a state, and perhaps a log position, for
-//! each *part* (such as a shard). A *comparison* repeats rounds until the checker's rules decide it; its *obstacle* is
-//! the reason why the copies don't agree. There are four *occasions*:
+//! In each round, every node runs the user's command that prints its copy: a state, and perhaps a log position, for
+//! each part of the data (such as a shard). A [`Comparison`] repeats rounds until the checker's rules decide it. There
+//! are four [`Occasion`]s:
 //!
 //! - `Start`: before any load. A difference points to a mistake in the set-up.
-//! - `Scene`: between two sections of the plan.
-//! - `Faults`: just before the faults are healed, to see whether the command can show a difference at all.
-//! - `End`: before and after the final writes (the *rewrite*). These carry the `Conclusion` of the final reads along.
+//! - `Scene`: between two scenes.
+//! - `Faults`: just before the heal, to see whether the command can show a difference at all.
+//! - `End`: before and after the final writes. These pass the [`DrainResult`] along, which is `None` only at the start.
 //!
-//! The run's state machine, the `Conductor`, calls `compare_at_start`, `compare_and_heal`, `compare_and_rewrite` and
-//! `compare_at_end`, in that order. Answers arrive at `handle_copy_outcome`, and a timer in `Phase::Comparing` calls
-//! `poll_replicas`. A `conclusion` of `None` always means `Start`.
+//! The conductor calls `compare_at_start`, `compare_and_heal`, `compare_before_final_writes` and `compare_at_end`, in
+//! that order. Answers arrive at `handle_copy_outcome`, and a timer in `Phase::Comparing` calls `poll_replicas`.
 //!
-//! At the end, control leaves through `enter_rewrite` (the final writes), `conclude_run` (the user's final tests, then
+//! At the end, control leaves through `enter_final_writes`, `conclude_run` (the user's final tests, then
 //! `compare_at_end` again) or `end_checks` (which ends the run, unless the system has to settle once more).
 
 mod answers;
@@ -26,7 +25,7 @@ use std::sync::Arc;
 use serde_json::json;
 use temblor_checkers::copies::{self, Comparison, ComparisonEnd, Occasion, Parts, RoundEnd};
 
-use super::closing::Conclusion;
+use super::closing::DrainResult;
 use super::setup::{SHOW_FAILURE_AFTER_NS, failure};
 use super::{POLL_NS, Phase};
 use crate::host::text::seconds;
@@ -59,9 +58,9 @@ pub(in crate::run) struct Replicas {
     occasion: Occasion,
     begun_ns: u64,
     /// The commands that have not answered yet, by their ids: the node, and the end of its time in ns.
-    asked: BTreeMap<u32, (usize, u64)>,
+    running_commands: BTreeMap<u32, (usize, u64)>,
     /// The number of commands so far, which is also the id of the latest.
-    jobs: u32,
+    command_count: u32,
     /// The round that is under way.
     round: Option<RoundEnd>,
     next_round_ns: u64,
@@ -74,7 +73,7 @@ pub(in crate::run) struct Replicas {
     /// Whether the round before the heal is the second one.
     is_repeated: bool,
     /// Whether the final writes wait for the current comparison.
-    pub is_before_rewrite: bool,
+    pub is_before_final_writes: bool,
     /// Whether the comparisons at the end are over. A violation closes them even before the final writes.
     pub is_closed: bool,
     /// Whether the copies never agreed before any load.
@@ -109,65 +108,65 @@ impl Conductor<'_> {
         self.compares_replicas()
             && !self.phases.replicas.is_closed
             && !self.phases.is_interrupted
-            && !self.own_tests.has_failed_before_faults()
+            && !self.user_tests.has_failed_before_faults()
     }
 
     /// Begins the final writes. If they replace the keys' values, they would repair a wrong copy, so a comparison comes
     /// first.
-    pub(super) fn compare_and_rewrite(&mut self, conclusion: Conclusion) {
+    pub(super) fn compare_before_final_writes(&mut self, drain_result: DrainResult) {
         // The heal may have left some faulty nodes down or cut off. A comparison also precedes their return.
-        let may_be_repaired = self.rewrite_may_overwrite() || self.will_faulty_nodes_return();
+        let may_be_repaired = self.final_writes_may_overwrite() || self.will_faulty_nodes_return();
         if !self.compares_at_end() || !may_be_repaired {
-            return self.enter_rewrite(conclusion);
+            return self.enter_final_writes(drain_result);
         }
-        self.phases.replicas.is_before_rewrite = true;
-        self.compare_at_end(conclusion);
+        self.phases.replicas.is_before_final_writes = true;
+        self.compare_at_end(drain_result);
     }
 
     /// Whether the comparison before the final writes leaves the verdict to the last one.
     fn may_postpone_verdict(&self) -> bool {
-        let Replicas { comparison, is_before_rewrite, .. } = &self.phases.replicas;
+        let Replicas { comparison, is_before_final_writes, .. } = &self.phases.replicas;
 
         // A final test may repair a stuck node, so with such tests only divergence counts now: different states at the
         // same log position. Otherwise, every violation counts but that of a node that is only behind in the log.
         let is_violated =
             if self.has_final_tests() { comparison.has_diverged() } else { comparison.has_violation_without_lag() };
-        *is_before_rewrite && !is_violated
+        *is_before_final_writes && !is_violated
     }
 
     /// Goes on with the final writes, or without them if they would hide a difference from the last comparison.
-    fn postpone_verdict(&mut self, conclusion: Conclusion) {
-        self.phases.replicas.is_before_rewrite = false;
+    fn postpone_verdict(&mut self, drain_result: DrainResult) {
+        self.phases.replicas.is_before_final_writes = false;
         if self.phases.replicas.comparison.has_violation_without_lag() {
             self.report.notes.push("the keys were not written again, because the replicas still differed".to_owned());
-            self.conclude_run(conclusion)
+            self.conclude_run(drain_result)
         } else {
-            self.enter_rewrite(conclusion)
+            self.enter_final_writes(drain_result)
         }
     }
 
-    fn leave_final_comparison(&mut self, conclusion: Conclusion) {
-        if std::mem::take(&mut self.phases.replicas.is_before_rewrite) {
-            self.enter_rewrite(conclusion)
+    fn leave_final_comparison(&mut self, drain_result: DrainResult) {
+        if std::mem::take(&mut self.phases.replicas.is_before_final_writes) {
+            self.enter_final_writes(drain_result)
         } else {
-            self.end_checks(conclusion)
+            self.end_checks(drain_result)
         }
     }
 
     /// Begins the comparison at the end of the run, or else ends the run.
-    pub(super) fn compare_at_end(&mut self, conclusion: Conclusion) {
+    pub(super) fn compare_at_end(&mut self, drain_result: DrainResult) {
         if !self.compares_at_end() {
-            return self.end_checks(conclusion);
+            return self.end_checks(drain_result);
         }
         self.begin_comparison(Occasion::End);
-        self.poll_replicas(Some(conclusion));
+        self.poll_replicas(Some(drain_result));
     }
 
     /// Asks once while a fault is still in force, and then heals. A command that never shows a difference may be
     /// reading from the leader.
     pub(super) fn compare_and_heal(&mut self) {
         // Background requests that have only just begun get time to run. `Phase::Main` lasts until the given time.
-        if let Some(until_ns) = self.background_awaited_ns()
+        if let Some(until_ns) = self.user_tests.background.awaited_until_ns(self.now_ns)
             && !self.phases.is_plan_abandoned()
         {
             self.phases.current = Phase::Main(until_ns);
@@ -182,7 +181,7 @@ impl Conductor<'_> {
                 || self.phases.is_plan_abandoned()
                 || self.phases.is_in_first_start()
             {
-                return self.heal();
+                return self.begin_heal();
             }
             self.stop_background();
             self.begin_comparison(Occasion::Faults);
@@ -191,7 +190,7 @@ impl Conductor<'_> {
 
         if self.end_round() {
             if !self.phases.replicas.needs_second_round() || self.phases.is_plan_abandoned() {
-                return self.heal();
+                return self.begin_heal();
             }
             self.phases.replicas.is_repeated = true;
             self.begin_round();
@@ -212,7 +211,7 @@ impl Conductor<'_> {
         replicas.extra_until_ns = None;
         replicas.diverged_since_ns = None;
         replicas.round = None;
-        replicas.asked.clear();
+        replicas.running_commands.clear();
         if matches!(occasion, Occasion::Start | Occasion::End) {
             // This lag is the host's, not a replica's: how long processes wait for a CPU.
             self.start_measuring_lag();
@@ -220,7 +219,7 @@ impl Conductor<'_> {
     }
 
     /// Begins or ends a round when that is due, and acts on the comparison once more rounds can't change its result.
-    pub(super) fn poll_replicas(&mut self, conclusion: Option<Conclusion>) {
+    pub(super) fn poll_replicas(&mut self, drain_result: Option<DrainResult>) {
         if self.phases.replicas.round.is_none() && self.now_ns >= self.phases.replicas.next_round_ns {
             self.begin_round();
         }
@@ -230,41 +229,40 @@ impl Conductor<'_> {
                 let has_agreed = comparison.obstacle().is_none();
                 let has_extra_time = extra_until_ns.is_some_and(|until_ns| self.now_ns < until_ns);
 
-                match conclusion {
-                    Some(conclusion) if self.may_postpone_verdict() => return self.postpone_verdict(conclusion),
+                match drain_result {
+                    Some(drain_result) if self.may_postpone_verdict() => return self.postpone_verdict(drain_result),
                     // `end_checks` brings the faulty nodes back. `is_closed` stays unset, so they are compared too.
-                    Some(conclusion) if has_agreed && self.will_faulty_nodes_return() => {
-                        return self.end_checks(conclusion);
+                    Some(drain_result) if has_agreed && self.will_faulty_nodes_return() => {
+                        return self.end_checks(drain_result);
                     }
-                    _ if has_agreed => return self.end_comparison(conclusion, None),
+                    _ if has_agreed => return self.end_comparison(drain_result, None),
                     // A busy host may explain the difference. Its lag is reported to `extend_or_end_comparison`.
-                    _ if !has_extra_time => return self.await_lag_report(Phase::LagAfterComparison(conclusion)),
+                    _ if !has_extra_time => return self.await_lag_report(Phase::LagAfterComparison(drain_result)),
                     _ => {}
                 }
             }
             self.show_obstacle();
         }
-        self.phases.current = Phase::Comparing(self.now_ns + POLL_NS, conclusion);
+        self.phases.current = Phase::Comparing(self.now_ns + POLL_NS, drain_result);
     }
 
     /// Ends a comparison without agreement, unless a busy host earns the replicas their time once more.
-    pub(super) fn extend_or_end_comparison(&mut self, conclusion: Option<Conclusion>, lateness: Lateness) {
-        // `within_us` is the time that replicas have to agree, and `lateness` is how long processes waited for a CPU.
+    pub(super) fn extend_or_end_comparison(&mut self, drain_result: Option<DrainResult>, lag: Lateness) {
+        // `within_us` is the time that replicas have to agree, and `lag` is how long processes waited for a CPU.
         let within_ns = self.layout.replicas.within_us * 1_000;
         // Count only the waits of temblor and the nodes, not those of the host's other processes.
-        let lateness = lateness.of_settled_nodes();
-        let is_late = lateness.excuses(within_ns);
-        // `grant_more_time` uses up one of the run's extensions, and fails if none is left.
-        if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_more_time() {
+        let lag = lag.of_settled_nodes();
+        let is_late = lag.excuses(within_ns);
+        if is_late && self.phases.replicas.extra_until_ns.is_none() && self.grant_extra_time() {
             self.phases.replicas.extra_until_ns = Some(self.now_ns + within_ns);
-            return self.poll_replicas(conclusion);
+            return self.poll_replicas(drain_result);
         }
-        self.end_comparison(conclusion, is_late.then(|| lateness.worst_us()));
+        self.end_comparison(drain_result, is_late.then(|| lag.worst_us()));
     }
 
     /// Records the end of the first or the final comparison, and moves on. `late_us` is the host's lag, if that excuses
     /// a difference.
-    fn end_comparison(&mut self, conclusion: Option<Conclusion>, late_us: Option<u64>) {
+    fn end_comparison(&mut self, drain_result: Option<DrainResult>, late_us: Option<u64>) {
         let mut end = ComparisonEnd::default();
         end.when = self.phases.replicas.occasion;
         end.late_us = late_us;
@@ -277,10 +275,10 @@ impl Conductor<'_> {
             self.report.notes.push("log: nodes/NODE.replicas.log has all that the command printed".to_owned());
         }
 
-        match (conclusion, late_us) {
-            (Some(conclusion), _) => {
+        match (drain_result, late_us) {
+            (Some(drain_result), _) => {
                 self.phases.replicas.is_closed = true;
-                return self.leave_final_comparison(conclusion);
+                return self.leave_final_comparison(drain_result);
             }
             (None, _) if has_agreed => return self.begin_tests(),
             (None, Some(late_us)) => {
@@ -314,7 +312,7 @@ impl Conductor<'_> {
     fn has_copy(&self, node: usize) -> bool {
         self.cluster().is_reachable_member(node)
             && self.nodes[node].stage == Stage::Ready
-            && self.nodes[node].stopped_by.is_none()
+            && self.nodes[node].paused_by.is_none()
     }
 
     /// Starts the command on each node that can be asked for its copy.
@@ -329,17 +327,17 @@ impl Conductor<'_> {
         let nodes = groups.flat_map(|group| group.nodes.iter().map(|node| (*node, group.limit_us * 1_000)));
         for (node, limit_ns) in Vec::from_iter(nodes.filter(|(node, _)| self.has_copy(*node))) {
             let replicas = &mut self.phases.replicas;
-            replicas.jobs += 1;
-            replicas.asked.insert(replicas.jobs, (node, self.now_ns + limit_ns.min(longest_ns)));
-            let job = JobId::Copy(replicas.jobs);
-            self.order_job(job, node, Admin::PrintCopy);
+            replicas.command_count += 1;
+            replicas.running_commands.insert(replicas.command_count, (node, self.now_ns + limit_ns.min(longest_ns)));
+            let job = JobId::Copy(replicas.command_count);
+            self.order_machine_command(job, node, Admin::PrintCopy);
         }
         self.phases.replicas.round = Some(round);
     }
 
     /// Handles the outcome of a command, unless its time is over.
     pub(in crate::run) fn handle_copy_outcome(&mut self, id: u32, outcome: &Outcome) {
-        let Some((node, _)) = self.phases.replicas.asked.remove(&id) else { return };
+        let Some((node, _)) = self.phases.replicas.running_commands.remove(&id) else { return };
         let answer = match (failure(outcome), outcome) {
             (None, Outcome::Ran { output, .. }) => self.parse_answer(node, output),
             (why, _) => Err(why.unwrap_or_default()),
@@ -364,7 +362,7 @@ impl Conductor<'_> {
     fn record_copy(&mut self, node: usize, answer: Result<Parts, String>) {
         let name = self.name(node);
         let has_disk_fault = self.disk_excuse(node).is_some();
-        let is_there = self.has_copy(node);
+        let is_available = self.has_copy(node);
         let Replicas { latest, round: Some(round), .. } = &mut self.phases.replicas else { return };
         if has_disk_fault {
             // The checker allows such a node to stop working.
@@ -375,7 +373,7 @@ impl Conductor<'_> {
             Ok(parts) => parts,
             Err(why) => {
                 // A node that has gone down or been paused meanwhile is not blamed.
-                if is_there {
+                if is_available {
                     round.failed.insert(name.to_owned(), answers::clipped(&why));
                 }
                 return;
@@ -398,7 +396,7 @@ impl Conductor<'_> {
     fn end_round(&mut self) -> bool {
         self.cancel_overdue_commands();
         let replicas = &mut self.phases.replicas;
-        if !replicas.asked.is_empty() {
+        if !replicas.running_commands.is_empty() {
             return false;
         }
         let Some(mut round) = replicas.round.take() else { return false };
@@ -425,12 +423,12 @@ impl Conductor<'_> {
 
     /// Cancels the commands whose time is up or whose node is down, and records them as failed.
     fn cancel_overdue_commands(&mut self) {
-        let running = self.phases.replicas.asked.iter();
-        let overdue = running.filter(|(_, (node, until_ns))| *until_ns <= self.now_ns || !self.nodes[*node].is_up());
+        let commands = self.phases.replicas.running_commands.iter();
+        let overdue = commands.filter(|(_, (node, until_ns))| *until_ns <= self.now_ns || !self.nodes[*node].is_up());
 
         for (id, node) in Vec::from_iter(overdue.map(|(id, (node, _))| (*id, *node))) {
-            self.phases.replicas.asked.remove(&id);
-            self.order_job(JobId::Copy(id), node, Admin::Cancel);
+            self.phases.replicas.running_commands.remove(&id);
+            self.order_machine_command(JobId::Copy(id), node, Admin::Cancel);
 
             let group = self.layout.replicas.groups.iter().find(|group| group.nodes.contains(&node));
             let mut limit_us = group.map_or(0, |group| group.limit_us);

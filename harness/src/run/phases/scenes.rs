@@ -1,17 +1,14 @@
-//! Scenes: the sections of a plan (the timed operations and faults of a run), and the waits between them.
+//! Plays the scenes of a plan, and waits for the system between them.
 //!
-//! Systems recover at different speeds, so the plan's clock stops before each scene until the system works again, or
-//! until one of the scene's own conditions holds. *Probes*, writes that are not in the plan, test for that. A scene may
-//! then check replicas and keys, before more load can hide damage. One that requires a full recovery begins a new
-//! *episode*. If a check fails or a real system stays unavailable, the rest of the plan is skipped.
+//! Systems recover at different speeds, so the plan's clock stops before each scene until a probe succeeds, or until
+//! one of the scene's own conditions holds. A scene may then check replicas and keys, before more load can hide damage.
+//! One that requires a full recovery begins a new episode. If a check fails or a real system stays unavailable, the
+//! rest of the plan is skipped.
 //!
-//! A plan cannot know who will lead, so a scene may also swap one node name with that of the current leader of its
-//! *role* (group of like nodes).
+//! A plan cannot know who will lead, so a scene may also swap one node name with that of its role's current leader.
 //!
-//! When `Phase::Main` runs out, the run's state machine (the `Conductor`) takes a `Wait` from `next_scene`, and calls
-//! `poll_scene` for as long as the phase is `Waiting`. That ends in `begin_scene` or `cut_short`. A *real* system
-//! consists of third-party servers, and `bound_ms` is its time to recover. Requests are numbered in the order of
-//! sending. `sightings` collects what the run has covered.
+//! When `Phase::Main` runs out, the conductor takes a [`SceneWait`] from `next_scene`, and calls `poll_scene` for as
+//! long as the phase is `Waiting`. That ends in `begin_scene` or `cut_short`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,10 +16,10 @@ use std::ops::Range;
 use temblor_workloads::plan::{Condition, SceneCheck};
 
 use super::Phase;
-use super::conditions::Progress;
+use super::conditions::FaultProgress;
 use super::episode_keys::EpisodeKeys;
+use super::final_writes::FinalWrites;
 use super::replicas::scenes::CheckState;
-use super::rewrite::Rewrite;
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
@@ -31,9 +28,9 @@ use crate::run::schedule::position;
 
 /// The interval at which the wait checks its condition, in ns.
 const POLL_NS: u64 = 10_000_000;
-/// A scene with conditions makes at most so many attempts to write at a node.
+/// The most probes that a node gets while a scene waits for its conditions.
 const PROBES_MAX: u64 = 16;
-/// The interval between attempts to write, in ns.
+/// The interval between two probes, in ns.
 const PROBE_NS: u64 = 250_000_000;
 
 /// The progress through the scenes of a plan.
@@ -41,8 +38,8 @@ const PROBE_NS: u64 = 250_000_000;
 pub(in crate::run) struct Scenes {
     /// The number of scenes that have begun, which is also the index of the next one.
     pub begun: usize,
-    /// Which of the plan's faults have begun, and which a scene has lifted.
-    pub faults: Progress,
+    /// Which of the plan's faults have begun, and which a scene has healed.
+    pub faults: FaultProgress,
     /// The check that the keys of an episode can still be read and written.
     pub keys: EpisodeKeys,
     /// The number of the last request before the current scene, whose own requests have higher numbers.
@@ -61,7 +58,7 @@ pub(in crate::run) struct Scenes {
 
 /// The wait before a scene.
 #[derive(Debug)]
-pub(in crate::run) struct Wait {
+pub(in crate::run) struct SceneWait {
     /// The deadline of the wait, in ns.
     until_ns: u64,
     /// The time of the next check, in ns.
@@ -74,12 +71,12 @@ pub(in crate::run) struct Wait {
     /// Whether all nodes have been ready since the wait began.
     was_ready: bool,
     /// The check that is under way, once all other waiting is over.
-    check: Option<Check>,
+    check: Option<PendingCheck>,
 }
 
 /// The checks before a scene, in their order.
 #[derive(Clone, Copy, Debug)]
-enum Check {
+enum PendingCheck {
     Replicas(SceneCheck),
     Keys,
     /// A replica may diverge only when a damaged key is overwritten.
@@ -90,7 +87,8 @@ impl Conductor<'_> {
     /// The node that a name in the plan now means, if the number of begun scenes is in `scenes` and the final heal has
     /// not begun.
     pub(crate) fn node_in_scenes(&self, name: &str, scenes: &Range<usize>) -> Option<usize> {
-        (scenes.contains(&self.phases.scenes.begun) && !self.phases.has_heal_begun).then(|| self.cluster().meant(name))
+        (scenes.contains(&self.phases.scenes.begun) && !self.phases.has_heal_begun)
+            .then(|| self.cluster().resolve_name(name))
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
@@ -107,13 +105,13 @@ impl Conductor<'_> {
     }
 
     /// The wait for the next scene, if there is one.
-    pub(super) fn next_scene(&self) -> Option<Wait> {
+    pub(super) fn next_scene(&self) -> Option<SceneWait> {
         let scene = self.task.plan.scenes.get(self.phases.scenes.begun)?;
         if scene.at_us >= self.task.plan.length_us || self.phases.scenes.is_cut_short {
             return None;
         }
 
-        // A plan may begin before the cluster is up. During this *first start*, nodes get their start-up time on top of
+        // A plan may begin before the cluster is up. During this first start, nodes get their start-up time on top of
         // the wait.
         let start_ns = if self.phases.is_in_first_start()
             && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready))
@@ -123,7 +121,7 @@ impl Conductor<'_> {
             0
         };
 
-        Some(Wait {
+        Some(SceneWait {
             until_ns: self.now_ns + start_ns + scene.wait_us * 1_000,
             poll_ns: self.now_ns,
             probe_ns: self.now_ns,
@@ -149,7 +147,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn cut_short(&mut self, why: &str) {
         self.phases.scenes.is_cut_short = true;
         // The check of the keys before a scene may have writes under way. They are not retried.
-        self.phases.rewrite = Rewrite::default();
+        self.phases.final_writes = FinalWrites::default();
         self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
         self.phases.current = Phase::Main(self.now_ns);
     }
@@ -179,7 +177,7 @@ impl Conductor<'_> {
     }
 
     /// Begins the next scene if the system works, or has had its time.
-    pub(super) fn poll_scene(&mut self, mut wait: Wait) {
+    pub(super) fn poll_scene(&mut self, mut wait: SceneWait) {
         let plan = self.task.plan;
         if let Some(check) = wait.check {
             return self.poll_check(wait, check);
@@ -196,9 +194,10 @@ impl Conductor<'_> {
         }
 
         // Only a write that was sent after all nodes were ready shows that the system works.
-        let is_calm = self.is_calm_for_scene();
-        let is_ready =
-            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.phases.is_in_first_start();
+        let is_fault_free = self.is_fault_free_for_scene();
+        let is_ready = is_fault_free
+            && self.nodes.iter().all(|node| node.stage != Stage::Starting)
+            && !self.phases.is_in_first_start();
         if !is_ready {
             wait.since = self.requests.clients().latest();
             wait.was_ready = false;
@@ -216,7 +215,7 @@ impl Conductor<'_> {
         }
         // No fault is running (`is_idle`), so none will restart a node.
         let is_cluster_down =
-            is_calm && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+            is_fault_free && self.nemesis.is_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if is_cluster_down || is_expired {
             return self.force_or_skip_scene(wait, is_cluster_down);
         }
@@ -229,9 +228,9 @@ impl Conductor<'_> {
         self.phases.current = Phase::Waiting(wait);
     }
 
-    /// Whether nothing holds up the next scene: a script's pause, a reboot, an operator's command (action), a
-    /// membership change, or an entry of the plan that waits for an event (trigger).
-    fn is_calm_for_scene(&self) -> bool {
+    /// Whether nothing holds up the next scene: a script's pause, a reboot, an action, a membership change, or an entry
+    /// of the plan that waits for an event.
+    fn is_fault_free_for_scene(&self) -> bool {
         let plan = self.task.plan;
 
         // A queued change counts too, because it begins a moment after the one before it.
@@ -264,7 +263,7 @@ impl Conductor<'_> {
     }
 
     /// Ends a wait although the system does not work. Skips the rest of the plan if a real system should work by now.
-    fn force_or_skip_scene(&mut self, wait: Wait, is_cluster_down: bool) {
+    fn force_or_skip_scene(&mut self, wait: SceneWait, is_cluster_down: bool) {
         if self.task.is_real {
             let scene = &self.task.plan.scenes[self.phases.scenes.begun];
 
@@ -289,7 +288,7 @@ impl Conductor<'_> {
     }
 
     /// Begins the next scene if one of its conditions holds, or its wait is over.
-    fn poll_conditions(&mut self, mut wait: Wait, until: &[Condition]) {
+    fn poll_conditions(&mut self, mut wait: SceneWait, until: &[Condition]) {
         let scene = &self.task.plan.scenes[self.phases.scenes.begun];
         let is_expired = self.now_ns >= wait.until_ns;
 
@@ -306,7 +305,7 @@ impl Conductor<'_> {
                 self.report.notes.push(note);
             }
             if is_met {
-                self.lift_or_drop(&scene.skips);
+                self.heal_or_drop(&scene.skips);
             }
             return self.end_wait(wait);
         }
@@ -324,7 +323,7 @@ impl Conductor<'_> {
         if is_expired {
             // A wait without conditions is a plain pause, which is meant to run out.
             if !until.is_empty() {
-                self.sightings.expired.push(self.phases.scenes.begun);
+                self.coverage.expired.push(self.phases.scenes.begun);
             }
             return self.end_wait(wait);
         }
@@ -344,43 +343,43 @@ impl Conductor<'_> {
     }
 
     /// Begins the next scene, or first the checks that it asks for.
-    fn end_wait(&mut self, wait: Wait) {
+    fn end_wait(&mut self, wait: SceneWait) {
         // A check is due if the system's replicas are compared, after its first start. Unless it asks for a full
         // recovery, it is skipped under faults and soon after another comparison.
         match self.task.plan.scenes[self.phases.scenes.begun].check {
             Some(check) if self.is_check_due(check) => {
                 self.begin_scene_check();
-                self.poll_check(wait, Check::Replicas(check));
+                self.poll_check(wait, PendingCheck::Replicas(check));
             }
             _ => self.check_keys(wait),
         }
     }
 
     /// Checks that keys can still be read and written, if that is due, or else begins the scene.
-    fn check_keys(&mut self, wait: Wait) {
+    fn check_keys(&mut self, wait: SceneWait) {
         if self.begin_key_check() {
-            self.poll_check(wait, Check::Keys);
+            self.poll_check(wait, PendingCheck::Keys);
         } else {
             self.begin_scene();
         }
     }
 
     /// Advances a check, and moves on to the next check or the scene once it has passed.
-    fn poll_check(&mut self, wait: Wait, check: Check) {
+    fn poll_check(&mut self, wait: SceneWait, check: PendingCheck) {
         let state = match check {
-            Check::Replicas(wanted) => self.advance_scene_check(wanted),
-            Check::Keys => self.advance_key_check(),
-            Check::ReplicasAfterKeys => self.advance_scene_check(SceneCheck::Recovered),
+            PendingCheck::Replicas(wanted) => self.advance_scene_check(wanted),
+            PendingCheck::Keys => self.advance_key_check(),
+            PendingCheck::ReplicasAfterKeys => self.advance_scene_check(SceneCheck::Recovered),
         };
 
         match (state, check) {
-            (CheckState::Passed, Check::Replicas(_)) => self.check_keys(wait),
-            (CheckState::Passed, Check::Keys) if self.is_check_due(SceneCheck::Recovered) => {
+            (CheckState::Passed, PendingCheck::Replicas(_)) => self.check_keys(wait),
+            (CheckState::Passed, PendingCheck::Keys) if self.is_check_due(SceneCheck::Recovered) => {
                 self.begin_scene_check();
-                self.poll_check(wait, Check::ReplicasAfterKeys);
+                self.poll_check(wait, PendingCheck::ReplicasAfterKeys);
             }
             (CheckState::Passed, _) => self.begin_scene(),
-            (CheckState::Failed, Check::Keys) => {
+            (CheckState::Failed, PendingCheck::Keys) => {
                 self.cut_short("a key could not be read or written in time, and a restart could have hidden that")
             }
             (CheckState::Failed, _) => {
@@ -388,22 +387,22 @@ impl Conductor<'_> {
             }
             (CheckState::Pending, _) => {
                 self.phases.current =
-                    Phase::Waiting(Wait { check: Some(check), poll_ns: self.now_ns + POLL_NS, ..wait });
+                    Phase::Waiting(SceneWait { check: Some(check), poll_ns: self.now_ns + POLL_NS, ..wait });
             }
         }
     }
 
     /// Whether a check before a scene is under way.
     pub(in crate::run) fn is_checking_scene(&self) -> bool {
-        matches!(self.phases.current, Phase::Waiting(Wait { check: Some(_), .. }))
+        matches!(self.phases.current, Phase::Waiting(SceneWait { check: Some(_), .. }))
     }
 
-    /// Notes a moment at which the system may lose data, so that earlier reads don't count for the episode.
+    /// Records a moment at which the system may lose data, so that earlier reads don't count for the episode.
     pub(in crate::run) fn forget_episode_reads(&mut self) {
         self.phases.scenes.keys.forget_reads(self.requests.clients().latest());
     }
 
-    /// Notes whether a real system has served a request.
+    /// Records whether a real system has served a request.
     pub(in crate::run) fn note_service(&mut self, pending: Pending, is_served: bool) {
         if !self.task.is_real {
             return;
@@ -413,17 +412,17 @@ impl Conductor<'_> {
             self.phases.scenes.keys.note_served(pending);
         }
 
-        // For coverage, remember whether each node has served all its requests in this scene. `meant` undoes the swap
-        // with the leader, so that the node counts under its name in the plan.
+        // For coverage, remember whether each node has served all its requests in this scene. `resolve_name` undoes the
+        // swap with the leader, so that the node counts under its name in the plan.
         if pending.msg_id > self.phases.scenes.first_request {
-            let key = (self.phases.scenes.begun, self.cluster().meant(self.name(pending.node)));
-            *self.sightings.served.entry(key).or_insert(true) &= is_served;
+            let key = (self.phases.scenes.begun, self.cluster().resolve_name(self.name(pending.node)));
+            *self.coverage.served.entry(key).or_insert(true) &= is_served;
         }
     }
 
-    /// Begins the next scene: binds its leader's name, lifts the faults that it ends, and resumes the plan's clock.
+    /// Begins the next scene: binds its leader's name, heals the faults that it ends, and resumes the plan's clock.
     fn begin_scene(&mut self) {
-        self.sightings.scenes_ns.push(self.now_ns);
+        self.coverage.scenes_ns.push(self.now_ns);
         let plan = self.task.plan;
         let scene = &plan.scenes[self.phases.scenes.begun];
 
@@ -443,11 +442,11 @@ impl Conductor<'_> {
         // All later times of the plan shift by the length of the wait.
         self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
         self.schedule.begin_scene(self.now_ns);
-        self.lift_or_drop(&scene.lifts);
+        self.heal_or_drop(&scene.lifts);
         self.play_from(scene.at_us);
     }
 
-    /// Notes the scenes that did not begin with a working system.
+    /// Adds a note about the scenes that did not begin with a working system.
     pub(super) fn note_forced_scenes(&mut self) {
         let Scenes { begun, forced, .. } = self.phases.scenes;
         if forced > 0 {

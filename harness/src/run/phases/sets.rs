@@ -55,13 +55,13 @@ impl NodeSet {
 /// A set of numbers, stored as runs from start to end (inclusive). Message numbers are nearly consecutive, so it stays
 /// small.
 #[derive(Debug, Default)]
-pub(super) struct RunSet {
-    pub runs: BTreeMap<u64, u64>,
+pub(super) struct RangeSet {
+    pub ranges: BTreeMap<u64, u64>,
 }
 
-impl RunSet {
+impl RangeSet {
     pub fn contains(&self, number: u64) -> bool {
-        self.runs.range(..=number).next_back().is_some_and(|(_, end)| number <= *end)
+        self.ranges.range(..=number).next_back().is_some_and(|(_, end)| number <= *end)
     }
 
     pub fn insert(&mut self, number: u64) {
@@ -70,14 +70,14 @@ impl RunSet {
         }
 
         // Merge with the runs that end just before the number and start just after it.
-        let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
+        let before = self.ranges.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
         let start = before.map_or(number, |(start, _)| *start);
-        let end = self.runs.remove(&(number + 1)).unwrap_or(number);
-        self.runs.insert(start, end);
+        let end = self.ranges.remove(&(number + 1)).unwrap_or(number);
+        self.ranges.insert(start, end);
     }
 
     /// The numbers in ascending order.
     pub fn into_numbers(self) -> impl Iterator<Item = u64> {
-        self.runs.into_iter().flat_map(|(first, last)| first..=last)
+        self.ranges.into_iter().flat_map(|(first, last)| first..=last)
     }
 }

@@ -1,13 +1,12 @@
 //! Starts the nodes of a cluster in dependency order, and runs their set-up steps.
 //!
-//! A *role* is a group of like nodes, such as the brokers. It starts once the roles in its `after` list are ready and
-//! set up, and those in `after-start` have had a head start. Its *set-up steps* are commands that then run one at a
-//! time on a node's *machine* (its sandbox). A step is retried until it succeeds or reaches its time limit, because the
-//! system may not serve yet. Roles and steps are identified by their index in the layout, which describes the system.
+//! A role starts once the roles in its `after` list are ready and set up, and those in `after-start` have had a head
+//! start. Its set-up steps are commands that then run one at a time on a node's machine. A step is retried until it
+//! succeeds or reaches its time limit, because the system may not serve yet. Roles and steps are identified by their
+//! index in the layout.
 //!
-//! The run's state machine, the `Conductor`, calls `advance_start` after each event and when a timer of this file
-//! fires. `order_job` starts a step's command, whose result comes back to `handle_step_outcome`. A *member* is a node
-//! that currently belongs to the cluster, and its *daemons* are its server processes.
+//! The conductor calls `advance_start` after each event and when a timer of this file fires. The result of a step's
+//! command comes back to `handle_step_outcome`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,12 +99,12 @@ impl Conductor<'_> {
         for node in Vec::from_iter(self.phases.startup.waiting.iter().copied().filter(|node| self.has_turn(*node))) {
             self.phases.startup.waiting.remove(&node);
             self.phases.startup.progress_ns = self.now_ns;
-            self.begin_life(node);
+            self.start_node(node);
 
             // No event marks the end of a head start, so it needs a timer.
             let role = self.layout.role_of(node);
             if self.layout.roles.iter().any(|later| later.after_start.contains(&role)) {
-                self.job_timers.set(JobId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
+                self.command_timers.set(JobId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
             }
         }
     }
@@ -165,10 +164,10 @@ impl Conductor<'_> {
         }
 
         pending.retry_ns = Some(self.now_ns + RETRY_NS);
-        self.job_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
+        self.command_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
     }
 
-    /// Retries the pending steps of a node whose machine has ended.
+    /// Retries the pending steps of a node whose machine has exited.
     pub(in crate::run) fn retry_steps_of(&mut self, node: usize) {
         let steps = Vec::from_iter(
             self.phases.startup.pending.keys().copied().filter(|step| self.layout.setup[*step].node == node),
@@ -208,7 +207,6 @@ impl Conductor<'_> {
     fn is_ahead(&self, role: usize) -> bool {
         let members = self.layout.roles[role].nodes.iter().filter(|node| self.cluster().is_member(**node));
         members.map(|node| &self.nodes[*node]).all(|node| match node.incarnation {
-            // The incarnation counts the starts of a node.
             0 => false,
             1 => node.stage == Stage::Ready || node.started_ns + HEAD_START_NS <= self.now_ns,
             _ => true,
@@ -251,7 +249,7 @@ impl Conductor<'_> {
             is_reported: false,
         });
         if pending.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
-            self.order_job(JobId::SetUp(at), step.node, Admin::SetUp(step.step));
+            self.order_machine_command(JobId::SetUp(at), step.node, Admin::SetUp(step.step));
         }
     }
 

@@ -1,17 +1,15 @@
 //! Ends the start of a run: either all nodes are ready, or the run ends with the reason why not.
 //!
-//! A node is ready once it has answered `init` or passed its `ready` command. A *real* system (third-party servers)
-//! that never starts is probably set up wrongly, so its run is interrupted; any other node is recorded as silent. If
-//! *lateness* (waiting for a CPU on a busy host) explains the delay, the nodes first get more time.
+//! A node is ready once it has answered `init` or passed its `ready` command. A real system that never starts is
+//! probably set up wrongly, so its run is interrupted; any other node is recorded as silent. If lag on the host
+//! explains the delay, the nodes first get extra time.
 //!
-//! The run's state machine, the `Conductor`, calls `end_start`. If that requests the lateness, the answer arrives at
-//! `extend_or_fail_start`. In this file, `heal()` skips the plan and goes to the run's closing phases, and `explain`
-//! shows the user a node's first problem.
+//! The conductor calls `end_start`. If that requests a lag report, the report arrives at `extend_or_fail_start`.
 
 use serde_json::json;
 
 use super::setup::SHOW_FAILURE_AFTER_NS;
-use super::{EXTENSIONS_MAX, Phase};
+use super::{EXTRA_TIMES_MAX, Phase};
 use crate::host::text::seconds;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
@@ -30,7 +28,6 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         let name = self.name(node);
         let state = &mut self.nodes[node];
-        // The incarnation counts the starts of a node.
         let is_slow = state.incarnation == 1 && now_ns.saturating_sub(state.started_ns) >= SHOW_FAILURE_AFTER_NS;
 
         // The failure is shown once, and again when ports open: they may show that the check has the wrong one.
@@ -51,8 +48,8 @@ impl Conductor<'_> {
 
         let may_still_start = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.progress_ns + GRACE_NS;
         if matches!(self.phases.current, Phase::Starting(_)) && !may_still_start {
-            self.explain(node, "is unhealthy".to_owned());
-            self.never_started(node, &what);
+            self.report_misbehaviour(node, "is unhealthy".to_owned());
+            self.record_failed_start(node, &what);
         }
     }
 
@@ -68,8 +65,8 @@ impl Conductor<'_> {
             return self.compare_at_start();
         }
 
-        // A busy host can explain a missing answer or a pending set-up step (a command that prepares the system), so
-        // request the lateness. It can't explain that a node refused `init`.
+        // A busy host can explain a missing answer or a pending set-up step, so request the lag. It can't explain that
+        // a node refused `init`.
         if self.is_setting_up() || self.starting_nodes().any(|node| self.nodes[node].refusal.is_none()) {
             self.await_lag_report(Phase::LagAfterStart);
             return;
@@ -80,13 +77,12 @@ impl Conductor<'_> {
 
     /// Ends the run, because these nodes were not ready in time.
     fn fail_start(&mut self, nodes: &[usize]) {
-        // For the message: a real system has had its time limit twice if it got its one extension. `extensions_left`
-        // counts down from `EXTENSIONS_MAX`.
-        let spans = if self.task.is_real && self.phases.extensions_left < EXTENSIONS_MAX { 2 } else { 1 };
+        // For the message: a real system has had its time limit twice if it got extra time.
+        let spans = if self.task.is_real && self.phases.extra_times_left < EXTRA_TIMES_MAX { 2 } else { 1 };
 
         // A pending set-up step is reported instead of the nodes, which often just wait for it.
         if let Some((node, what)) = self.failed_step(spans) {
-            return self.never_started(node, &what);
+            return self.record_failed_start(node, &what);
         }
 
         let within = seconds(spans * self.task.init_timeout_us);
@@ -103,17 +99,17 @@ impl Conductor<'_> {
                 // `requests` counts the unanswered requests, here only `init`.
                 self.recorder.node(self.name(node), "silent", &json!({ "reason": reason, "requests": 1 }));
             }
-            self.explain(node, reason);
+            self.report_misbehaviour(node, reason);
         }
 
         match first {
-            Some((node, reason)) => self.never_started(node, &reason),
-            None => self.heal(),
+            Some((node, reason)) => self.record_failed_start(node, &reason),
+            None => self.begin_heal(),
         }
     }
 
     /// Records that the run proves nothing, because the host was too busy for these nodes to start.
-    fn blame_busy_host(&mut self, missing: &[usize], lateness: Lateness) {
+    fn blame_busy_host(&mut self, missing: &[usize], lag: Lateness) {
         let names: Vec<&str> = missing.iter().map(|node| self.name(*node)).collect();
         let names = names.join(", ");
         let within = seconds(self.task.init_timeout_us);
@@ -121,29 +117,29 @@ impl Conductor<'_> {
             "{names} did not answer init within {within} s, but the host was so busy that this may not be their fault"
         );
 
-        let value = json!({ "reason": reason, "late_us": lateness.worst_us() });
+        let value = json!({ "reason": reason, "late_us": lag.worst_us() });
         self.recorder.nemesis(Type::Info, "interrupted", &value);
         self.recorder.blame = Some(Blame::Host);
         self.report.notes.push(format!("{reason}; --init-timeout gives them more time"));
     }
 
     /// Decides whether the nodes that are not ready yet get more time.
-    pub(super) fn extend_or_fail_start(&mut self, lateness: Lateness) {
+    pub(super) fn extend_or_fail_start(&mut self, lag: Lateness) {
         let missing: Vec<usize> = self.starting_nodes().collect();
         let span_ns = self.task.init_timeout_us.saturating_mul(1_000);
 
-        // Lateness includes the waits of all processes on the host, because start-up scripts exit before they can be
-        // measured. After the last extension those are over, so only the waits of the nodes and the harness count.
-        let lateness = if self.phases.extensions_left == 0 { lateness.of_settled_nodes() } else { lateness };
+        // The lag includes the waits of all processes on the host, because start-up scripts exit before they can be
+        // measured. After the last extra time those are over, so only the waits of the nodes and the harness count.
+        let lag = if self.phases.extra_times_left == 0 { lag.of_settled_nodes() } else { lag };
 
-        // A real system gets only one extension, since it is not blamed for never starting.
-        if lateness.excuses(span_ns) && (!self.task.is_real || self.phases.extensions_left == EXTENSIONS_MAX) {
-            if self.grant_more_time() {
+        // A real system gets extra time only once, since it is not blamed for never starting.
+        if lag.excuses(span_ns) && (!self.task.is_real || self.phases.extra_times_left == EXTRA_TIMES_MAX) {
+            if self.grant_extra_time() {
                 return self.prolong_start();
             }
-            // The host is still busy, but no extension is left.
-            self.blame_busy_host(&missing, lateness);
-            self.heal();
+            // The host is still busy, but no extra time is left.
+            self.blame_busy_host(&missing, lag);
+            self.begin_heal();
         } else {
             self.fail_start(&missing);
         }
@@ -151,7 +147,7 @@ impl Conductor<'_> {
 
     /// Whether the exit of this node shows a mistake in the set-up rather than a bug.
     pub(in crate::run) fn is_unstarted(&self, node: usize) -> bool {
-        // A real node may count as ready, because its client program is, before its server has failed.
+        // A real node may count as ready, because its adapter is, before its server has failed.
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
 
         // A plan can begin before the cluster is up. An exit then still blames the set-up if no fault can explain it:
@@ -161,10 +157,12 @@ impl Conductor<'_> {
             && self.nemesis.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
         // The user's tests before the faults are running, and none has passed yet.
-        let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.own_tests.has_any_passed();
+        let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.user_tests.has_any_passed();
 
         // An expelled node was ended by the harness, for misbehaving.
-        (self.phases.is_starting() || is_untouched || is_untested) && is_early && !self.nodes[node].is_expelled
+        (self.phases.is_starting() || is_untouched || is_untested)
+            && is_early
+            && !self.nodes[node].is_killed_for_misbehaving
     }
 
     pub(crate) fn has_failed_start(&self) -> bool {
@@ -173,7 +171,7 @@ impl Conductor<'_> {
 
     /// Records a failed start, and ends the run. If the user's script runs in place of a plan, the run goes on, so that
     /// the script can look for the cause.
-    pub(in crate::run) fn never_started(&mut self, node: usize, what: &str) {
+    pub(in crate::run) fn record_failed_start(&mut self, node: usize, what: &str) {
         let mut value = json!({ "reason": format!("{} {what}", self.name(node)) });
 
         // `unstarted` blames the set-up, which is the usual cause. The exception is a crash under randomly drawn

@@ -1,25 +1,23 @@
-//! The state of a run's phases. The rest of the conductor (the run's state machine) uses only these methods.
+//! The state of a run's phases. Code outside this folder uses only its methods.
 //!
-//! A run starts its nodes, plays its plan in sections called *scenes* (the *main phase*), *heals* all faults, lets the
-//! system settle (the *drain*), and ends with final reads and writes. The plan may name *faulty* nodes, which the heal
-//! leaves out. A *probe* is a write that is not in the plan. Requests are numbered in the order of sending.
+//! Requests are numbered in the order of sending, so a number also marks a point in time.
 
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::Workload;
 
+use super::extension::Extension;
 use super::faulty_nodes::FaultyNodes;
 use super::final_reads::FinalReads;
+use super::final_writes::FinalWrites;
 use super::first_start::FirstStart;
 use super::heal::HEAL_TIMEOUT_NS;
-use super::lateness::Samples;
-use super::overtime::Overtime;
+use super::lag::LagSamples;
 use super::readiness::Readiness;
-use super::recovery::{Extent, Recovery};
+use super::recovery::{PlanValues, Recovery};
 use super::replicas::Replicas;
-use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::setup::Startup;
-use super::{EXTENSIONS_MAX, Phase};
+use super::{EXTRA_TIMES_MAX, Phase};
 use crate::run::client_op::Asked;
 use crate::run::order::Lateness;
 use crate::run::requests::clients::Pending;
@@ -35,7 +33,7 @@ pub(in crate::run) struct Phases {
     /// Whether the run ends as soon as no reply or delivery is outstanding, and skips the final writes.
     pub(super) ends_early: bool,
     /// How many more times a time limit may be restarted because the host was busy.
-    pub(super) extensions_left: u32,
+    pub(super) extra_times_left: u32,
     /// Whether the report has its notes about the requests. A run may have several rounds of final reads.
     pub(super) has_request_notes: bool,
     /// Which nodes have been started, and which set-up commands have succeeded.
@@ -46,11 +44,11 @@ pub(in crate::run) struct Phases {
     /// The checks of whether the nodes are ready, and the time at which the drain began.
     pub(super) readiness: Readiness,
     /// The faults that are repeated after the end of the plan.
-    pub(super) overtime: Overtime,
+    pub(super) extension: Extension,
     /// The periodic measurements of how busy the host is.
-    pub(super) samples: Samples,
+    pub(super) lag_samples: LagSamples,
     /// The values and keys that the plan uses, from which probes derive theirs.
-    pub(super) extent: Extent,
+    pub(super) plan_values: PlanValues,
     /// The rounds of probes so far. Each round writes values of its own.
     pub(super) probe_rounds: u64,
     /// The reads and writes that the system still has to serve after the heal.
@@ -58,12 +56,12 @@ pub(in crate::run) struct Phases {
     pub(super) faulty: FaultyNodes,
     pub(super) finals: FinalReads,
     /// The final writes.
-    pub(super) rewrite: Rewrite,
+    pub(super) final_writes: FinalWrites,
     /// The comparisons of the replicas' copies of the data.
     pub(super) replicas: Replicas,
     /// The waits for a CPU that excuse a restarted node that is not ready, if any do.
-    pub(super) restart_lateness: Option<Lateness>,
-    /// The deadline for daemons (a node's server processes) that were restarted without their node, in ns.
+    pub(super) restart_lag: Option<Lateness>,
+    /// The deadline for daemons that were restarted without their node, in ns.
     pub(super) daemons_ready_ns: u64,
     /// Since when the main phase has been without faults, in ns.
     pub(super) fault_free_since_ns: Option<u64>,
@@ -81,22 +79,22 @@ impl Phases {
             has_heal_begun: false,
             is_interrupted: false,
             ends_early: false,
-            extensions_left: EXTENSIONS_MAX,
+            extra_times_left: EXTRA_TIMES_MAX,
             has_request_notes: false,
             startup: Startup::default(),
             first_start: FirstStart::default(),
             scenes: Scenes::default(),
             readiness: Readiness::default(),
-            overtime: Overtime::default(),
-            samples: Samples::default(),
-            extent: Extent::from_plan(plan, workload),
+            extension: Extension::default(),
+            lag_samples: LagSamples::default(),
+            plan_values: PlanValues::from_plan(plan, workload),
             probe_rounds: 0,
             recovery: Recovery::default(),
             faulty: FaultyNodes::default(),
             finals: FinalReads::default(),
-            rewrite: Rewrite::default(),
+            final_writes: FinalWrites::default(),
             replicas: Replicas::default(),
-            restart_lateness: None,
+            restart_lag: None,
             daemons_ready_ns: 0,
             fault_free_since_ns: None,
             unready_daemon: None,
@@ -157,9 +155,9 @@ impl Phases {
         node
     }
 
-    /// The position in the plan of the fault that overtime repeats under this id.
+    /// The position in the plan of the fault that is repeated under this id.
     pub fn repeated_fault(&self, id: u32) -> Option<usize> {
-        self.overtime.repeated.get(&id).copied()
+        self.extension.repeated.get(&id).copied()
     }
 
     /// Lets a heal that is under way wait for a command until this time, in ns.
@@ -185,7 +183,7 @@ impl Phases {
         !self.is_before_drain() && msg_id > self.recovery.since
     }
 
-    /// Notes that a node's adapter (its client program) has read the replicated log again, or cannot.
+    /// Records that a node's adapter has read the replicated log again, or cannot.
     pub fn note_reread(&mut self, node: usize) {
         self.finals.rereading.remove(&node);
     }
@@ -195,13 +193,13 @@ impl Phases {
     }
 
     /// Whether the final reads are over, and keys are being written again.
-    pub fn is_rewriting(&self) -> bool {
-        self.rewrite.is_writing
+    pub fn is_writing_keys(&self) -> bool {
+        self.final_writes.is_writing
     }
 
     /// Whether the replicas are being compared, and the final writes are still to come.
-    pub(in crate::run) fn compares_before_rewrite(&self) -> bool {
-        self.replicas.is_before_rewrite
+    pub(in crate::run) fn compares_before_final_writes(&self) -> bool {
+        self.replicas.is_before_final_writes
     }
 
     /// Whether the replicas never agreed before any load, which points to a mistake in the setup.
@@ -226,9 +224,9 @@ impl Phases {
         self.scenes.begun
     }
 
-    /// Whether a scene has lifted this fault, so that it must not begin any more.
-    pub fn is_lifted_by_scene(&self, fault: u32) -> bool {
-        self.scenes.faults.lifted.contains(&fault)
+    /// Whether a scene has healed this fault, so that it must not begin any more.
+    pub fn is_healed_by_scene(&self, fault: u32) -> bool {
+        self.scenes.faults.healed.contains(&fault)
     }
 
     pub fn note_fault_begun(&mut self, fault: u32) {
@@ -248,7 +246,7 @@ impl Phases {
         self.recovery.served(now_ns, request);
     }
 
-    /// Notes that a node has answered from its data, also with an error such as "no such key".
+    /// Records that a node has answered from its data, also with an error such as "no such key".
     pub fn note_answer(&mut self, node: usize, asked: Asked) {
         self.finals.answer(node, asked);
     }
@@ -260,7 +258,7 @@ impl Phases {
 
     /// Makes probes write or broadcast only values above this one.
     pub fn number_probes_from(&mut self, number: u64) {
-        self.extent.last_number = self.extent.last_number.max(number);
+        self.plan_values.last_number = self.plan_values.last_number.max(number);
     }
 
     pub fn await_daemons_until(&mut self, ready_ns: u64) {
@@ -273,11 +271,11 @@ impl Phases {
 
     /// When the host's load is next measured, in ns.
     pub fn next_sample_ns(&self) -> Option<u64> {
-        self.samples.next_ns
+        self.lag_samples.next_ns
     }
 
-    /// Notes that the harness or a node waited this long for a core.
+    /// Records that the harness or a node waited this long for a core.
     pub fn note_delay(&mut self, delay_ns: u64) {
-        self.samples.add_delay(delay_ns);
+        self.lag_samples.add_delay(delay_ns);
     }
 }

@@ -79,8 +79,8 @@ fn a_long_reply_to_a_watcher_is_judged_whole() {
     ask(Asked::Watch { watcher: 1, from: 1, open: true }, "changes", serde_json::json!({ "events": events }));
     let history = recorder.finish().expect("it is in memory");
     let verdict = check(|| Ok(history.as_slice()), &Options::default()).expect("every line is read");
-    let of_watches = verdict.properties.iter().filter(|of| of.property.starts_with("watch-"));
-    let found: Vec<_> = of_watches.map(|of| (of.exercised, of.violations)).collect();
+    let of_watches = verdict.properties.iter().filter(|result| result.property.starts_with("watch-"));
+    let found: Vec<_> = of_watches.map(|result| (result.exercised, result.violations)).collect();
     assert_eq!(found, [(29_999, 0), (29_999, 1), (29_999, 2)]);
 }
 

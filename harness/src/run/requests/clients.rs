@@ -1,7 +1,7 @@
 //! Clients and their open requests.
 //!
-//! A client has at most one open request, so each request gets a free client, or a new one if all are busy. A client whose
-//! request ended with an unknown outcome is never used again (Jepsen's rule).
+//! A client has at most one open request, so each request gets a free client, or a new one if all are busy. A client
+//! whose request ended with an unknown outcome is never used again (Jepsen's rule).
 
 use std::collections::BTreeMap;
 
@@ -12,41 +12,42 @@ use crate::run::client_op::Asked;
 /// An open request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// Its node.
+    /// The node that the request was sent to.
     pub node: usize,
-    /// Its kind.
+    /// The operation and its arguments.
     pub asked: Asked,
-    /// Its number.
+    /// The request's number in the run.
     pub msg_id: u64,
 }
 
 /// All clients of a run.
 #[derive(Debug, Default)]
 pub struct Clients {
-    made: u32,
+    client_count: u32,
     /// Free clients, each with the node of its last request.
     free: Vec<(u32, usize)>,
     requests: u64,
     pending: BTreeMap<u32, Pending>,
     /// The clients whose open request is not overdue, each with its node. Only they count towards the plan's limit.
     busy: BTreeMap<u32, usize>,
-    /// The number of these at each node.
+    /// The number of busy clients at each node.
     busy_at: BTreeMap<usize, usize>,
-    /// The number of clients that wait a moment before their next request.
-    resting: usize,
-    /// For clients that count their own requests: the last one's number on the wire, and in the run.
+    /// The number of clients that are backing off.
+    backing_off: usize,
+    /// For clients that number their own requests: the last request's number on the wire, and in the run.
     counted: BTreeMap<u32, (u64, u64)>,
 }
 
 impl Clients {
-    /// Takes any free client, or one that only sends requests to this node; `best` if it is one of them.
-    pub fn take(&mut self, only: Option<usize>, best: Option<u32>) -> u32 {
-        let fits = |(_, node): &(u32, usize)| only.is_none_or(|only| only == *node);
+    /// Takes a free client, or a new one. With `only_node`, it must be one that sends requests to that node. `best` is
+    /// preferred.
+    pub fn take(&mut self, only_node: Option<usize>, best: Option<u32>) -> u32 {
+        let fits = |(_, node): &(u32, usize)| only_node.is_none_or(|only_node| only_node == *node);
         let is_best = |free: &(u32, usize)| fits(free) && Some(free.0) == best;
         if let Some(at) = self.free.iter().rposition(is_best).or_else(|| self.free.iter().rposition(fits)) {
             return self.free.remove(at).0;
         }
-        self.make()
+        self.create()
     }
 
     /// Takes the client of this node that has been free for longest, or a new one until the node has its share.
@@ -55,14 +56,14 @@ impl Clients {
         let has = self.free.iter().filter(|free| fits(free)).count() + self.asked(node);
         match self.free.iter().position(fits) {
             Some(at) if has >= share => self.free.remove(at).0,
-            _ => self.make(),
+            _ => self.create(),
         }
     }
 
-    /// A client that has never been used.
-    pub(in crate::run) fn make(&mut self) -> u32 {
-        self.made += 1;
-        self.made
+    /// Creates a client that has never been used.
+    pub(in crate::run) fn create(&mut self) -> u32 {
+        self.client_count += 1;
+        self.client_count
     }
 
     /// Gives a request the next of its client's own numbers, which begin at 1.
@@ -75,14 +76,14 @@ impl Clients {
     /// The number in the run of the request that a reply names; `None` if its client has sent another one since.
     pub fn replied_to(&self, client: u32, in_reply_to: u64) -> Option<u64> {
         match self.counted.get(&client) {
-            Some((own, msg_id)) => (*own == in_reply_to).then_some(*msg_id),
+            Some((on_wire, msg_id)) => (*on_wire == in_reply_to).then_some(*msg_id),
             None => Some(in_reply_to),
         }
     }
 
     /// Records the request of a taken client to `node`.
     pub fn ask(&mut self, client: u32, node: usize, asked: Asked) -> Pending {
-        // 1 is the number of `init`.
+        // The number 1 belongs to `init`.
         self.requests += 1;
         let pending = Pending { node, asked, msg_id: self.requests + 1 };
         self.pending.insert(client, pending);
@@ -114,14 +115,14 @@ impl Clients {
         }
     }
 
-    /// A client that found no running node waits a moment before its next request.
-    pub fn rest(&mut self) {
-        self.resting += 1;
+    /// Counts a client that backs off for a moment, because its node is down.
+    pub fn begin_backoff(&mut self) {
+        self.backing_off += 1;
     }
 
-    /// Ends such a wait.
-    pub fn wake(&mut self) {
-        self.resting = self.resting.saturating_sub(1);
+    /// Ends the back-off of one client.
+    pub fn end_backoff(&mut self) {
+        self.backing_off = self.backing_off.saturating_sub(1);
     }
 
     /// Ends the client's request with a known result, but keeps the client for its next request.
@@ -146,7 +147,7 @@ impl Clients {
         }
     }
 
-    /// The client's open request does not count towards the plan's limit.
+    /// Exempts the client's open request from the plan's limit on clients.
     pub fn exempt(&mut self, client: u32) {
         if let Some(node) = self.busy.remove(&client) {
             *self.busy_at.entry(node).or_default() -= 1;
@@ -158,9 +159,9 @@ impl Clients {
         self.busy_at.get(&node).copied().unwrap_or(0)
     }
 
-    /// Whether one more request is allowed, if this is the most at a time.
+    /// Whether this limit on clients allows one more request.
     pub fn has_room(&self, clients_max: Option<u32>) -> bool {
-        clients_max.is_none_or(|most| self.busy.len() + self.resting < most as usize)
+        clients_max.is_none_or(|limit| self.busy.len() + self.backing_off < limit as usize)
     }
 
     /// The number of open requests to this node.

@@ -1,6 +1,6 @@
-//! A closed loop: the operations of a plan follow each other as fast as their nodes serve them.
+//! Runs a plan as a closed loop, in which the operations follow each other as fast as their nodes serve them.
 //!
-//! Nothing in such a run waits for the clock. So a store gets the same requests between the same calls on its disk each time.
+//! Nothing waits for the clock. So a store gets the same requests between the same calls on its disk each time.
 
 use temblor_workloads::plan::{Kind, OPERATIONS_DONE};
 
@@ -12,7 +12,7 @@ use crate::testbed::disk::served::{Period, Progress};
 /// How long faults may wait for their calls after the last operation, in ns.
 const IDLE_NS: u64 = 2_000_000_000;
 
-/// The progress of such a loop.
+/// The progress of a closed loop.
 #[derive(Debug, Default)]
 pub(in crate::run) struct ClosedLoop {
     /// How many operations and faults of the plan have begun.
@@ -37,22 +37,25 @@ impl Conductor<'_> {
             && self.requests.clients.has_room(plan.clients_max.or(Some(1)))
         {
             self.requests.closed_loop.sent += 1;
-            self.operate(self.requests.closed_loop.sent - 1);
+            self.send_operation(self.requests.closed_loop.sent - 1);
         }
+
         let is_idle =
             self.requests.closed_loop.sent == plan.operations.len() && self.requests.clients.awaited().next().is_none();
         if is_idle && serves && !plan.operations.is_empty() && self.requests.closed_loop.done_ns.is_none() {
             self.requests.closed_loop.done_ns = Some(self.now_ns);
-            self.happened(OPERATIONS_DONE, 0);
+            self.fire_event(OPERATIONS_DONE, 0);
         }
+
         let is_gone = self.nodes.iter().any(|node| node.stage == Stage::Down && node.incarnation > 0);
         let is_over = is_idle && self.requests.closed_loop.faults >= plan.faults.len() && self.nemesis.is_undisturbed();
         if is_over && !(plan.operations.is_empty() && plan.faults.is_empty())
             || is_gone && !self.nemesis.is_handling_a_fault()
         {
-            self.own_tests.stop_load();
+            self.user_tests.stop_load();
             return self.phases.enter(Phase::Main(self.now_ns));
         }
+
         let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
         let bounds = starting.map(|node| node.started_ns.saturating_add(self.task.ready_ns()));
         // A shutdown has its own limit.
@@ -70,9 +73,10 @@ impl Conductor<'_> {
         }
     }
 
-    /// How far it has got for the disk of this node.
+    /// The progress of the loop, with which this node's disk labels its crash points.
     pub(crate) fn progress(&self, node: usize) -> Progress {
-        let (state, sent) = (&self.nodes[node], self.requests.closed_loop.sent);
+        let state = &self.nodes[node];
+        let sent = self.requests.closed_loop.sent;
         let period = match (state.incarnation, state.stage) {
             _ if self.nemesis.is_shutting_down(node) => Period::Closing,
             _ if state.was_impaired => Period::AfterError,
@@ -81,6 +85,7 @@ impl Conductor<'_> {
             (_, Stage::Ready) => Period::AfterRecovery,
             _ => Period::Recovery,
         };
+
         let is_open = self.is_in_main_phase()
             && state.is_up()
             && (self.requests.closed_loop.done_ns.is_none() || period == Period::Closing);

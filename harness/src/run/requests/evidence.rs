@@ -1,4 +1,5 @@
-//! Tells the workload's [`Evidence`] about requests and disruptions, and sends the reads that it asks for.
+//! Reports requests and disruptions to the workload's [`Evidence`], and sends the reads that it asks for. Those reads
+//! keep a later write from hiding a lost one.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,7 @@ pub(in crate::run) fn of(task: &Task<'_>, workload: &'static Workload) -> Option
 }
 
 impl Conductor<'_> {
-    /// Notes a moment at which the system may lose data. After the heal, the final reads see to that.
+    /// Records a moment at which the system may lose data. After the heal, the final reads cover that.
     pub(in crate::run) fn note_possible_data_loss(&mut self) {
         self.forget_episode_reads();
         if let Some(evidence) = self.evidence_until_drain() {
@@ -27,21 +28,24 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes that a node has not served a request in time, or at all.
+    /// Records that a node has not served a request in time, or at all.
     pub(super) fn note_outage(&mut self, Pending { node, asked, .. }: Pending) {
         // A watcher's request waits for changes.
         let is_stream = asked.request_type().effect == Effect::Stream;
-        if let Some(evidence) = self.evidence_until_drain().filter(|_| !is_stream) {
+        if !is_stream && let Some(evidence) = self.evidence_until_drain() {
             evidence.outage(node);
         }
     }
 
     fn evidence_until_drain(&mut self) -> Option<&mut Evidence> {
-        // A rewrite asks node after node, so refusals are normal then, and its keys have just been read.
-        self.requests.evidence.as_mut().filter(|_| self.phases.is_before_drain() && !self.phases.is_rewriting())
+        // The final writes try node after node, so refusals are normal then, and their keys have just been read.
+        if !self.phases.is_before_drain() || self.phases.is_writing_keys() {
+            return None;
+        }
+        self.requests.evidence.as_mut()
     }
 
-    /// Where the operation with this number and key goes.
+    /// Routes the operation with this number and key, so that it overwrites no key that still has to be read.
     pub(in crate::run) fn route(&mut self, node: usize, ask: Ask, number: u64, key: u64) -> Route {
         match &mut self.requests.evidence {
             Some(evidence) => evidence.route(self.task.plan, node, (ask, number, key)),
@@ -55,7 +59,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Notes the end of a request, with the code of its error if it has one.
+    /// Records the end of a request, with the code of its error if it has one.
     pub(super) fn note_end(&mut self, pending: Pending, kind: Type, code: Option<&str>) {
         let end = match code {
             None => RequestEnd::Served,
@@ -83,7 +87,7 @@ impl Conductor<'_> {
             if self.is_in_main_phase() && self.nodes[node].stage == Stage::Ready && self.cluster().takes_requests(node)
             {
                 let client = self.take_client(node);
-                self.ask_as(client, node, asked);
+                self.send_request_as(client, node, asked);
                 self.requests.clients.exempt(client);
             }
         }
@@ -91,8 +95,10 @@ impl Conductor<'_> {
 
     /// Reads the keys that the workload's own final requests leave out.
     pub(in crate::run) fn read_remaining_evidence(&mut self) {
-        let evidence = self.requests.evidence.as_ref().filter(|_| !matches!(self.workload.finals, Finals::Keys(_)));
-        for asked in evidence.map(Evidence::missing_reads).unwrap_or_default() {
+        if matches!(self.workload.finals, Finals::Keys(_)) {
+            return;
+        }
+        for asked in self.missing_evidence_reads() {
             self.serving().into_iter().for_each(|node| self.read_soon(node, asked));
         }
     }

@@ -1,7 +1,7 @@
 //! Large values: on the wire, the number 17 becomes a text such as `17:kqzm...` with the size that the plan gives it.
 //!
-//! The text is a pure function of number and size, so every byte can be checked when it returns. Histories keep the number. In
-//! place of a damaged value they get a short description, which no client wrote, so the judge reports it.
+//! The text is a pure function of number and size, so every byte can be checked when it returns. Histories keep the
+//! number. In place of a damaged value they get a short description, which no client wrote, so the judge reports it.
 
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::run::client_op::Asked;
 use crate::run::envelope::Body;
 use crate::run::node_output::{self, Indication, NodeOutput};
 
-/// The longest text of no number that a history keeps, in bytes.
+/// The longest text that a history keeps if it stands for no known number, in bytes.
 const UNKNOWN_MAX: usize = 1_000;
 /// The `f` of a delivery whose payload is not the one that was sent.
 const DAMAGED: &str = "damaged-delivery";
@@ -24,23 +24,28 @@ pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
         let Some(size) = plan.sizes.get(&number) else { return asked.body(msg_id) };
         return json!({ "type": "broadcast", "msg_id": msg_id, "message": padded(number, *size) }).to_string();
     }
+
     let mut body = asked.message_in(plan, msg_id);
-    let of = asked.request_type();
+    let request_type = asked.request_type();
     let pad = |value: &mut Value| {
-        if let Some((number, size)) = value.as_u64().and_then(|number| Some((number, (of.size)(plan, number)?))) {
+        if let Some((number, size)) =
+            value.as_u64().and_then(|number| Some((number, (request_type.size)(plan, number)?)))
+        {
             *value = padded(number, size).into();
         }
     };
-    of.large.iter().for_each(|name| pad(&mut body[*name]));
-    (of.sent)(&mut body).into_iter().for_each(pad);
+    request_type.large.iter().for_each(|name| pad(&mut body[*name]));
+    (request_type.sent)(&mut body).into_iter().for_each(pad);
     Value::Object(body).to_string()
 }
 
 /// Turns the large values in the result of a request back into numbers.
 pub(super) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
-    let of = asked.request_type();
+    let request_type = asked.request_type();
     if !plan.sizes.is_empty() || matches!(asked, Asked::Body(_)) {
-        (of.returned)(result).into_iter().for_each(|value| restore_one(value, |number| (of.size)(plan, number)));
+        (request_type.returned)(result)
+            .into_iter()
+            .for_each(|value| restore_one(value, |number| (request_type.size)(plan, number)));
     }
 }
 
@@ -106,6 +111,7 @@ fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
         }
         return;
     };
+
     let sent = padded(number, size);
     if *text == sent {
         return *value = number.into();
@@ -118,7 +124,8 @@ fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
     };
 }
 
-/// Turns each byte into one of `a` to `z` and `2` to `7`, by its low five bits. All eight at once is several times faster.
+/// Turns each byte into one of `a` to `z` and `2` to `7`, by its low five bits. All eight at once is several times
+/// faster.
 fn letters(bits: u64) -> u64 {
     const EACH: u64 = 0x0101_0101_0101_0101;
     let positions = bits & (31 * EACH);

@@ -1,7 +1,8 @@
 //! Replies that come after their client's time-out, as those of a deposed leader do when a partition heals.
 //!
-//! Such a reply acknowledges its write from the moment it arrives. The history already says `info` by then, so it is recorded as a
-//! `late-reply`, which [`crate::store::late_replies`] turns into the request's completion once the run is over.
+//! Such a reply acknowledges its write from the moment it arrives. The history already says `info` by then, so it is
+//! recorded as a `late-reply`, which [`crate::store::late_replies`] turns into the request's completion once the run is
+//! over.
 
 use serde_json::{Value, json};
 
@@ -18,12 +19,12 @@ use crate::run::truncate;
 pub(in crate::run) struct TimedOut {
     pub(super) client: u32,
     pub(super) pending: Pending,
-    /// The index of its `info` op.
+    /// The index of the request's `info` op.
     pub(super) op: u64,
 }
 
 impl Conductor<'_> {
-    pub(super) fn answered_late(&mut self, TimedOut { client, pending, op }: TimedOut, reply: Reply) {
+    pub(super) fn handle_late_reply(&mut self, TimedOut { client, pending, op }: TimedOut, reply: Reply) {
         let Reply::Told(kind, body) = reply else { return };
         let Pending { node, asked, .. } = pending;
         self.nodes[node].served_late_ns = Some(self.now_ns);
@@ -35,7 +36,7 @@ impl Conductor<'_> {
         match asked {
             Asked::Broadcast(element) | Asked::Add(element) => self.obligations.acknowledged(node, element),
             Asked::Send { message, .. } if self.tracks_log_polls() => self.obligations.acknowledged(node, message),
-            Asked::Count(delta) => self.obligations.counted(delta),
+            Asked::Count(delta) => self.obligations.record_counter_add(delta),
             _ => {}
         }
         if !self.phases.is_before_drain() {

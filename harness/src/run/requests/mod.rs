@@ -1,13 +1,11 @@
 //! Sends the clients' requests, and records how each ends: by a reply, by a time-out, or without being sent.
 //!
-//! A request becomes an `invoke` in the history, and then `ok`, `fail` (it surely had no effect) or `info` (unknown).
-//! The workload chooses each request (an `Asked`), and learns its outcome through `after_request`, which also decides
-//! what the client does next. Error codes are Maelstrom's, and a *strict* plan follows Maelstrom's rules for clients.
+//! A request becomes an `invoke` in the history, and then `ok`, `fail` or `info`. The workload chooses each request (an
+//! [`Asked`]), and learns its outcome through `after_request`, which also decides what the client does next. Error
+//! codes are Maelstrom's, and a plan with `strict` follows Maelstrom's rules for clients.
 //!
-//! A *real* system consists of third-party servers, reached through an *adapter*. A *role* is a group of like nodes.
-//!
-//! The run's state machine, the `Conductor`, calls `operate` when an operation is due. `ask_as` queues the request for
-//! sending, and it usually ends in `answered` or `timed_out`. The `layout` may set a role and a time-out per type.
+//! The conductor calls `send_operation` when an operation is due. `send_request_as` queues the request, which usually
+//! ends in `handle_reply` or `handle_timeout`. The `layout` may set a role and a time-out for each type of request.
 
 pub(super) mod clients;
 mod closed_loop;
@@ -124,7 +122,7 @@ impl Requests {
 
     /// A client for the ops of a test or a script.
     pub fn new_client(&mut self) -> u32 {
-        self.clients.make()
+        self.clients.create()
     }
 
     /// Lets the operation at this position of the plan wait for a free client.
@@ -138,11 +136,11 @@ impl Requests {
 
     /// Ends the pause of a client whose node was down.
     pub fn end_backoff(&mut self) {
-        self.clients.wake();
+        self.clients.end_backoff();
     }
 
     /// Whether the role at this position takes no broadcasts.
-    pub fn is_of_subscribers(&self, role: usize) -> bool {
+    pub fn is_subscriber_role(&self, role: usize) -> bool {
         self.subscribing_roles.contains(&role)
     }
 
@@ -154,9 +152,9 @@ impl Requests {
 
 impl Conductor<'_> {
     /// Sends a request to `node` from any client.
-    pub(super) fn ask(&mut self, node: usize, asked: Asked) {
+    pub(super) fn send_request(&mut self, node: usize, asked: Asked) {
         let client = self.take_client(node);
-        self.ask_as(client, node, asked);
+        self.send_request_as(client, node, asked);
     }
 
     /// A free client for this node. Users' nodes may use a client's name for a connection, as Maelstrom's do, so there
@@ -169,8 +167,8 @@ impl Conductor<'_> {
     fn take_client_for(&mut self, node: usize, best: Option<u32>) -> u32 {
         let plan = self.task.plan;
         match plan.clients_max {
-            Some(most) if plan.surroundings.strict => {
-                self.requests.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len()))
+            Some(limit) if plan.surroundings.strict => {
+                self.requests.clients.take_in_turn(node, (limit as usize).div_ceil(plan.nodes.len()))
             }
             // In a Maelstrom test, the client is tied to this node.
             _ => self.requests.clients.take(plan.maelstrom.then_some(node), best),
@@ -178,7 +176,7 @@ impl Conductor<'_> {
     }
 
     /// Sends the request at this position in the plan, to its node or, if that is not a member, to the next one.
-    pub(super) fn operate(&mut self, at: usize) {
+    pub(super) fn send_operation(&mut self, at: usize) {
         let plan = self.task.plan;
         let operation = &plan.operations[at];
         let node = self.addressee(&operation.node);
@@ -198,25 +196,25 @@ impl Conductor<'_> {
         let best = self.workload_clients().preferred(operation);
         let client = self.take_client_for(node, best);
         let asked = self.workload_clients().request(plan, Turn::planned(client, node, operation));
-        self.ask_as(client, node, route.apply(asked));
+        self.send_request_as(client, node, route.apply(asked));
         self.send_evidence_reads();
     }
 
     /// Records the `invoke` of a reserved client's request, sends it to `node`, and schedules its time-out.
-    pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
+    pub(super) fn send_request_as(&mut self, client: u32, node: usize, asked: Asked) {
         let node = self.node_for_request(node, asked);
         let timeout_ns = self.timeout_ns(asked);
         let pending = self.requests.clients.ask(client, node, asked);
         let request = recorder::ClientOp { client, node: self.name(node), asked };
         self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
         if !self.nodes[node].is_up() {
-            return self.unsent(client, "the node is down");
+            return self.fail_unsent(client, "the node is down");
         }
 
         self.note_sent(pending);
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
-        // An *overdue* request stays open, but no longer counts towards the limit on clients.
+        // An overdue request stays open, but no longer counts towards the limit on clients.
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
             self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
         }
@@ -236,7 +234,7 @@ impl Conductor<'_> {
         // Requests for another role are spread over its current members, by the `latest` request number of the run.
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
-        let members = self.cluster().members_beside(self.layout.roles[role].nodes[0]);
+        let members = self.cluster().members_of_same_role(self.layout.roles[role].nodes[0]);
         members.get(self.requests.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
     }
 
@@ -250,7 +248,7 @@ impl Conductor<'_> {
     }
 
     /// Handles a reply to a client. A duplicate is ignored.
-    pub(super) fn answered(&mut self, node: usize, answer: Answer) {
+    pub(super) fn handle_reply(&mut self, node: usize, answer: Answer) {
         let Answer { client, in_reply_to, reply } = answer;
         // `Told` is a reply with a type and a body, which may name the node that served it. `of` recognizes errors.
         let (server, reply) = match reply {
@@ -259,20 +257,20 @@ impl Conductor<'_> {
         };
 
         // `replied_to` maps the id on the wire to the request's number in the run. A reply to a request that is no
-        // longer open is a duplicate, or late. The node's `ignored` has its timed-out requests that still lack a reply.
+        // longer open is a duplicate, or late.
         let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
         let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
-            self.nodes[node].ignored.remove(&in_reply_to);
+            self.nodes[node].missed_requests.remove(&in_reply_to);
             if let Some(request) = self.nodes[node].timed_out.remove(&in_reply_to) {
-                self.answered_late(request, reply);
+                self.handle_late_reply(request, reply);
             }
             return;
         };
 
         // A reply in time shows that the node is not silent, as of the run's `latest` request.
         let node = &mut self.nodes[pending.node];
-        node.ignored.clear();
-        node.answered = self.requests.clients.latest();
+        node.missed_requests.clear();
+        node.latest_request_at_reply = self.requests.clients.latest();
         self.recorder.set_server(server);
 
         let request_type = pending.asked.request_type();
@@ -302,7 +300,7 @@ impl Conductor<'_> {
     }
 
     /// Ends every open request to `node` (or to all nodes) as `info`, because its outcome is unknown.
-    pub(super) fn abandon(&mut self, node: Option<usize>, error: (&str, &str)) {
+    pub(super) fn abandon_requests(&mut self, node: Option<usize>, error: (&str, &str)) {
         for (client, pending) in self.requests.clients.unanswered(node) {
             self.complete(client, pending, Type::Info, Some(error));
             self.after_request(client, pending, Outcome::Unknown);
@@ -315,18 +313,19 @@ impl Conductor<'_> {
             let clients = &self.requests.clients;
             let pending = clients.replied_to(client, msg_id).and_then(|msg_id| clients.open(client, msg_id));
             if pending.is_some_and(|pending| pending.node == node) {
-                self.unsent(client, "the node exited before it read the request");
+                self.fail_unsent(client, "the node exited before it read the request");
             }
         }
     }
 
-    /// Ends a request that never left, and so had no effect. If clients are limited, one then *rests* for `BACKOFF_NS`.
-    pub(super) fn unsent(&mut self, client: u32, why: &str) {
+    /// Ends a request that never left, and so had no effect. If clients are limited, one then backs off for
+    /// `BACKOFF_NS`.
+    pub(super) fn fail_unsent(&mut self, client: u32, why: &str) {
         if let Some(pending) = self.requests.clients.open_of(client) {
             self.complete(client, pending, Type::Fail, Some(("unsent", why)));
             self.after_request(client, pending, Outcome::Unsent);
             if self.task.plan.clients_max.is_some() {
-                self.requests.clients.rest();
+                self.requests.clients.begin_backoff();
                 self.schedule.push(self.now_ns + BACKOFF_NS, ScheduleEntry::Rested);
             }
         }
@@ -341,7 +340,7 @@ impl Conductor<'_> {
     }
 
     /// Handles the time-out of a request.
-    pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
+    pub(super) fn handle_timeout(&mut self, client: u32, msg_id: u64) {
         let Some(pending) = self.requests.clients.open(client, msg_id) else { return };
 
         // Remember the request, to match a late reply and to find nodes that stay silent. `is_missed` is false if the
@@ -351,7 +350,7 @@ impl Conductor<'_> {
             self.nodes[pending.node].timed_out.insert(msg_id, request);
         }
         if self.is_missed(&pending) {
-            self.nodes[pending.node].ignored.insert(msg_id);
+            self.nodes[pending.node].missed_requests.insert(msg_id);
         }
 
         let text = format!("no answer within {} s", seconds(self.timeout_ns(pending.asked) / 1_000));
@@ -398,12 +397,12 @@ impl Conductor<'_> {
         self.after_request(client, pending, Outcome::Done(value));
     }
 
-    /// Records a reply that does not fit its request, once per node and kind. `explain` reports it to the user.
+    /// Records a reply that does not fit its request, once per node and kind.
     fn record_malformed_reply(&mut self, pending: Pending, what: String) {
         let node = pending.node;
-        if self.nodes[node].misfits.insert(pending.asked.reply()) {
+        if self.nodes[node].malformed_replies.insert(pending.asked.reply()) {
             self.recorder.node(self.name(node), "breach", &json!({ "reason": what }));
-            self.explain(node, what);
+            self.report_misbehaviour(node, what);
         }
     }
 
@@ -463,18 +462,18 @@ impl Conductor<'_> {
 
     /// Counts a request that ended, by its name and by its node.
     fn count_completion(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
-        // An *answer* comes from the node's data, even if it is an error. The final reads track who has given one.
+        // An answer comes from the node's data, even if it is an error. The final reads track who has given one.
         let is_answer = error.is_none_or(|(code, _)| DATA_ERRORS.contains(&code));
         if is_answer {
             self.phases.note_answer(node, asked);
         }
-        // Track the latest write that each node served (`written`), and the latest that it failed to serve.
+        // Track the latest write that each node served, and the latest that it failed to serve.
         if asked.request_type().effect == Effect::Write {
             let state = &mut self.nodes[node];
             if error.is_none() {
-                state.written = state.written.max(msg_id);
+                state.last_served_write = state.last_served_write.max(msg_id);
             } else if !is_answer {
-                state.unwritten = state.unwritten.max(msg_id);
+                state.last_failed_write = state.last_failed_write.max(msg_id);
             }
         }
 
@@ -484,7 +483,7 @@ impl Conductor<'_> {
 
         // A role that leaves broadcasts to other roles only subscribes. Its refusal is not counted.
         let is_unsupported = error.is_some_and(|(code, _)| code == NOT_SUPPORTED);
-        if is_unsupported && matches!(asked, Asked::Broadcast(_)) && !self.senders_beside(node).is_empty() {
+        if is_unsupported && matches!(asked, Asked::Broadcast(_)) && !self.senders_in_other_roles(node).is_empty() {
             self.requests.subscribing_roles.insert(self.layout.role_of(node));
             return;
         }

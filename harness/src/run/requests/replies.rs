@@ -1,4 +1,4 @@
-//! The form of replies: whether one fits its request, and which node served it.
+//! Checks whether a reply fits its request, and finds the node that served it.
 
 use serde_json::{Map, Value};
 
@@ -11,18 +11,18 @@ use crate::testbed::machines::address;
 const ENVELOPE: [&str; 5] = ["type", "in_reply_to", "msg_id", "served_by", "node"];
 
 /// The result in a reply of this type, if the reply fits its request.
-pub(super) fn result_in<'a>(of: &RequestType, kind: &str, body: &'a mut Value) -> Option<&'a mut Value> {
-    if kind != of.reply {
+pub(super) fn result_in<'a>(request_type: &RequestType, kind: &str, body: &'a mut Value) -> Option<&'a mut Value> {
+    if kind != request_type.reply {
         return None;
     }
-    if of.record == Record::Reply {
+    if request_type.record == Record::Reply {
         if body.is_null() {
             *body = Value::Object(Map::new());
         }
         body.as_object_mut()?.retain(|name, _| !ENVELOPE.contains(&name.as_str()));
         return Some(body);
     }
-    body.get_mut(of.result?).filter(|value| is_shallow(value) && of.lacked_form(value).is_none())
+    body.get_mut(request_type.result?).filter(|value| is_shallow(value) && request_type.lacked_form(value).is_none())
 }
 
 /// The node that a reply's `served_by` names, by its name or by its address, which may have a port.

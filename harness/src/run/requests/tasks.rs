@@ -1,4 +1,4 @@
-//! The workload's part in a run: what follows from the end of a request, and the tasks that send many.
+//! Asks the workload what a client does after each request, and runs long-running clients (tasks), such as watchers.
 
 use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::clients::{Clients, Completion, Fact, Next, Outcome, RunState, Step};
@@ -14,7 +14,7 @@ const CLOSING_NS: u64 = 100_000_000;
 
 impl Conductor<'_> {
     /// Calls the workload's clients with the state of the run.
-    fn consult<T>(&mut self, call: impl FnOnce(&mut dyn Clients, &RunState<'_>) -> T) -> T {
+    fn with_workload_clients<T>(&mut self, call: impl FnOnce(&mut dyn Clients, &RunState<'_>) -> T) -> T {
         let mut clients = self.requests.workload_clients.take().expect("they don't call the conductor");
         let result = call(
             &mut *clients,
@@ -32,8 +32,8 @@ impl Conductor<'_> {
     /// Decides what becomes of a client whose request has ended.
     pub(super) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
-        let reaction = self.consult(|clients, run| clients.completed(&completion, run));
-        self.record_rewrite_outcome(client, pending.node, outcome);
+        let reaction = self.with_workload_clients(|clients, run| clients.completed(&completion, run));
+        self.record_final_write_outcome(client, pending.node, outcome);
         if matches!(outcome, Outcome::Refused) {
             self.note_refusal(pending.node, pending.asked);
         }
@@ -41,31 +41,34 @@ impl Conductor<'_> {
             && self.task.is_real
             && !outcome.is_known()
         {
-            self.obligations.doubt(message);
+            self.obligations.mark_in_doubt(message);
         }
+
         // Nobody reads what is written after the final reads.
-        let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.tracks_log_polls());
+        let are_followed =
+            !self.phases.is_writing_keys() && (self.workload.asks != Ask::Send || self.tracks_log_polls());
         if are_followed && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
             let held = reaction
                 .facts
                 .iter()
                 .filter_map(|fact| if let Fact::Holds(element) = fact { Some(*element) } else { None });
-            self.obligations.holds_only(pending.node, &held.collect());
+            self.obligations.record_full_read(pending.node, &held.collect());
         }
         for fact in reaction.facts.into_iter().filter(|_| are_followed) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
                 Fact::Holds(element) => self.obligations.delivered(pending.node, element),
-                Fact::Added(delta) => self.obligations.counted(delta),
-                Fact::Sum(sum) => self.obligations.summed(pending.node, sum),
+                Fact::Added(delta) => self.obligations.record_counter_add(delta),
+                Fact::Sum(sum) => self.obligations.record_counter_read(pending.node, sum),
                 _ => self.phases.restart_settling(self.now_ns),
             }
         }
+
         match reaction.next {
             Next::Send(asked) => {
                 self.prolong_reading();
                 self.requests.clients.keep(client);
-                self.ask_as(client, pending.node, asked);
+                self.send_request_as(client, pending.node, asked);
             }
             Next::Pause(pause_ns) => {
                 self.requests.clients.keep(client);
@@ -74,6 +77,7 @@ impl Conductor<'_> {
             _ if outcome.is_known() => self.requests.clients.settle(client),
             _ => self.requests.clients.abandon(client),
         }
+
         if let Some((task, pause_ns)) = reaction.wake {
             self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task));
         }
@@ -82,17 +86,17 @@ impl Conductor<'_> {
 
     /// Sends the next request of a client whose pause is over.
     pub(in crate::run) fn resume_client(&mut self, client: u32) {
-        if self.phases.current().is_after_workload() && !self.phases.compares_before_rewrite() {
+        if self.phases.current().is_after_workload() && !self.phases.compares_before_final_writes() {
             return;
         }
-        if let Some((node, asked)) = self.consult(|clients, run| clients.resume(client, run)) {
-            self.ask_as(client, node, asked);
+        if let Some((node, asked)) = self.with_workload_clients(|clients, run| clients.resume(client, run)) {
+            self.send_request_as(client, node, asked);
         }
     }
 
     /// Begins the tasks that follow the heal.
     pub(in crate::run) fn begin_final_tasks(&mut self) {
-        for task in self.consult(|clients, run| clients.healed(run)) {
+        for task in self.with_workload_clients(|clients, run| clients.healed(run)) {
             self.wake_task(task);
         }
     }
@@ -100,16 +104,16 @@ impl Conductor<'_> {
     /// Takes the next step of a task.
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
         let step = match self.phases.current() {
-            Phase::Reading(..) | Phase::LagAfterReads(_) | Phase::Rewriting(..) => Step::Pause(CLOSING_NS),
+            Phase::Reading(..) | Phase::LagAfterReads(_) | Phase::FinalWrites(..) => Step::Pause(CLOSING_NS),
             phase if phase.is_after_workload() && self.will_faulty_nodes_return() => Step::Pause(CLOSING_NS),
             phase if phase.is_after_workload() => Step::End,
-            _ => self.consult(|clients, run| clients.wake(task, run)),
+            _ => self.with_workload_clients(|clients, run| clients.wake(task, run)),
         };
         match step {
             Step::Send(node, asked) => {
                 let client = self.take_client(node);
                 self.workload_clients().assign(task, client);
-                self.ask_as(client, node, asked);
+                self.send_request_as(client, node, asked);
                 self.requests.clients.exempt(client);
             }
             Step::Pause(pause_ns) => self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task)),

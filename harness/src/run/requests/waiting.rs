@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 
-/// The operations that wait, by their positions in the plan.
+/// The operations that wait for a client.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Waiting {
-    /// By the node's position: when each came, as a count and in ns, and the operation.
+    /// For each node: the operations as `(sequence number, arrival in ns, position in the plan)`.
     queues: BTreeMap<usize, VecDeque<(u64, u64, usize)>>,
     arrivals: u64,
-    /// How many were not sent, because they had waited too long.
+    /// How many operations were not sent, because they had waited too long.
     pub shed: usize,
 }
 
@@ -55,39 +55,42 @@ impl Conductor<'_> {
     /// Gives waiting operations to free clients.
     pub(in crate::run) fn dispatch_queued_operations(&mut self) {
         let plan = self.task.plan;
-        while let Some((since_ns, at)) = self.next_served() {
+        while let Some((since_ns, at)) = self.next_sendable_operation() {
             let is_late =
-                plan.surroundings.queued_max_us.is_some_and(|most_us| (self.now_ns - since_ns) / 1_000 > most_us);
-            // What is not part of the steady rate begins something, such as a watcher.
+                plan.surroundings.queued_max_us.is_some_and(|limit_us| (self.now_ns - since_ns) / 1_000 > limit_us);
+            // An operation outside the steady rate begins something, such as a watcher, so it is never dropped.
             match is_late && plan.operations[at].ask.parts() > 0 {
                 true => self.requests.waiting.shed += 1,
-                false => self.operate(at),
+                false => self.send_operation(at),
             }
         }
         self.advance_loop();
     }
 
-    /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of the clients:
-    /// a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
-    fn next_served(&mut self) -> Option<(u64, usize)> {
+    /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of
+    /// the clients: a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
+    fn next_sendable_operation(&mut self) -> Option<(u64, usize)> {
         let plan = self.task.plan;
         if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
             return None;
         }
+
         let serving = || (0..self.nodes.len()).filter(|node| self.cluster().serves(*node)).count().max(1);
-        let each = plan.clients_max.map(|most| (most as usize).div_ceil(serving()));
+        let per_node = plan.clients_max.map(|limit| (limit as usize).div_ceil(serving()));
         let has_room = |node: usize| {
-            each.is_none_or(|each| self.requests.clients.busy_at(self.addressee(&plan.nodes[node])) < each)
+            per_node.is_none_or(|per_node| self.requests.clients.busy_at(self.addressee(&plan.nodes[node])) < per_node)
         };
         let (_, node) = self.requests.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
         self.requests.waiting.pop(node)
     }
 
-    /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the clients busy.
+    /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the
+    /// clients busy.
     pub(in crate::run) fn drop_queued_operations(&mut self) -> Option<String> {
         let waited = self.requests.waiting.shed + self.requests.waiting.len();
         self.requests.waiting.clear();
         self.requests.waiting.shed = waited;
+
         let open = (0..self.nodes.len()).map(|node| (self.requests.clients.asked(node), self.name(node)));
         let open: Vec<String> =
             open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
@@ -97,11 +100,12 @@ impl Conductor<'_> {
         };
         let requests = counted(waited, "request", "requests");
         let why = "because each client waits for a reply (--concurrency adds clients)";
-        // A few requests are often still waiting when the time is up, and scenes keep the system from serving for much of the time.
-        (waited
-            > self.task.plan.operations.len()
-                / if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 })
-        .then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
+
+        // A few requests are often still waiting when the time is up, and scenes keep the system from serving for much
+        // of the time.
+        let divisor = if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 };
+        let is_worth_a_note = waited > self.task.plan.operations.len() / divisor;
+        is_worth_a_note.then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
     }
 }
 

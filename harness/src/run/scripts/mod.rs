@@ -3,11 +3,10 @@
 //!
 //! Each request is a line of JSON. Its reply may have to wait, for example until a fault is in force. Scripted faults
 //! are collected in a plan of their own, so that they are validated like planned ones, and the same nemesis injects
-//! them. They are possible only in the *main phase*, between the start of the cluster and the final heal.
+//! them. They are possible only in the main phase.
 //!
-//! The run's state machine, the `Conductor`, passes each line to `requested`, and polls the pending replies with
-//! `advance_scripts`. For example, `{"op":"lift","id":3}` gets `{"ok":true,"lifted":[3]}`. A *role* is a group of like
-//! nodes; a plain `leader` is that of role 0. A *machine* is a node's sandbox.
+//! The conductor passes each line to `handle_script_line`, and polls the pending replies with `advance_scripts`. For
+//! example, `{"op":"lift","id":3}` gets `{"ok":true,"lifted":[3]}`. A plain `leader` means the leader of role 0.
 
 mod recording;
 mod reports;
@@ -27,11 +26,11 @@ use super::commands::Command;
 use super::conductor::Conductor;
 use super::nemesis::{NotApplied, fault_ids};
 use super::nodes::state::Stage;
-use super::own_tests::executions::Origin;
-use super::own_tests::suite::REFUSAL;
 use super::phases::Phase;
 use super::recorder::Type;
 use super::schedule::ScheduleEntry;
+use super::user_tests::execution::Origin;
+use super::user_tests::suite::REFUSAL;
 use crate::host::text::suggested;
 use crate::store::record::facts::ScriptedFaults;
 use crate::systems::daemons::Which;
@@ -55,7 +54,7 @@ enum Request {
         id: u32,
     },
     Heal {},
-    /// Lifts all faults, and begins no planned one for this time.
+    /// Heals all faults, and begins no planned one for this time.
     Quiet {
         for_us: u64,
     },
@@ -80,11 +79,11 @@ enum Request {
 #[derive(Debug)]
 enum Wait {
     /// Until the fault with this id may begin. A change of members or versions has to wait for an earlier one.
-    Turn(u32),
+    Queued(u32),
     /// Until the fault with this id is in force, or already over.
     InForce(u32),
     /// Until these faults are over; an error after this time, in ns.
-    Lifted(Vec<u32>, u64),
+    Healed(Vec<u32>, u64),
 }
 
 /// The state of a valid request.
@@ -147,7 +146,7 @@ impl Conductor<'_> {
     /// The scripted faults and the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
         // `due_ns(0)` is the run's time at which the plan's clock reads 0.
-        let length_us = self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
+        let length_us = self.user_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
         ScriptedFaults { faults: self.scripts.planned().to_vec(), length_us }
     }
 
@@ -161,12 +160,12 @@ impl Conductor<'_> {
     }
 
     /// Handles a line of a connection, which sends no other until it has the reply.
-    pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
+    pub(super) fn handle_script_line(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
 
         // Over this socket, a test can reach a server without sending packets. So from now on, a lack of packets does
         // not show that the user's tests never used the system.
-        self.own_tests.note_bypass();
+        self.user_tests.note_bypass();
 
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
         let response = request.and_then(|request| self.handle_script_request(connection, request));
@@ -175,12 +174,12 @@ impl Conductor<'_> {
 
     fn handle_script_request(&mut self, connection: u64, request: Request) -> Result<Response, String> {
         Ok(match request {
-            Request::Inject(injection) => Response::Wait(Wait::Turn(self.ask_for_fault(*injection)?)),
+            Request::Inject(injection) => Response::Wait(Wait::Queued(self.ask_for_fault(*injection)?)),
             Request::Lift { id } if !self.scripts.faults.contains_key(&id) => {
                 return Err(format!("fault {id} was not injected by a script"));
             }
-            Request::Lift { id } => Response::Wait(self.lift_for_script(vec![id])),
-            Request::Heal {} => Response::Wait(self.lift_for_script(Vec::from_iter(self.nemesis.running_ids()))),
+            Request::Lift { id } => Response::Wait(self.heal_for_script(vec![id])),
+            Request::Heal {} => Response::Wait(self.heal_for_script(Vec::from_iter(self.nemesis.running_ids()))),
             Request::Quiet { for_us } => Response::Wait(self.pause_faults(for_us)),
             Request::Status {} => Response::Reply(self.status()),
             Request::Exec { node, command, limit_us, r#in } => {
@@ -215,14 +214,14 @@ impl Conductor<'_> {
 
     /// Checks a fault, and gives it an id.
     fn ask_for_fault(&mut self, injection: Injection) -> Result<u32, String> {
-        self.note_request_for_fault();
+        self.user_tests.suite.note_request_for_fault();
         if self.is_in_control() {
             return Err(REFUSAL.to_owned());
         }
         if !self.is_in_main_phase() {
             let why = "faults are possible only between the tests before them and the heal";
             // A test that fails because of this refusal must not count against the system.
-            self.own_tests.excuse_load(why);
+            self.user_tests.excuse_load(why);
             return Err(why.to_owned());
         }
         if self.scripts.faults.len() >= FAULTS_MAX {
@@ -269,8 +268,8 @@ impl Conductor<'_> {
         self.now_ns.saturating_sub(self.due_ns(0)) / 1_000
     }
 
-    /// Lifts these faults, and returns the wait for their end.
-    fn lift_for_script(&mut self, ids: Vec<u32>) -> Wait {
+    /// Heals these faults, and returns the wait for their end.
+    fn heal_for_script(&mut self, ids: Vec<u32>) -> Wait {
         let now_us = self.plan_time_us();
         for id in ids.iter().filter(|id| self.nemesis.is_running(**id)) {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
@@ -287,15 +286,15 @@ impl Conductor<'_> {
 
         // Allow twice the time that a node may take to start and the system to recover.
         let until_ns = self.now_ns + 2 * (self.task.ready_ns() + self.task.bound_ms * 1_000_000);
-        Wait::Lifted(ids, until_ns)
+        Wait::Healed(ids, until_ns)
     }
 
-    /// Lifts all faults, and lets none of the plan begin for a while.
+    /// Heals all faults, and lets none of the plan begin for a while.
     fn pause_faults(&mut self, for_us: u64) -> Wait {
         let for_us = for_us.min(TIME_MAX_US);
         self.scripts.quiet_until_ns = self.scripts.quiet_until_ns.max(self.now_ns + for_us * 1_000);
         self.recorder.nemesis(Type::Info, "quiet", &json!({ "for_us": for_us }));
-        self.lift_for_script(Vec::from_iter(self.nemesis.running_ids()))
+        self.heal_for_script(Vec::from_iter(self.nemesis.running_ids()))
     }
 
     /// Whether a script has asked for a pause of the faults that is not over.
@@ -313,12 +312,12 @@ impl Conductor<'_> {
 
     fn poll_script_wait(&mut self, wait: Wait) -> Result<Response, String> {
         Ok(match wait {
-            Wait::Turn(id) => Response::Wait(self.try_to_begin(id)?),
+            Wait::Queued(id) => Response::Wait(self.try_to_begin(id)?),
             Wait::InForce(id) if !self.nemesis.is_running(id) => {
                 Response::Reply(json!({ "id": id, "effect": self.recorder.had_effect(id) }))
             }
             Wait::InForce(id) if self.nemesis.is_in_force(id) => Response::Reply(json!({ "id": id })),
-            Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
+            Wait::Healed(ids, _) if self.are_healed(&ids) => {
                 let mut fields = json!({ "lifted": ids });
                 // For a single `call` fault, the reply also says which remote call it hit.
                 if let [id] = ids[..]
@@ -328,7 +327,7 @@ impl Conductor<'_> {
                 }
                 Response::Reply(fields)
             }
-            Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
+            Wait::Healed(_, until_ns) if until_ns <= self.now_ns => {
                 return Err("the faults were healed, but a restarted node did not become ready".to_owned());
             }
             wait => Response::Wait(wait),
@@ -337,7 +336,7 @@ impl Conductor<'_> {
 
     /// Whether these faults are over. If no other fault is running, the nemesis must also be idle, which it is not
     /// while a command that belongs to an upgrade still runs.
-    fn are_lifted(&self, ids: &[u32]) -> bool {
+    fn are_healed(&self, ids: &[u32]) -> bool {
         ids.iter().all(|id| !self.nemesis.is_running(*id))
             && (self.nemesis.running_ids().next().is_some() || self.nemesis.is_idle())
     }
@@ -350,7 +349,7 @@ impl Conductor<'_> {
         } else if self.with_nemesis(|nemesis, cx| nemesis.is_next_in_line(fault, cx)) {
             self.with_nemesis(|nemesis, cx| nemesis.try_to_inject(fault, cx)).map_err(|NotApplied(reason)| reason)
         } else {
-            return Ok(Wait::Turn(id));
+            return Ok(Wait::Queued(id));
         };
 
         if begun.is_err() {
@@ -374,7 +373,7 @@ impl Conductor<'_> {
         let state = match self.nodes[node].stage {
             _ if !self.cluster().is_member(node) => "no member",
             Stage::Down => "down",
-            _ if self.nodes[node].stopped_by.is_some() => "paused",
+            _ if self.nodes[node].paused_by.is_some() => "paused",
             Stage::Starting => "starting",
             Stage::Ready => "up",
         };
@@ -387,11 +386,11 @@ impl Conductor<'_> {
             "state": state,
             "leads": self.cluster().leader_of(role) == Some(node),
         });
-        self.add_server_status(node, &mut status);
+        self.user_tests.suite.add_server_status(node, &mut status);
         status
     }
 
-    /// The index of the named node. `leader` means the leader of this role (group of like nodes).
+    /// The index of the named node. `leader` means the leader of this role.
     fn node_named(&self, name: &str, role: usize) -> Result<usize, String> {
         if name == "leader" {
             return self.cluster().leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
@@ -414,7 +413,7 @@ impl Conductor<'_> {
         if command.is_empty() {
             return Err("the command is empty".to_owned());
         }
-        if self.own_tests.script_commands() >= COMMANDS_MAX {
+        if self.user_tests.script_commands() >= COMMANDS_MAX {
             return Err(format!("at most {COMMANDS_MAX} commands can run at a time"));
         }
         // In `LagAfterTests`, the final tests are over, and the run waits to learn how busy the host was.
@@ -427,7 +426,7 @@ impl Conductor<'_> {
         if !self.nodes[node].is_up() {
             return Err(format!("{} is down", self.name(node)));
         }
-        if self.nodes[node].stopped_by.is_some() {
+        if self.nodes[node].paused_by.is_some() {
             return Err(format!("{} is paused", self.name(node)));
         }
 

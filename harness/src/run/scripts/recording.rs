@@ -90,14 +90,13 @@ impl Recording {
     }
 }
 
-// The `Conductor` is the run's state machine. Its `recorder` writes the history, and `task.header` is the first line.
 impl Conductor<'_> {
     /// Validates and records an `invoke`. Returns the reply for the program.
     pub(super) fn record_invocation(&mut self, connection: u64, invocation: Invocation) -> Result<Value, String> {
         let Invocation { f, mut value, process } = invocation;
         self.check_invocation(&f, &value)?;
 
-        // The node defaults to the first one. `leader` is replaced by the leader of role 0, the first group of nodes.
+        // The node defaults to the first one. `leader` is replaced by the leader of the first role.
         let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
         *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
         if f == "broadcast" {
@@ -139,8 +138,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Checks that an op with this `f` would be judged. This also serves *reports*: events that a program records for a
-    /// node, such as `deliver` or `leader`.
+    /// Checks that an op with this `f` would be judged. This also serves the events that a program records for a node,
+    /// such as `deliver` or `leader`.
     pub(super) fn check_recordable(&self, f: &str) -> Result<(), String> {
         let header = self.task.header;
 
@@ -168,8 +167,7 @@ impl Conductor<'_> {
             ));
         }
 
-        // A program's operations can't be mixed with those that temblor sends through the system's client (the
-        // adapter).
+        // A program's operations can't be mixed with those that temblor sends through the adapter.
         if !self.task.plan.operations.is_empty() {
             return Err(
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
@@ -221,7 +219,7 @@ impl Conductor<'_> {
     }
 
     /// Handles the end of a connection. Its open operation may still take effect, and so ends as `info`.
-    pub(in crate::run) fn disconnected(&mut self, now_ns: u64, connection: u64) {
+    pub(in crate::run) fn handle_disconnect(&mut self, now_ns: u64, connection: u64) {
         self.set_time(now_ns);
         if let Some(Process { client, open: Some((f, value)) }) =
             self.scripts.recording.processes.remove(&ProcessId::Connection(connection))

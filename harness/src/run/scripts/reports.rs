@@ -1,4 +1,4 @@
-//! What a script reports in the name of a node: broadcasts, deliveries and leaders.
+//! Records the events that a script reports in the name of a node: broadcasts, deliveries and leaders.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use crate::run::node_output::{Indication, NodeOutput, applied_value};
 
 /// The longest id of a message or name of a group, in bytes.
 const TEXT_MAX: usize = 200;
-const OF_MESSAGES: [&str; 5] = ["broadcast", "deliver", INSTALLED, STATE, START];
+const MESSAGE_REPORTS: [&str; 5] = ["broadcast", "deliver", INSTALLED, STATE, START];
 /// The reports about elections, each with the keys that it needs.
-const OF_ELECTIONS: [(&str, &[&str]); 6] = [
+const ELECTION_REPORTS: [(&str, &[&str]); 6] = [
     ("leader", &[]),
     ("steps-down", &[]),
     ("works", &[]),
@@ -48,12 +48,13 @@ impl Messages {
 
 impl Conductor<'_> {
     pub(super) fn record_report(&mut self, Report { node, f, value }: Report) -> Result<Value, String> {
-        let (node, election) = (self.node_named(&node, 0)?, OF_ELECTIONS.iter().find(|(name, _)| *name == f));
-        if election.is_none() && !OF_MESSAGES.contains(&&*f) {
+        let node = self.node_named(&node, 0)?;
+        let election = ELECTION_REPORTS.iter().find(|(name, _)| *name == f);
+        if election.is_none() && !MESSAGE_REPORTS.contains(&&*f) {
             return Err(format!(
                 "unknown f {f} (known: {}, {})",
-                OF_MESSAGES.join(", "),
-                OF_ELECTIONS.map(|(name, _)| name).join(", ")
+                MESSAGE_REPORTS.join(", "),
+                ELECTION_REPORTS.map(|(name, _)| name).join(", ")
             ));
         }
         self.check_recordable(&f)?;
@@ -74,7 +75,8 @@ impl Conductor<'_> {
         };
         let value = if value.is_null() { json!({}) } else { value };
         self.check_election(&f, keys, &value)?;
-        let term = value["term"].as_u64().filter(|_| f == "leader" && value.get("group").is_none());
+        let is_plain_claim = f == "leader" && value.get("group").is_none();
+        let term = if is_plain_claim { value["term"].as_u64() } else { None };
         self.handle_output(node, NodeOutput::Indication(term.map_or(Indication::Other(f, value), Indication::Leader)));
         Ok(json!({}))
     }
@@ -128,6 +130,7 @@ impl Conductor<'_> {
         if let Some(key) = keys.iter().find(|key| !fields.contains_key(**key)) {
             return Err(format!("the value of {f} needs `{key}`"));
         }
+
         for (key, field) in fields {
             let (fits, form) = match key.as_str() {
                 "term" => (field.as_u64().is_some_and(|term| term <= MAX_MESSAGE), "a whole number up to 2^53 - 1"),

@@ -1,4 +1,4 @@
-//! A fault as a script writes it: like in a plan, or by its name and its nodes.
+//! Parses a script's request for a fault, which is written either as in a plan, or as a name and a list of nodes.
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -8,18 +8,18 @@ use temblor_workloads::plan::{Aim, Fault, Kind, Number, When};
 use crate::host::text::suggested;
 use crate::run::conductor::Conductor;
 
-/// The delay of a link, and each turn of a flap, unless the script names another, in us.
-const USUAL_US: u64 = 200_000;
+/// The default for the delay of a link, and for each half of a flap's period, in us.
+const DEFAULT_US: u64 = 200_000;
 
 /// The request for a fault.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Injection {
-    /// Its name, that of an action, or the `fault` of a plan.
+    /// The name of a fault or an action, or the `fault` of a plan.
     fault: Value,
     #[serde(default)]
     nodes: Vec<String>,
-    /// The other end of its links; all other servers if absent.
+    /// The other end of the fault's links; all other servers if absent.
     to: Option<Vec<String>>,
     /// Further fields, as in a plan.
     #[serde(default)]
@@ -32,41 +32,47 @@ impl Conductor<'_> {
     /// The fault of a plan that a request stands for.
     pub(super) fn expand(&self, mut injection: Injection, id: u32, when: When) -> Result<Fault, String> {
         let written = match injection.fault.take() {
-            Value::String(name) => self.written(&name, &injection)?,
+            Value::String(name) => self.fault_json(&name, &injection)?,
             _ if !injection.nodes.is_empty() || injection.to.is_some() || !injection.with.is_empty() => {
                 return Err("`nodes`, `to` and `with` apply only when you specify a fault by name".to_owned());
             }
             written => written,
         };
+
         // Through text, because a second deserializer for all kinds of fault is slow to compile.
         let fault: Kind = serde_json::from_str(&written.to_string()).map_err(|error| {
             let place = format!(" at line {} column {}", error.line(), error.column());
             format!("invalid fault: {}", error.to_string().trim_end_matches(&place))
         })?;
-        // Otherwise it would end the machine of the script too.
-        let is_of_all = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
-        let on = injection.on.or_else(|| is_of_all.then(|| self.layout.roles[0].name.clone().into()));
+
+        // A fault without victims would otherwise kill the script's machine too.
+        let hits_all_nodes = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
+        let on = injection.on.or_else(|| hits_all_nodes.then(|| self.layout.roles[0].name.clone().into()));
         Ok(Fault { id, when, for_us: injection.for_us, on, fault })
     }
 
-    /// What a plan has for the fault with this name.
-    fn written(&self, name: &str, injection: &Injection) -> Result<Value, String> {
+    /// Builds the JSON that a plan has for the fault with this name.
+    fn fault_json(&self, name: &str, injection: &Injection) -> Result<Value, String> {
         let role = injection.on.as_ref().map_or(0, |aim| self.cluster().role_named(&aim.role));
         let named = |names: &[String]| {
             // Within a scene, two names may have changed places.
-            let each =
-                names.iter().map(|name| Ok(self.name(self.cluster().meant(self.name(self.node_named(name, role)?)))));
+            let each = names
+                .iter()
+                .map(|name| Ok(self.name(self.cluster().resolve_name(self.name(self.node_named(name, role)?)))));
             each.collect::<Result<Vec<&str>, String>>()
         };
-        let (nodes, to) = (named(&injection.nodes)?, injection.to.as_deref().map(named).transpose()?);
+        let nodes = named(&injection.nodes)?;
+        let to = injection.to.as_deref().map(named).transpose()?;
+
         let servers = (0..self.nodes.len()).filter(|node| self.layout.roles[self.layout.role_of(*node)].has_daemons);
         let servers = Vec::from_iter(servers.map(|node| self.name(node)));
         let actions = Vec::from_iter(self.scripts.checked.iter().flat_map(|(setting, _)| &setting.features.actions));
+
         let mut written = match (find(name), nodes.as_slice()) {
             (_, [node]) if actions.iter().any(|action| action.name == name) => {
                 json!({ "action": { "name": name, "node": node } })
             }
-            (Some(entry), nodes) if entry.is_of_links() => of_links(entry, nodes, &to.unwrap_or(servers))?,
+            (Some(entry), nodes) if entry.is_of_links() => link_fault_json(entry, nodes, &to.unwrap_or(servers))?,
             (Some(_), _) if to.is_some() => {
                 return Err(format!("`--to` applies only to network faults, not to {name}"));
             }
@@ -80,6 +86,7 @@ impl Conductor<'_> {
             }
             _ => return Err(format!("{name} takes exactly one node")),
         };
+
         let fields = written.as_object_mut().and_then(|written| written.values_mut().next()?.as_object_mut());
         fields.expect("a fault is an object below its name").extend(injection.with.clone());
         Ok(written)
@@ -87,14 +94,15 @@ impl Conductor<'_> {
 }
 
 /// A fault of the links between some nodes and the others of `to`, in both directions unless it is for a call.
-fn of_links(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, String> {
+fn link_fault_json(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, String> {
     let pairs =
         nodes.iter().flat_map(|node| to.iter().filter(|other| !nodes.contains(other)).map(move |other| (node, other)));
     let both = pairs.flat_map(|(one, other)| {
         [(one, other), (other, one)].into_iter().take(if entry.name == Call::NAME { 1 } else { 2 })
     });
     let links = Vec::from_iter(both.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
-    let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { USUAL_US };
+
+    let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { DEFAULT_US };
     match entry.name {
         name if links.is_empty() => Err(format!("{name} needs at least one node on each side")),
         "partition" => Ok(json!({ "partition": { "cut": links } })),

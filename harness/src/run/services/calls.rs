@@ -1,4 +1,4 @@
-//! Calls of services: a request and its reply each take the plan's latency, as frames between nodes do.
+//! Delays the calls of built-in services: a request and its reply each take the plan's latency, as frames do.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crate::run::conductor::Conductor;
 pub(crate) struct Call {
     pub service: &'static str,
     pub node: usize,
-    /// Identifies the life of the node, since no later one may get the reply.
-    pub life: u64,
+    /// Identifies the incarnation of the node, since no later one may get the reply.
+    pub incarnation: u64,
     pub body: Value,
 }
 
@@ -24,9 +24,9 @@ pub(crate) struct Call {
 pub(crate) struct Calls {
     services: Services,
     is_strict: bool,
-    /// `None` after the heal.
+    /// The plan's latency, as a fault; `None` after the heal.
     latency: Option<ActiveFault>,
-    /// By the time of arrival, in ns, and then in the order of sending.
+    /// The messages in flight, by their time of arrival in ns, and then in the order of sending.
     under_way: BTreeMap<(u64, u64), (Leg, Call)>,
     sent: u64,
 }
@@ -55,7 +55,9 @@ impl Calls {
         if run.phases.has_heal_begun() {
             self.latency = None;
         }
-        if let Some(body) = call.body.as_object_mut().filter(|_| self.is_strict) {
+        if self.is_strict
+            && let Some(body) = call.body.as_object_mut()
+        {
             // Maelstrom's services reply to everything.
             body.entry("msg_id").or_insert(Value::Null);
         }

@@ -5,9 +5,9 @@ use super::super::ProcessExecutor;
 impl ProcessExecutor<'_> {
     /// Notes about what was read from the logs, and about the patterns that no line has matched.
     pub(in super::super) fn notes_on_logs(&mut self) -> Vec<String> {
-        let mut notes: Vec<String> = self.collected.unused.values().cloned().collect();
-        notes.extend(self.collected.probes.failure.clone());
-        let has_events = self.collected.events.is_some();
+        let mut notes: Vec<String> = self.log_collector.unused_reasons.values().cloned().collect();
+        notes.extend(self.log_collector.probes.failure.clone());
+        let has_events = self.log_collector.events.is_some();
         let setup = self.setup;
         for (at, daemon) in setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
             let files = format!("{}.{}", daemon.name, if has_events { "*log" } else { "log" });
@@ -17,7 +17,7 @@ impl ProcessExecutor<'_> {
                 }
             }
 
-            let flushes = self.collected.flushes.get(&at).copied().unwrap_or_default();
+            let flushes = self.log_collector.flushes.get(&at).copied().unwrap_or_default();
             if daemon.flushed == Some(true) && flushes.shows_buffering() {
                 notes.push(format!(
                     "{} has `flushed = true`, but its lines came in batches, so it counts as buffered",

@@ -13,12 +13,12 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 impl ProcessExecutor<'_> {
     /// At the end of the run, sends SIGTERM to the nodes that log events, and reads what they flush.
     pub(in super::super) async fn stop_programs(&mut self) {
-        if self.collected.events.is_none() {
+        if self.log_collector.events.is_none() {
             return;
         }
-        self.collected.is_stopping = true;
+        self.log_collector.is_stopping = true;
         let mut running = Vec::from_iter(0..self.node_handles.len());
-        running.retain(|&node| self.node_handles[node].life.is_some() && !self.logging_daemons(node).is_empty());
+        running.retain(|&node| self.node_handles[node].process.is_some() && !self.logging_daemons(node).is_empty());
         if !self.conductor.is_aborted() {
             self.terminate_daemons(&running).await;
         }
@@ -26,9 +26,9 @@ impl ProcessExecutor<'_> {
             self.finish_logs(node);
         }
 
-        if let Some(mut events) = self.collected.events.take() {
+        if let Some(mut events) = self.log_collector.events.take() {
             self.add_flushing(&mut events);
-            self.collected.events = Some(events);
+            self.log_collector.events = Some(events);
         }
     }
 
@@ -56,7 +56,7 @@ impl ProcessExecutor<'_> {
                     }
                 }
                 Some(ControllerEvent::Exited { node, .. }) => {
-                    self.node_handles[node].life = None;
+                    self.node_handles[node].process = None;
                     awaited.remove(&node);
                 }
                 Some(_) => {}

@@ -1,4 +1,4 @@
-//! The end of a launch, and what the user learns about the launcher at the end of the run.
+//! Checks the result of a launcher once it is done, and writes the notes about it at the end of the run.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +16,11 @@ impl ProcessExecutor<'_> {
     /// The rest of the sentence about a launcher that has failed. A server that has exited gets notes with its log.
     pub(super) fn explain_missing(&mut self, launch: &Launch<'_>) -> String {
         let names = &self.setup.plan.nodes;
-        if let Some((node, status)) = launch.slots.first_unforced_exit() {
-            self.troubles.push((node, format!("exited by itself ({status})")));
+        if let Some((node, status)) = launch.assignments.first_unforced_exit() {
+            self.misbehaviours.push((node, format!("exited by itself ({status})")));
             return format!(", and the server of {} had exited ({status})", names[node]);
         }
-        launch.slots.explain_vacancies(names).map_or(String::new(), |why| format!(", and {why}"))
+        launch.assignments.explain_vacancies(names).map_or(String::new(), |why| format!(", and {why}"))
     }
 
     /// Checks what the launcher has done, and stops listening to it.
@@ -43,15 +43,16 @@ impl ProcessExecutor<'_> {
     /// Checks that no server has the port of another node. That node's adapter would talk to it across the network.
     fn check_ports(&self, launch: &Launch<'_>) -> Result<()> {
         let mut open = BTreeMap::new();
-        for (node, _) in launch.slots.ports() {
+        for (node, _) in launch.assignments.ports() {
             let sockets = launch.network.within(node, || Ok(open_sockets()))?.into_iter().filter(OpenSocket::serves);
             open.insert(node, Vec::from_iter(sockets.map(|socket| socket.address.port())));
         }
+
         let names = &self.setup.plan.nodes;
         for (node, port) in
-            launch.slots.ports().filter(|(node, port)| !open[node].is_empty() && !open[node].contains(port))
+            launch.assignments.ports().filter(|(node, port)| !open[node].is_empty() && !open[node].contains(port))
         {
-            let is_its_own = |other: usize| launch.slots.ports().any(|entry| entry == (other, port));
+            let is_its_own = |other: usize| launch.assignments.ports().any(|entry| entry == (other, port));
             if let Some((other, _)) = open.iter().find(|(other, ports)| ports.contains(&port) && !is_its_own(**other)) {
                 bail!(
                     "`ports` gives {} the port {port}, but the server of {} listens there; reorder `ports`, or tell the \
@@ -68,6 +69,7 @@ impl ProcessExecutor<'_> {
     pub(in super::super) async fn end_launcher(&mut self) -> Vec<String> {
         let Some(mut process) = self.launched.process.take() else { return Vec::new() };
         let late = process.end().await;
+
         let mut notes = Vec::new();
         if late.stand_ins > 0 {
             let servers = counted(late.stand_ins, "more server", "more servers");
@@ -77,6 +79,7 @@ impl ProcessExecutor<'_> {
             notes
                 .push(format!("the launcher exited ({status}) after the cluster was ready; see nodes/launcher.stderr"));
         }
+
         let logs = self.setup.folder.file("nodes");
         if self.setup.plan.nodes.iter().any(|name| Workspace::background_marker(&logs, name).exists()) {
             let advice = "if the launcher has further steps, set `launcher.wait = \"exit\"`";

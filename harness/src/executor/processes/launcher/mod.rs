@@ -1,12 +1,12 @@
 //! Runs a description's launcher, and starts a node for each server that it starts ([`crate::testbed::launcher`]).
 //!
-//! This happens before the conductor begins. The launcher may stop and start its servers as it likes, and no node gets `init`
-//! until it is done. To the conductor, the nodes then merely start very quickly.
+//! This happens before the conductor begins. The launcher may stop and start its servers as it likes, and no node gets
+//! `init` until it is done. To the conductor, the nodes then merely start very quickly.
 
+pub(super) mod assignments;
 mod ending;
 mod process;
 mod progress;
-pub(super) mod slots;
 mod stand_ins;
 mod survey;
 
@@ -29,26 +29,26 @@ use crate::testbed::launcher::{Match, Reply, Request, ServerCommand, Workspace};
 use crate::testbed::machines::MachineNetwork;
 use crate::testbed::machines::control::{self, Response};
 use crate::testbed::machines::sockets::{OpenSocket, open_sockets};
+use assignments::{Assignments, Refusal, key_of};
 use process::{LauncherProcess, hint};
-use progress::{Progress, Servers, Stage};
-use slots::{Refusal, Slots, key_of};
+use progress::{LaunchStatus, Progress, ServerStatus};
 use stand_ins::{StandInEvent, StandIns};
 pub(crate) use survey::{SuiteServers, Survey, survey, survey_suite};
 
-/// How often the launcher's progress is looked at.
-const LOOK: Duration = Duration::from_millis(5);
+/// How often the launcher's progress is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The most characters of a command in a message.
 const COMMAND_MAX: usize = 120;
 
 /// What a run keeps of its launcher.
 #[derive(Default)]
 pub(super) struct Launched {
-    /// The launcher goes on, because its other programs may serve too.
+    /// The launcher's machine. It keeps running, because its other programs may serve too.
     process: Option<LauncherProcess>,
     servers: BTreeMap<usize, LaunchedServer>,
     /// The nodes that run, but that the conductor has yet to start.
-    pub early: BTreeSet<usize>,
-    /// The events of those nodes so far.
+    pub unreported: BTreeSet<usize>,
+    /// The events of those nodes so far, which the conductor gets once it has started them.
     pub deferred: Vec<ControllerEvent>,
     /// What had been written to the workspace when the launcher was done.
     written: BTreeMap<PathBuf, u64>,
@@ -61,7 +61,7 @@ struct Launch<'a> {
     network: std::rc::Rc<MachineNetwork>,
     logs: PathBuf,
     stand_ins: StandIns,
-    slots: Slots,
+    assignments: Assignments,
     progress: Progress,
     /// The servers that wait for a node, each with its stand-in.
     pending: Vec<(usize, Match, ServerCommand)>,
@@ -91,13 +91,13 @@ impl<'a> ProcessExecutor<'a> {
         if let Err(error) = &launched {
             if let Some(process) = &mut self.launched.process {
                 process.end().await;
-                self.refusals.extend(process.last_words());
-                let exited = self.troubles.iter().map(|(node, _)| &self.setup.plan.nodes[*node]);
+                self.failure_notes.extend(process.last_words());
+                let exited = self.misbehaviours.iter().map(|(node, _)| &self.setup.plan.nodes[*node]);
                 let logs = exited.flat_map(|name| real.server_logs(name, &self.setup.folder.file("nodes")));
                 let lines = Vec::from_iter(logs.flat_map(|log| last_lines(&log, 8)).chain(process.last_lines()));
-                self.refusals.extend(hint(&lines, !self.launched.servers.is_empty()).map(str::to_owned));
+                self.failure_notes.extend(hint(&lines, !self.launched.servers.is_empty()).map(str::to_owned));
             }
-            self.apply(Input::LaunchFailed(format!("{error:#}")));
+            self.report(Input::LaunchFailed(format!("{error:#}")));
         }
         launched.is_ok()
     }
@@ -107,20 +107,22 @@ impl<'a> ProcessExecutor<'a> {
         loop {
             let process = self.launched.process.as_mut().expect("it has been started");
             tokio::select! {
-                reports = process.reports() => reports?.into_iter().for_each(|report| launch.progress.take(report)),
+                reports = process.reports() => {
+                    reports?.into_iter().for_each(|report| launch.progress.handle_report(report));
+                }
                 event = launch.stand_ins.next() => self.handle_stand_in(&mut launch, event),
                 Some(event) = self.events.recv() => self.handle_early_event(&mut launch, event)?,
                 // An interval could always be due on a busy host, and would then starve the tasks that read the events.
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             self.release_background_servers(&mut launch);
             self.start_pending(&mut launch)?;
 
             let servers = self.state_of_servers(&launch);
-            match launch.progress.stage(servers, Instant::now(), || self.are_all_serving(&launch.network)) {
-                Stage::Open => {}
-                Stage::Done => return self.end_launch(&launch),
-                Stage::Failed(what) => bail!("the launcher {what}{}", self.explain_missing(&launch)),
+            match launch.progress.status_at(servers, Instant::now(), || self.are_all_serving(&launch.network)) {
+                LaunchStatus::Open => {}
+                LaunchStatus::Done => return self.end_launch(&launch),
+                LaunchStatus::Failed(what) => bail!("the launcher {what}{}", self.explain_missing(&launch)),
             }
         }
     }
@@ -143,26 +145,26 @@ impl<'a> ProcessExecutor<'a> {
             network: network.clone(),
             logs,
             stand_ins,
-            slots: Slots::new(real.server_patterns(names)),
+            assignments: Assignments::new(real.server_patterns(names)),
             progress: Progress::new(wait, limit, Instant::now()),
             pending: Vec::new(),
         })
     }
 
     fn handle_stand_in(&mut self, launch: &mut Launch<'_>, (stand_in, event): (usize, StandInEvent)) {
-        let node = launch.slots.node_of(stand_in);
+        let node = launch.assignments.node_of(stand_in);
         match (event, node) {
-            (StandInEvent::Request(Request::Start(found, command)), _) => {
+            (StandInEvent::Request(Request::Start(matched, command)), _) => {
                 launch.progress.note_stand_in(Instant::now());
-                launch.pending.push((stand_in, launch.slots.numbered(found, &command), *command));
+                launch.pending.push((stand_in, launch.assignments.numbered(matched, &command), *command));
             }
             (StandInEvent::Request(Request::Signal(signal)), Some(node)) => {
-                let daemon = launch.slots.note_signal(node).to_owned();
+                let daemon = launch.assignments.note_signal(node).to_owned();
                 // A machine that takes no requests has ended.
                 let _ = self.node_handles[node].request(&control::Request::Signal { daemon, signal });
             }
             (StandInEvent::Closed, Some(node)) => {
-                launch.slots.note_signal(node);
+                launch.assignments.note_signal(node);
                 self.kill(node);
             }
             // A server that has no node yet has no handler for a signal either.
@@ -176,24 +178,30 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Gives the waiting servers their nodes.
     fn start_pending(&mut self, launch: &mut Launch<'_>) -> Result<()> {
-        // Servers that start together arrive in any order. A replay needs each on the same node again, so they are sorted.
+        // Servers that start together arrive in any order. A replay needs each on the same node again, so they are
+        // sorted.
         launch.pending.sort_by_cached_key(|(.., command)| key_of(command));
         let are_all_there = launch.progress.has_no_more_servers_now(Instant::now())
-            || launch.pending.len() >= launch.slots.vacant().len();
+            || launch.pending.len() >= launch.assignments.vacant().len();
 
-        for (stand_in, found, command) in std::mem::take(&mut launch.pending) {
-            if !are_all_there && launch.slots.has_choice(found) {
-                launch.pending.push((stand_in, found, command));
+        for (stand_in, matched, command) in std::mem::take(&mut launch.pending) {
+            if !are_all_there && launch.assignments.has_choice(matched) {
+                launch.pending.push((stand_in, matched, command));
                 continue;
             }
-            match launch.slots.assign(stand_in, found, &command) {
+            match launch.assignments.assign(stand_in, matched, &command) {
                 Ok(node) => self.start_server(launch, stand_in, node, command)?,
                 // A server that the launcher has just stopped may still be on its way out.
                 Err(Refusal::Taken) if launch.progress.may_still_free_a_node(Instant::now()) => {
-                    launch.pending.push((stand_in, found, command));
+                    launch.pending.push((stand_in, matched, command));
                 }
                 Err(refusal) => {
-                    let why = launch.slots.explain(found, refusal, launch.pending_like(found), &self.setup.plan.nodes);
+                    let why = launch.assignments.explain(
+                        matched,
+                        refusal,
+                        launch.pending_like(matched),
+                        &self.setup.plan.nodes,
+                    );
                     bail!("the launcher started `{}`, but {why}", shown_command(&command));
                 }
             }
@@ -220,8 +228,8 @@ impl<'a> ProcessExecutor<'a> {
         let logs = launch.real.server_logs(name, &launch.logs);
         let ends = logs.map(|log| (log.metadata().map_or(0, |facts| facts.len()), log));
         launch.stand_ins.reply(stand_in, &Reply::Logs(ends.map(|(end, log)| (log, end)).into()));
-        self.begin_life(node).with_context(failed)?;
-        self.launched.early.insert(node);
+        self.start_process(node).with_context(failed)?;
+        self.launched.unreported.insert(node);
         Ok(())
     }
 
@@ -237,10 +245,10 @@ impl<'a> ProcessExecutor<'a> {
 
     /// Ends the stand-ins of the servers that have gone into the background.
     fn release_background_servers(&self, launch: &mut Launch<'_>) {
-        for node in &self.launched.early {
+        for node in &self.launched.unreported {
             let marker = Workspace::background_marker(&launch.logs, &self.setup.plan.nodes[*node]);
             if std::fs::remove_file(marker).is_ok()
-                && let Some(stand_in) = launch.slots.release_stand_in(*node)
+                && let Some(stand_in) = launch.assignments.release_stand_in(*node)
             {
                 launch.stand_ins.reply(stand_in, &Reply::Ended("code 0".to_owned()));
                 launch.progress.note_change(Instant::now());
@@ -254,58 +262,58 @@ impl<'a> ProcessExecutor<'a> {
             ControllerEvent::Responded { node, response: Response::Ended { daemon, status, .. } } => {
                 self.node_handles[node].ended_daemon = Some((daemon, status));
             }
-            ControllerEvent::Exited { node, status } => self.end_early_life(launch, node, &status_text(status))?,
+            ControllerEvent::Exited { node, status } => self.handle_early_exit(launch, node, &status_text(status))?,
             event => self.launched.deferred.push(event),
         }
         Ok(())
     }
 
-    /// Tells the launcher that a server has ended. It may have wanted that, unless the server has crashed.
-    fn end_early_life(&mut self, launch: &mut Launch<'_>, node: usize, of_machine: &str) -> Result<()> {
-        self.launched.early.remove(&node);
+    /// Reports the exit of a server to the launcher, which may have wanted it. A crash fails the launch.
+    fn handle_early_exit(&mut self, launch: &mut Launch<'_>, node: usize, of_machine: &str) -> Result<()> {
+        self.launched.unreported.remove(&node);
         self.launched.deferred.retain(|event| event.node() != Some(node));
         self.disks.of(node).inspect(|disk| disk.end_life());
         let handle = &mut self.node_handles[node];
-        handle.life = None;
+        handle.process = None;
 
         let ended = handle.ended_daemon.take();
         let is_server =
-            handle.is_killed || ended.as_ref().is_some_and(|(daemon, _)| daemon == launch.slots.process_of(node));
+            handle.is_killed || ended.as_ref().is_some_and(|(daemon, _)| daemon == launch.assignments.process_of(node));
         let status = ended.map_or(of_machine.to_owned(), |(_, status)| status);
         if !is_server || crash_signal(&status).is_some() {
-            self.troubles.push((node, format!("exited by itself ({status})")));
+            self.misbehaviours.push((node, format!("exited by itself ({status})")));
             return Err(anyhow!("{} exited during the start ({status})", self.setup.plan.nodes[node]));
         }
 
-        if let Some(stand_in) = launch.slots.release_stand_in(node) {
+        if let Some(stand_in) = launch.assignments.release_stand_in(node) {
             launch.stand_ins.reply(stand_in, &Reply::Ended(status.clone()));
         }
-        launch.slots.vacate(node, status);
+        launch.assignments.vacate(node, status);
         launch.progress.note_change(Instant::now());
         Ok(())
     }
 
-    fn state_of_servers(&self, launch: &Launch<'_>) -> Servers {
-        let vacant = launch.slots.vacant();
+    fn state_of_servers(&self, launch: &Launch<'_>) -> ServerStatus {
+        let vacant = launch.assignments.vacant();
         let has_failed = |node: &usize| {
-            launch.slots.unforced_exit(*node).is_some_and(|status| !ProcessStatus::parse(status).is_success())
+            launch.assignments.unforced_exit(*node).is_some_and(|status| !ProcessStatus::parse(status).is_success())
         };
         match vacant.is_empty() {
-            _ if !launch.pending.is_empty() => Servers::Pending,
-            true => Servers::AllRunning,
-            false if vacant.iter().any(has_failed) => Servers::Failed,
-            false => Servers::Missing,
+            _ if !launch.pending.is_empty() => ServerStatus::Pending,
+            true => ServerStatus::AllRunning,
+            false if vacant.iter().any(has_failed) => ServerStatus::Failed,
+            false => ServerStatus::Missing,
         }
     }
 
     /// Whether each server listens, and waits for requests.
     fn are_all_serving(&self, network: &MachineNetwork) -> bool {
-        let lives = self.node_handles.iter().filter_map(|handle| handle.life.as_ref());
-        if has_active_process(&Vec::from_iter(lives.map(|life| life.pid))) {
+        let processes = self.node_handles.iter().filter_map(|handle| handle.process.as_ref());
+        if has_active_process(&Vec::from_iter(processes.map(|process| process.pid))) {
             return false;
         }
         self.launched
-            .early
+            .unreported
             .iter()
             .all(|node| network.within(*node, || Ok(open_sockets().iter().any(OpenSocket::serves))).unwrap_or(false))
     }
@@ -313,8 +321,8 @@ impl<'a> ProcessExecutor<'a> {
 
 impl Launch<'_> {
     /// How many more servers with this pattern wait for a node.
-    fn pending_like(&self, found: Match) -> usize {
-        self.pending.iter().filter(|(_, other, _)| other.pattern == found.pattern).count()
+    fn pending_like(&self, matched: Match) -> usize {
+        self.pending.iter().filter(|(_, other, _)| other.pattern == matched.pattern).count()
     }
 }
 

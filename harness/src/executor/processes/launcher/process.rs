@@ -1,4 +1,4 @@
-//! The machine of a launcher, as a child of the controller.
+//! Runs a launcher's machine as a child of the controller.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::executor::processes::child::{LifeSetup, NodeProcess};
+use crate::executor::processes::child::{NodePaths, NodeProcess};
 use crate::executor::processes::events::ControllerEvent;
 use crate::executor::processes::sandbox::Sandbox;
 use crate::executor::processes::{END_TIMEOUT_NS, EVENTS_MAX, Launch, signals, status_text};
@@ -31,19 +31,19 @@ pub(super) struct LauncherProcess {
 
 /// What a launcher has done since it counted as done.
 #[derive(Default)]
-pub(super) struct Late {
+pub(super) struct LateActivity {
     pub stand_ins: usize,
     pub status: Option<String>,
 }
 
 impl LauncherProcess {
-    /// Starts it without the user's variables in `unset`. Call this within a `LocalSet`.
+    /// Starts the launcher's machine, without the user's variables in `unset`. Call this within a `LocalSet`.
     pub fn start(machine_spec: &MachineSpec, namespace: Namespace, unset: Vec<OsString>) -> Result<Self> {
         let log = machine_spec.logs.join(format!("{LAUNCHER}.stderr"));
-        let place = LifeSetup { node: 0, data: machine_spec.data.clone(), stderr: log.clone() };
+        let paths = NodePaths { node: 0, data: machine_spec.data.clone(), stderr: log.clone() };
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let sandbox = Sandbox::of_launcher(namespace, machine_spec, unset);
-        let process = sandbox.and_then(|sandbox| NodeProcess::start(&Launch::default(), &place, Some(sandbox), sender));
+        let process = sandbox.and_then(|sandbox| NodeProcess::start(&Launch::default(), &paths, Some(sandbox), sender));
         let process = process.context("failed to start the launcher's machine")?;
         Ok(Self { process, events, log, has_exited: false, stand_ins: None })
     }
@@ -63,15 +63,15 @@ impl LauncherProcess {
         }
     }
 
-    /// Tells the tracer that the launcher is done, after so many stand-ins.
+    /// Informs the tracer that the launcher is done, after this many stand-ins.
     pub fn finish(&mut self, stand_ins: usize) {
         self.stand_ins = Some(stand_ins);
         self.process.input.close();
     }
 
     /// Kills the machine, and waits for its end. After that its log is complete.
-    pub async fn end(&mut self) -> Late {
-        let mut late = Late::default();
+    pub async fn end(&mut self) -> LateActivity {
+        let mut late = LateActivity::default();
         if self.has_exited {
             return late;
         }
@@ -95,7 +95,7 @@ impl LauncherProcess {
         last_lines(&self.log, LOG_LINES)
     }
 
-    /// Notes with that output.
+    /// Notes for the user that quote the end of the launcher's output.
     pub fn last_words(&self) -> Vec<String> {
         let mut notes = Vec::from_iter(self.last_lines().iter().map(|line| format!("{LAUNCHER}: {line}")));
         notes.push(if notes.is_empty() {
@@ -107,7 +107,7 @@ impl LauncherProcess {
     }
 }
 
-/// What of temblor's set-up may have caused these errors of a launcher or its servers.
+/// A hint on which part of temblor's set-up may have caused these errors of a launcher or its servers.
 pub(super) fn hint(lines: &[String], has_servers: bool) -> Option<&'static str> {
     let mention = |error: &str| lines.iter().any(|line| line.to_lowercase().contains(error));
     if mention("read-only file system") {

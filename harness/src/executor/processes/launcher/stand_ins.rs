@@ -18,7 +18,7 @@ pub(super) enum StandInEvent {
     Closed,
 }
 
-/// Dropping it closes all connections. Stand-ins are numbered in the order in which they connect.
+/// The connections to the stand-ins, numbered in the order in which they connect. Dropping this closes them all.
 pub(super) struct StandIns {
     listener: UnixListener,
     writers: Vec<net::UnixStream>,
@@ -48,7 +48,7 @@ impl StandIns {
     }
 
     pub fn reply(&mut self, stand_in: usize, reply: &Reply) {
-        // The launcher may have killed it.
+        // The launcher may have killed the stand-in.
         let _ = self.writers[stand_in].write_all(&line(reply));
     }
 

@@ -19,23 +19,23 @@ use crate::testbed::machines::{MachineNetwork, SwitchSettings};
 /// How long nothing new may happen before the survey ends: if the launcher only waits, and if it sleeps or polls.
 const QUIET: Duration = Duration::from_secs(2);
 const QUIET_WHILE_BUSY: Duration = Duration::from_secs(15);
-/// The time for everything, which may include a build.
+/// The time limit of a survey, which may include a build.
 const LIMIT: Duration = Duration::from_secs(600);
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a launcher has started.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub listeners: Vec<Listener>,
     pub has_exited: bool,
-    /// How long it took until its last new command or port.
+    /// The time until the launcher's last new command or port.
     pub time: Duration,
 }
 
 /// What a suite has started.
 #[derive(Debug)]
 pub(crate) struct SuiteSurvey {
-    /// For each pattern.
+    /// The servers of each pattern.
     pub servers: Vec<SuiteServers>,
     pub time: Duration,
 }
@@ -43,7 +43,7 @@ pub(crate) struct SuiteSurvey {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SuiteServers {
     pub starts: usize,
-    /// The most that ran at once, and the arguments of the last of those.
+    /// The most servers that ran at once, and the arguments of the last of those.
     pub most: usize,
     pub example: Vec<String>,
     /// The position of a pattern in [`DataFolder::USUAL`](crate::testbed::launcher::DataFolder::USUAL).
@@ -65,7 +65,8 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
     watched.map_err(|what| failure(&process, &what))
 }
 
-/// Runs a suite to its end in the current folder, and counts the servers with each pattern. Call this within a `LocalSet`.
+/// Runs a suite to its end in the current folder, and counts the servers with each pattern. Call this within a
+/// `LocalSet`.
 pub(crate) async fn survey_suite(
     command: Vec<String>,
     patterns: &[String],
@@ -85,17 +86,18 @@ pub(crate) async fn survey_suite(
     while let Ok(reports) = process.reports().await {
         for report in reports {
             let Report::Server { pattern, running, arguments, data_folder } = report else { continue };
-            let own = &mut servers[pattern];
-            own.starts += 1;
-            if running > own.most {
-                (own.most, own.example) = (running, arguments);
+            let counts = &mut servers[pattern];
+            counts.starts += 1;
+            if running > counts.most {
+                counts.most = running;
+                counts.example = arguments;
             }
-            own.data_folder = own.data_folder.into_iter().chain(data_folder).min();
+            counts.data_folder = counts.data_folder.into_iter().chain(data_folder).min();
         }
     }
     remove(&Workspace::folder_in(logs))?;
 
-    match servers.iter().position(|own| own.starts == 0) {
+    match servers.iter().position(|counts| counts.starts == 0) {
         Some(missing) => Err(failure(&process, &format!("the suite started no `{}`", patterns[missing]))),
         None => Ok(SuiteSurvey { servers, time: begun.elapsed() }),
     }
@@ -125,8 +127,10 @@ async fn watch(process: &mut LauncherProcess) -> Result<Survey, String> {
     let mut activity = Activity::Running;
     let mut waiting_since = begun;
     while begun.elapsed() < LIMIT {
-        for report in
-            timeout(LOOK, process.reports()).await.unwrap_or(Ok(Vec::new())).map_err(|error| error.to_string())?
+        for report in timeout(POLL_INTERVAL, process.reports())
+            .await
+            .unwrap_or(Ok(Vec::new()))
+            .map_err(|error| error.to_string())?
         {
             match report {
                 Report::Activity { activity: now, .. } => (activity, waiting_since) = (now, Instant::now()),

@@ -1,8 +1,8 @@
 //! Caches the replies of a storage library that was reopened after a crash.
 //!
 //! Many crash states differ only in bytes that the library never reads, and then it need not run again. So replies are
-//! cached by all that it could see: the names and sizes of its files, its boot id, and the content of its *footprint*,
-//! the pages that it read.
+//! cached by all that it could see: the names and sizes of its files, its boot id, and the content of the pages that it
+//! read ([`Footprint`]).
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ struct ByPages {
 #[derive(Debug, Default)]
 pub(crate) struct ReplyCache {
     /// The footprints seen for each key, newest first.
-    known: HashMap<Key, VecDeque<ByPages>>,
+    by_key: HashMap<Key, VecDeque<ByPages>>,
     bytes: usize,
 }
 
@@ -66,7 +66,7 @@ impl Transcript {
 impl ReplyCache {
     /// The transcript of an earlier run that would have read the same bytes from `disk`.
     pub(super) fn find(&self, key: &Key, disk: &DiskState) -> Option<Arc<Transcript>> {
-        let mut groups = self.known.get(key)?.iter();
+        let mut groups = self.by_key.get(key)?.iter();
         groups.find_map(|group| group.transcripts.get(&disk.digest_of_pages(&group.footprint)).cloned())
     }
 
@@ -79,7 +79,7 @@ impl ReplyCache {
             *self = Self::default();
         }
         self.bytes += transcript.bytes + ENTRY_COST + footprint.len() * PAGE_COST;
-        let groups = self.known.entry(key).or_default();
+        let groups = self.by_key.entry(key).or_default();
         let entry = [(disk.digest_of_pages(&footprint), Arc::new(transcript))];
         match groups.iter_mut().find(|group| group.footprint == footprint) {
             Some(group) => group.transcripts.extend(entry),

@@ -1,13 +1,12 @@
 //! Drives a [reused machine](crate::testbed::machines::reuse), on which a storage library reopens many crash states.
 //!
-//! A *machine* is a supervisor process in namespaces of its own, which are slow to create. This one stays up. For each
-//! *life* it mounts other files and restarts only the *adapter*, the program that embeds the library and answers
-//! requests. An adapter may offer to be a *fork server*, which is forked for each life instead of being started.
+//! A machine is slow to create, so this one stays up. For each incarnation it mounts other files and restarts only the
+//! adapter, which embeds the library. An adapter may offer to act as a fork server, and is then forked instead.
 //!
 //! All calls block. `None` means that something unusual happened, and the machine must then be dropped.
 //!
-//! A *crash state* is a set of files that a crash may leave. After one `start`, each takes `reopen`, `introduce`, an
-//! `ask` per request, and `finish`. There is only one node, at position 0.
+//! After one `start`, each crash state takes `reopen`, `initialize`, an `ask` per request, and `finish`. There is only
+//! one node, at position 0.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -20,7 +19,7 @@ use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use temblor_workloads::plan::Plan;
 
-use super::super::child::{LINE_MAX, LifeSetup, configure_node};
+use super::super::child::{LINE_MAX, NodePaths, configure_node};
 use super::super::logs::Log;
 use super::super::orders::{init_line, request_line};
 use super::super::sandbox::Sandbox;
@@ -43,11 +42,12 @@ const MOUNTING: Duration = Duration::from_secs(5);
 /// The largest log, in bytes.
 const LOG_MAX: u64 = 16 << 20;
 
+/// A machine that stays up while its adapter restarts.
 pub(super) struct ReusedMachine {
     child: Child,
     /// The child and all its descendants.
     family: Family,
-    /// The control channel, on which each line begins a life.
+    /// The control channel, on which each line begins an incarnation.
     requests: File,
     /// The socket over which the machine hands us each new FUSE mount to serve.
     mounts: UnixStream,
@@ -55,11 +55,11 @@ pub(super) struct ReusedMachine {
     network: Network,
     stderr: File,
     logs: Vec<Log>,
-    /// The request that began the present life.
-    life: NextLife,
-    /// The files with which the present life began.
+    /// The request that began the present incarnation.
+    current: NextLife,
+    /// The files with which the present incarnation began.
     files: DiskState,
-    /// When the present life must have given all its replies.
+    /// When the present incarnation must have given all its replies.
     deadline: Instant,
 }
 
@@ -67,7 +67,7 @@ impl ReusedMachine {
     /// Starts the machine, without an adapter yet. `view` has the members of the cluster.
     pub fn start(setup: &Setup<'_>, view: &MemberView, files: &DiskState) -> Result<Self> {
         let Setup { plan, launch, folder, .. } = *setup;
-        let place = LifeSetup { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
+        let paths = NodePaths { node: 0, data: folder.data(&plan.nodes[0]), stderr: folder.stderr(&plan.nodes[0]) };
         // `network::open` creates this trace of messages, and fails if an earlier machine has left one in the folder.
         let _ = std::fs::remove_file(folder.file("messages.jsonl"));
         let network = network::open(setup, RunClock::start())?;
@@ -76,29 +76,33 @@ impl ReusedMachine {
             disk.restore(files);
         }
 
-        // The machine starts without a mount, because each life mounts the disk anew.
+        // The machine starts without a mount, because each incarnation mounts the disk anew.
         let mut command = Sandbox::prepare(&network, &disks, setup, launch, view, 0)?
             .context("it is not a machine")?
             .without_disk()
             .command()?;
-        configure_node(&mut command, launch, &place);
+        configure_node(&mut command, launch, &paths);
         let command = command.as_std_mut();
 
-        // `pass_on` lets the machine inherit a descriptor.
-        let (mounts, there) = UnixStream::pair()?;
-        let stderr = File::create(&place.stderr)?;
+        // The machine inherits the other end of this socket.
+        let (mounts, machine_end) = UnixStream::pair()?;
+        let stderr = File::create(&paths.stderr)?;
         mounts.set_read_timeout(Some(MOUNTING))?;
-        command.env(REUSE_VARIABLE, "1").env(DISK_VARIABLE, there.as_raw_fd().to_string()).stderr(stderr.try_clone()?);
-        pass_on(command, there.into());
+        command
+            .env(REUSE_VARIABLE, "1")
+            .env(DISK_VARIABLE, machine_end.as_raw_fd().to_string())
+            .stderr(stderr.try_clone()?);
+        pass_on(command, machine_end.into());
         let Channel { input, output } = Channel::open(command)?;
-        // Found a new family: mark the command, so that all its descendants can be killed later.
+        // Mark the command, so that all its descendants can be killed later.
         let family = Family::found(command);
-        // We read no responses. But without a reader, the machine could not open its end of that pipe.
+        // We read no responses. But without a reader, the machine could not open its end of that pipe, so it inherits
+        // ours.
         pass_on(command, input);
 
         // Watch the node's logs for `finish`. `launch.real` describes them, with placeholders that `cluster` fills in.
         let cluster = (Membership { names: &plan.nodes, node: 0, is_new: false }, view);
-        let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &place.data, place.stderr);
+        let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &paths.data, paths.stderr);
         Ok(Self {
             child: command.spawn()?,
             family,
@@ -108,30 +112,30 @@ impl ReusedMachine {
             network,
             stderr,
             logs,
-            life: NextLife { boot_id: String::new(), fork_server: None },
+            current: NextLife { boot_id: String::new(), fork_server: None },
             files: files.clone(),
             deadline: Instant::now(),
         })
     }
 
-    /// Begins a life with these files, which sees `boot_id` as the kernel's, and has `time_us` for all its replies.
+    /// Begins an incarnation on these files. It sees `boot_id` as the kernel's, and has `time_us` for all its replies.
     pub fn reopen(&mut self, files: &DiskState, boot_id: String, time_us: u64) -> Option<()> {
         self.files = files.clone();
-        self.life.boot_id = boot_id;
+        self.current.boot_id = boot_id;
         self.deadline = Instant::now() + Duration::from_micros(time_us);
-        self.next_life()
+        self.next_incarnation()
     }
 
     /// Sends `init`. Returns the kinds of events that the adapter offers to report.
-    pub fn introduce(&mut self, setup: &Setup<'_>, life: Life) -> Option<Vec<String>> {
+    pub fn initialize(&mut self, setup: &Setup<'_>, life: Life) -> Option<Vec<String>> {
         let mut line = self.exchange(&init_line(setup, &self.network, 0, life))?;
         if let Some(pid) = line.strip_prefix(FORK_OFFER) {
             // Decline the offer if the adapter has used the disk already: every fork would inherit what it opened.
             // The pid will get signals, so it must not mean a group or init. Either way the adapter has stopped, and a
-            // new life has to fork or restart it.
-            self.life.fork_server =
+            // new incarnation has to fork or restart it.
+            self.current.fork_server =
                 String::from_utf8_lossy(pid).trim().parse().ok().filter(|pid| *pid > 1 && !self.disk().is_used());
-            self.next_life()?;
+            self.next_incarnation()?;
             // Send nothing more, and wait for the reply to the `init` above.
             line = self.exchange(&[])?;
         }
@@ -156,13 +160,13 @@ impl ReusedMachine {
         Some((node_output::answer(client, envelope.body, &body).reply, line.len()))
     }
 
-    /// The pages that this life has read, by which its replies are cached for other crash states. Returns `None` if the
-    /// log is too large, or has a forbidden line or a crash (a *hit*).
+    /// The pages that this incarnation has read, by which its replies are cached for other crash states. Returns `None`
+    /// if the log is too large, or has a forbidden line or a crash.
     pub fn finish(&mut self) -> Option<Footprint> {
         if self.stderr.metadata().ok()?.len() >= LOG_MAX {
             return None;
         }
-        // Search the new complete lines of each log. `None` means that they are not read from the simulated disk.
+        // Search the new complete lines of each log. `None` means that they are not read from the served disk.
         if self
             .logs
             .iter_mut()
@@ -178,9 +182,9 @@ impl ReusedMachine {
         self.disks.of(0).expect("it has one")
     }
 
-    /// Asks the machine for a new life, and serves `files` on its new mount. Returns `None` if no mount arrives.
-    fn next_life(&mut self) -> Option<()> {
-        self.requests.write_all(&control::line(&self.life)).ok()?;
+    /// Asks the machine for a new incarnation, and serves `files` on its new mount. Returns `None` if no mount arrives.
+    fn next_incarnation(&mut self) -> Option<()> {
+        self.requests.write_all(&control::line(&self.current)).ok()?;
         self.disk().remount(&self.mounts, &self.files).ok()?.then_some(())
     }
 

@@ -1,8 +1,8 @@
-//! The quick way to test a storage library on a *crash state*, the files that a crash has left.
+//! Tests a storage library on a crash state, faster than an ordinary run can.
 //!
-//! An ordinary run creates a *machine* (namespaces and a supervisor) for each state. The shortcut reuses one, or runs
-//! nothing at all if the replies are cached. The conductor, which interprets the plan, first replays the run up to the
-//! crash (the *past*). It then continues in virtual time, one request at a time, and keeps its history in memory.
+//! An ordinary run creates a machine for each state. The shortcut reuses one, or runs nothing at all if the replies are
+//! cached. The conductor first replays the run up to the crash. It then continues in virtual time, one request at a
+//! time, and keeps its history in memory.
 //!
 //! At anything but an ordinary reply the shortcut gives up and returns `None`, so that an ordinary run decides.
 
@@ -26,7 +26,7 @@ use machine::ReusedMachine;
 /// The virtual time of a reply, in ns.
 const REPLY_NS: u64 = 100_000;
 
-/// The machine of one thread.
+/// Tests crash states on one reused machine. Each thread has its own.
 #[derive(Default)]
 pub(crate) struct Shortcut {
     machine: Option<ReusedMachine>,
@@ -66,11 +66,11 @@ impl Shortcut {
         let disk = continuation.past.as_ref().map(|past| past.disk).filter(|disk| !disk.is_empty())?;
         let (mut conductor, boot_id) = replay_past(setup, continuation)?;
 
-        // A transcript is reused if the metadata, the boot id and its *footprint* (the pages read) are all the same.
+        // A transcript is reused if the metadata, the boot id and the pages that were read are all the same.
         let key = (disk.digest_of_metadata(), boot_id.clone());
-        let known = lock(cache).find(&key, disk);
-        if let Some(transcript) = known {
-            if let Some(history) = conduct(setup, conductor, &mut Cached { transcript, next: 0 }) {
+        let cached = lock(cache).find(&key, disk);
+        if let Some(transcript) = cached {
+            if let Some(history) = run_to_end(setup, conductor, &mut Cached { transcript, next: 0 }) {
                 return Some((history, true));
             }
             // The transcript did not fit, and the attempt has used up the conductor.
@@ -80,7 +80,7 @@ impl Shortcut {
         let mut machine = self.machine.take().or_else(|| ReusedMachine::start(setup, conductor.view(), disk).ok())?;
         machine.reopen(disk, boot_id, continuation.hasty_ready_us?)?;
         let mut live = Live { setup, machine: &mut machine, transcript: Transcript::default() };
-        let history = conduct(setup, conductor, &mut live)?;
+        let history = run_to_end(setup, conductor, &mut live)?;
         let transcript = live.transcript;
 
         let footprint = machine.finish()?;
@@ -95,11 +95,11 @@ fn replay_past<'a>(setup: &Setup<'a>, continuation: &Continuation<'_>) -> Option
     // No test commands, and no file for the history.
     let mut conductor = conductor(setup, &[], None).ok()?;
     // `prepare` replays the past and the crash.
-    let (_, recording) = continuation.prepare(&mut conductor, setup);
+    let (_, state) = continuation.prepare(&mut conductor, setup);
     // The final writes get the same values in plans of any length, so that transcripts can be shared.
-    conductor.number_probes_alike();
-    // The only node is at position 0, and `boots` counts its power failures.
-    Some((conductor, boot_id_after(setup.plan.seed, 0, recording.boots?)))
+    conductor.fix_probe_values();
+    // The only node is at position 0, and `power_failures` counts its power failures.
+    Some((conductor, boot_id_after(setup.plan.seed, 0, state.power_failures?)))
 }
 
 fn lock(cache: &Mutex<ReplyCache>) -> MutexGuard<'_, ReplyCache> {
@@ -107,7 +107,7 @@ fn lock(cache: &Mutex<ReplyCache>) -> MutexGuard<'_, ReplyCache> {
 }
 
 /// Drives the conductor to the end of the run, with replies from `store`. Returns the history.
-fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Store) -> Option<Vec<u8>> {
+fn run_to_end(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Store) -> Option<Vec<u8>> {
     let mut now_ns = conductor.now_ns();
     while !conductor.is_over() && setup.interrupts.count() == 0 {
         // `wake` fires one due timer. `look` moves on to the run's next phase if this one is over.
@@ -157,7 +157,7 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
 
 impl Store for Live<'_> {
     fn open(&mut self, life: Life) -> Option<Vec<String>> {
-        self.transcript.offers = self.machine.introduce(self.setup, life)?;
+        self.transcript.offers = self.machine.initialize(self.setup, life)?;
         Some(self.transcript.offers.clone())
     }
 

@@ -18,10 +18,10 @@ use crate::testbed::launcher::suite::Message;
 use crate::testbed::machines::MachineNetwork;
 use crate::testbed::machines::control::line;
 
-/// Dropping it ends the tracer, and so the suite.
+/// The connection to the tracer. Dropping it ends the tracer, and so the suite.
 pub(super) struct Connection {
     pub execution: u32,
-    /// For lines and for descriptors, once the tracer has connected.
+    /// The stream for lines and the one for descriptors, once the tracer has connected.
     streams: Rc<OnceCell<[net::UnixStream; 2]>>,
     _reader: JoinSet<io::Result<()>>,
 }

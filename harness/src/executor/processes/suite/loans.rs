@@ -1,4 +1,5 @@
-//! The disks of a suite's servers: each borrows a data folder for one life, and may lose power at its end.
+//! Puts the data folder of a suite's server on a served disk while the server runs, and writes the files back when it
+//! exits. The disk may lose power first.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -10,20 +11,24 @@ use temblor_workloads::plan::Kind;
 
 use crate::executor::processes::ProcessExecutor;
 use crate::run::inputs::Input;
-use crate::run::own_tests::suite::SuiteEvent;
+use crate::run::user_tests::suite::SuiteEvent;
 use crate::testbed::disk::served::LentFolder;
 use crate::testbed::launcher::suite::{Reply, ServerId};
 
-/// It lasts beyond a kill by temblor, because a fault may damage the files then.
+/// A server's data folder, while its files are on the served disk of a node.
+///
+/// It outlasts a kill by temblor, because a fault may damage the files then.
 pub(super) struct Loan {
     pub owner: ServerId,
     path: PathBuf,
     files: LentFolder,
     pub is_mounted: bool,
+    /// Whether several servers have used the folder at once.
     is_shared: bool,
 }
 
 impl ProcessExecutor<'_> {
+    /// Loads the data folder of a server onto the disk of its node, unless that disk is still in use.
     pub(super) fn borrow_folder(&mut self, id: ServerId) -> io::Result<Reply> {
         let node = self.node_of(id).expect("only a server with a node has a disk");
         let execution = self.suite.execution.as_mut().expect("the report belongs to it");
@@ -40,9 +45,11 @@ impl ProcessExecutor<'_> {
         Ok(Reply::Done)
     }
 
+    /// Begins to serve the mount of a node's data folder.
     pub(super) fn serve_loan(&mut self, node: usize, network: &OwnedFd) -> io::Result<()> {
         let connection = &self.execution().connection;
-        let (device, processes) = (connection.descriptor()?, connection.descriptor()?);
+        let device = connection.descriptor()?;
+        let processes = connection.descriptor()?;
         self.disks.of(node).expect("it has borrowed a folder").serve_loan(device, network, processes)
     }
 
@@ -53,7 +60,7 @@ impl ProcessExecutor<'_> {
     pub(super) fn note_shared_folder(&mut self, owner: ServerId) {
         if let Some(node) = self.node_with_loan(owner) {
             self.execution().loans.entry(node).and_modify(|loan| loan.is_shared = true);
-            self.tell(SuiteEvent::SharedFolder);
+            self.report_suite_event(SuiteEvent::SharedFolder);
         }
     }
 
@@ -68,17 +75,20 @@ impl ProcessExecutor<'_> {
         loans.filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.sync());
     }
 
-    /// Gives a folder its files back. If the suite has killed the server, its disk may lose power first.
+    /// Writes the files of a served disk back to their folder. If the suite has killed the server, the disk may lose
+    /// power first.
     pub(super) fn return_folder(&mut self, owner: ServerId, is_killed: bool) {
         let Some(node) = self.node_with_loan(owner) else { return };
         let execution = self.suite.execution.as_mut().expect("the report belongs to it");
-        let (loan, disk) =
-            (execution.loans.get_mut(&node).expect("it was found"), self.disks.of(node).expect("it has a loan"));
+        let loan = execution.loans.get_mut(&node).expect("it was found");
+        let disk = self.disks.of(node).expect("it has a loan");
         loan.is_mounted = false;
-        execution.synced.extend(disk.has_synced().then(|| loan.path.clone()));
+        if disk.has_synced() {
+            execution.synced.insert(loan.path.clone());
+        }
 
         let folder = loan.path.display().to_string();
-        let keep_ppm = self.conductor.keep_ppm_after_kill().filter(|_| is_killed);
+        let keep_ppm = if is_killed { self.conductor.keep_ppm_after_kill() } else { None };
         let event = match keep_ppm {
             Some(keep_ppm) if execution.synced.contains(&loan.path) => {
                 disk.cut_power();
@@ -95,12 +105,18 @@ impl ProcessExecutor<'_> {
         self.write_back_folder(node, false);
         let execution = self.execution();
         execution.loans.retain(|_, loan| loan.is_mounted || execution.servers.contains_key(&loan.owner));
-        event.into_iter().for_each(|event| self.tell(event));
+        if let Some(event) = event {
+            self.report_suite_event(event);
+        }
     }
 
     /// Whether a power failure may hit the disk of a suite's node. It must not hit servers on other nodes.
     pub(in crate::executor::processes) fn has_exclusive_loan(&self, node: usize) -> bool {
-        self.suite.execution.as_ref().and_then(|it| it.loans.get(&node)).is_some_and(|loan| !loan.is_shared)
+        self.suite
+            .execution
+            .as_ref()
+            .and_then(|execution| execution.loans.get(&node))
+            .is_some_and(|loan| !loan.is_shared)
     }
 
     /// Damages the folder of a server that a fault has killed. Returns the evidence.
@@ -112,13 +128,15 @@ impl ProcessExecutor<'_> {
         file: Option<&str>,
     ) -> Vec<Value> {
         let execution = self.suite.execution.as_ref();
-        let loan = execution.and_then(|it| it.loans.get(&node)).filter(|loan| !loan.is_mounted && !loan.is_shared);
+        let loan = execution
+            .and_then(|execution| execution.loans.get(&node))
+            .filter(|loan| !loan.is_mounted && !loan.is_shared);
         let (Some(execution), Some(loan), Some(disk)) = (execution, loan, self.disks.of(node)) else {
             return Vec::new();
         };
         if kind.keep_ppm().is_some() && !execution.synced.contains(&loan.path) {
             if disk.has_unsynced_data() {
-                self.tell(SuiteEvent::NeverSynced { node, folder: loan.path.display().to_string() });
+                self.report_suite_event(SuiteEvent::NeverSynced { node, folder: loan.path.display().to_string() });
             }
             return Vec::new();
         }
@@ -136,7 +154,7 @@ impl ProcessExecutor<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
                 let why = format!("failed to write {} back from its disk: {error}", loan.path.display());
-                self.apply(Input::HostFailed(why));
+                self.report(Input::HostFailed(why));
             }
             Ok(()) => {}
         }

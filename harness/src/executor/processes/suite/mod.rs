@@ -1,7 +1,7 @@
-//! Gives the servers that a suite starts their nodes ([`crate::testbed::launcher::suite`]).
+//! Assigns a node to each server that a suite starts ([`crate::testbed::launcher::suite`]).
 //!
-//! Such a node has no machine, only a place in the network, a disk and a log. It is up even without a server. `reports.rs` handles
-//! what the suite does, `nodes.rs` the conductor's orders, and `loans.rs` the disks.
+//! These nodes have no machine, only a network address, a disk and a log. A node is up even without a server.
+//! `reports.rs` handles what the suite does, `nodes.rs` the conductor's orders, and `loans.rs` the disks.
 
 mod connection;
 mod loans;
@@ -13,10 +13,10 @@ use std::io;
 use std::path::{PathBuf, absolute};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::launcher::slots::Slots;
+use super::launcher::assignments::Assignments;
 use super::{Network, ProcessExecutor};
 use crate::run::inputs::Input;
-use crate::run::own_tests::suite::{Control, SuiteEvent};
+use crate::run::user_tests::suite::{Control, SuiteEvent};
 use crate::systems::daemons::Real;
 use crate::testbed::images::remove;
 use crate::testbed::launcher::Workspace;
@@ -26,7 +26,7 @@ use connection::Connection;
 use loans::Loan;
 use nodes::Node;
 
-/// The controls of this process, by all that they depend on. So a campaign needs only one.
+/// The controls that this process has run, keyed by all that they depend on. So a campaign needs only one.
 static CONTROLS: Mutex<BTreeMap<String, Arc<Control>>> = Mutex::new(BTreeMap::new());
 
 /// What a run keeps of its suite. It is empty in other runs.
@@ -37,11 +37,12 @@ pub(super) struct Suite {
     execution: Option<Execution>,
 }
 
+/// The execution of the suite that is under way.
 struct Execution {
     connection: Connection,
-    slots: Slots,
+    assignments: Assignments,
     servers: BTreeMap<ServerId, Server>,
-    /// By node.
+    /// The data folder on each node's disk.
     loans: BTreeMap<usize, Loan>,
     /// The data folders in which some server has synced.
     synced: BTreeSet<PathBuf>,
@@ -49,21 +50,24 @@ struct Execution {
     log_lengths: BTreeMap<PathBuf, u64>,
 }
 
+/// A server that the suite has started.
 struct Server {
-    /// There may be too few nodes.
+    /// The server's node; `None` if there are too few nodes.
     node: Option<usize>,
     pattern: usize,
     folder: Option<PathBuf>,
-    stage: Stage,
+    state: ServerState,
+    /// Whether a fault has killed the server, so that its next start is a restart.
     is_restart: bool,
     has_listened: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    /// Its stand-in has yet to park.
-    Parking,
-    Parked,
+enum ServerState {
+    /// The server is new or is being killed, and its stand-in has not yet reported that it can start it.
+    AwaitingStandIn,
+    /// Only the stand-in runs. It starts the server once the node is up and not paused.
+    AwaitingStart,
     Running,
 }
 
@@ -74,7 +78,7 @@ impl Suite {
         Self { nodes: nodes.map(|node| (node, Node::default())).collect(), execution: None }
     }
 
-    /// Whether this node is for its servers.
+    /// Whether this node is for the suite's servers.
     pub fn has(&self, node: usize) -> bool {
         self.nodes.contains_key(&node)
     }
@@ -109,7 +113,7 @@ impl<'a> ProcessExecutor<'a> {
     pub(super) fn reuse_control(&mut self) {
         let controls = || CONTROLS.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(control) = self.control_key().and_then(|key| controls().get(&key).cloned()) {
-            self.apply(Input::Suite(SuiteEvent::Control(control)));
+            self.report(Input::Suite(SuiteEvent::Control(control)));
         }
     }
 
@@ -126,11 +130,12 @@ impl<'a> ProcessExecutor<'a> {
         let (Some(real), Network::Packets(network)) = (self.real_with_suite(), self.network.clone()) else {
             return Ok(command);
         };
+
         self.end_suite(None);
         let names = &self.setup.plan.nodes;
         self.suite.execution = Some(Execution {
             connection: Connection::listen(&network, node, id, self.sender.clone())?,
-            slots: Slots::new(real.server_patterns(names)),
+            assignments: Assignments::new(real.server_patterns(names)),
             servers: BTreeMap::new(),
             loans: BTreeMap::new(),
             synced: BTreeSet::new(),
@@ -140,6 +145,7 @@ impl<'a> ProcessExecutor<'a> {
                 .filter_map(|log| Some((log.clone(), log.metadata().ok()?.len())))
                 .collect(),
         });
+
         let logs = self.logs()?;
         real.suite_command(names, &seen_inside(&logs, &logs), Connection::name(id), command)
     }
@@ -166,13 +172,13 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    /// Handles a report of the tracer, and lets that go on.
+    /// Handles a report of the tracer, and sends the reply that it waits for.
     pub(super) fn handle_suite_report(&mut self, id: u32, report: Report) {
         if self.suite.execution.as_ref().is_none_or(|execution| execution.connection.execution != id) {
             return;
         }
         let reply = self.reply_to(report).unwrap_or_else(|error| {
-            self.apply(Input::HostFailed(format!("failed to start a server of the suite: {error}")));
+            self.report(Input::HostFailed(format!("failed to start a server of the suite: {error}")));
             Reply::Refused
         });
         self.suite.execution.iter().for_each(|execution| execution.connection.send(&Message::Reply(reply.clone())));
@@ -182,10 +188,10 @@ impl<'a> ProcessExecutor<'a> {
         self.suite.execution.as_mut().expect("reports and servers belong to an execution")
     }
 
-    fn tell(&mut self, event: SuiteEvent) {
+    fn report_suite_event(&mut self, event: SuiteEvent) {
         // The conductor of a run that is over takes no more inputs.
         if !self.conductor.is_over() {
-            self.apply(Input::Suite(event));
+            self.report(Input::Suite(event));
         }
     }
 }

@@ -1,6 +1,9 @@
-//! Carries out the conductor's orders for the nodes of a suite's servers.
+//! Starts, kills, pauses and resumes the nodes of a suite's servers, as the conductor orders.
+//!
+//! A node exists even while the suite runs no server on it. So each order changes the [`Node`], and is passed on to the
+//! server's stand-in only if there is one.
 
-use super::Stage;
+use super::ServerState;
 use crate::executor::processes::node_handle::NodeHandle;
 use crate::executor::processes::signals::ExpectedState;
 use crate::executor::processes::{Network, ProcessExecutor};
@@ -8,15 +11,35 @@ use crate::run::inputs::Input;
 use crate::run::order::{Event, Signalled};
 use crate::testbed::launcher::suite::{Order, ServerId};
 
+/// A node for the servers of a suite.
 #[derive(Default)]
 pub(super) struct Node {
-    is_up: bool,
-    /// Whether the conductor waits for its exit, or for it to be ready.
-    pub is_killed: bool,
-    is_starting: bool,
+    state: NodeState,
+    /// Whether a fault pauses the node, so that no server may start on it.
     is_paused: bool,
-    /// The fault that waits for the pause to take effect, and since when, in ns.
-    pausing: Option<(u32, u64)>,
+    /// The fault that waits for its pause to take effect, and since when, in ns.
+    pending_pause: Option<(u32, u64)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum NodeState {
+    #[default]
+    Down,
+    /// The conductor waits for the node to be ready.
+    Starting,
+    Ready,
+    /// A fault has killed the node, and the conductor waits for its exit.
+    Killed,
+}
+
+impl Node {
+    pub fn is_killed(&self) -> bool {
+        self.state == NodeState::Killed
+    }
+
+    fn is_up(&self) -> bool {
+        matches!(self.state, NodeState::Starting | NodeState::Ready)
+    }
 }
 
 impl ProcessExecutor<'_> {
@@ -33,31 +56,36 @@ impl ProcessExecutor<'_> {
             _ => Ok(()),
         });
         if let Err(error) = prepared {
-            return self.notify(Event::NotStarted { node, why: error.to_string() });
+            return self.report_event(Event::NotStarted { node, why: error.to_string() });
         }
 
         let logs = self.open_logs(node);
-        let life_starts = crate::executor::processes::logs::lengths(&logs);
+        let node_log_offsets = crate::executor::processes::logs::lengths(&logs);
         self.node_handles[node] =
-            NodeHandle { logs, life_starts, begun_ns: self.clock.now_ns(), ..NodeHandle::default() };
-        *self.server_node(node) = Node { is_up: true, is_starting: true, ..Node::default() };
-        self.notify(Event::Started(node));
-        self.start_parked(node);
+            NodeHandle { logs, node_log_offsets, begun_ns: self.clock.now_ns(), ..NodeHandle::default() };
+        *self.server_node(node) = Node { state: NodeState::Starting, ..Node::default() };
+        self.report_event(Event::Started(node));
+        self.start_waiting_server(node);
         if self.suite.server_on(node).is_none_or(|(_, server)| !server.has_listened) {
             self.report_ready(node);
         }
     }
 
+    /// Kills a node's server. The exit is reported once only the stand-in is left, or at once without a running server.
     pub(in crate::executor::processes) fn kill_server_node(&mut self, node: usize) {
-        let state = self.server_node(node);
-        if !std::mem::take(&mut state.is_up) || self.conductor.is_over() {
+        if !self.server_node(node).is_up() {
             return;
         }
-        self.server_node(node).is_killed = true;
+        if self.conductor.is_over() {
+            self.server_node(node).state = NodeState::Down;
+            return;
+        }
+
+        self.server_node(node).state = NodeState::Killed;
         self.report_paused(node, false);
         match self.suite.server_on(node) {
-            Some((id, server)) if server.stage == Stage::Running => {
-                server.stage = Stage::Parking;
+            Some((id, server)) if server.state == ServerState::Running => {
+                server.state = ServerState::AwaitingStandIn;
                 server.is_restart = true;
                 self.suite.order(id, Order::Kill);
             }
@@ -65,66 +93,79 @@ impl ProcessExecutor<'_> {
         }
     }
 
+    /// Pauses or resumes a node's server for a fault.
     pub(in crate::executor::processes) fn signal_server_node(
         &mut self,
         fault: u32,
         node: usize,
         change: ExpectedState,
     ) {
-        let running = self.suite.server_on(node).filter(|(_, server)| server.stage == Stage::Running).map(|(id, _)| id);
+        let running =
+            self.suite.server_on(node).filter(|(_, server)| server.state == ServerState::Running).map(|(id, _)| id);
         let now_ns = self.clock.now_ns();
-        let state = self.server_node(node);
-        state.is_paused = change == ExpectedState::Stopped;
-        if state.is_paused {
-            state.pausing = Some((fault, now_ns));
+        let server_node = self.server_node(node);
+        server_node.is_paused = change == ExpectedState::Stopped;
+        if server_node.is_paused {
+            server_node.pending_pause = Some((fault, now_ns));
             return match running {
                 Some(server) => self.suite.order(server, Order::Pause),
                 None => self.report_paused(node, false),
             };
         }
 
-        running.into_iter().for_each(|server| self.suite.order(server, Order::Resume));
-        self.start_parked(node);
-        self.notify(Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0, relay: None }));
+        if let Some(server) = running {
+            self.suite.order(server, Order::Resume);
+        }
+        self.start_waiting_server(node);
+        self.report_event(Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0, relay: None }));
     }
 
-    pub(super) fn handle_parked(&mut self, id: ServerId) {
+    /// Handles a stand-in's report that no server runs in its place, and that it waits for the order to start one.
+    pub(super) fn handle_stand_in_waiting(&mut self, id: ServerId) {
         let Some(node) = self.node_of(id) else { return };
-        self.execution().servers.entry(id).and_modify(|server| server.stage = Stage::Parked);
+        self.execution().servers.entry(id).and_modify(|server| server.state = ServerState::AwaitingStart);
         self.report_killed(node);
-        self.start_parked(node);
+        self.start_waiting_server(node);
     }
 
-    /// Lets the server of a node run, if both are ready for that.
-    fn start_parked(&mut self, node: usize) {
-        let Node { is_up: true, is_paused: false, .. } = self.server_node(node) else { return };
-        if let Some((id, server)) = self.suite.server_on(node).filter(|(_, server)| server.stage == Stage::Parked) {
-            server.stage = Stage::Running;
+    /// Starts the server that waits on a node, unless the node is down or paused.
+    fn start_waiting_server(&mut self, node: usize) {
+        let server_node = self.server_node(node);
+        if !server_node.is_up() || server_node.is_paused {
+            return;
+        }
+        if let Some((id, server)) =
+            self.suite.server_on(node).filter(|(_, server)| server.state == ServerState::AwaitingStart)
+        {
+            server.state = ServerState::Running;
             self.suite.order(id, Order::Start);
         }
     }
 
+    /// Reports a node as ready, if it is starting.
     pub(super) fn report_ready(&mut self, node: usize) {
-        let state = self.server_node(node);
-        if state.is_up && std::mem::take(&mut state.is_starting) {
-            self.notify(Event::Ready { node, reports_syncs: false });
+        if self.server_node(node).state == NodeState::Starting {
+            self.server_node(node).state = NodeState::Ready;
+            self.report_event(Event::Ready { node, reports_syncs: false });
         }
     }
 
+    /// Reports the exit of a node, if a fault has killed it.
     pub(super) fn report_killed(&mut self, node: usize) {
-        if std::mem::take(&mut self.server_node(node).is_killed) {
+        if self.server_node(node).is_killed() {
+            self.server_node(node).state = NodeState::Down;
             self.report_disk_notices();
             self.finish_logs(node);
-            self.apply(Input::ExitCause { node, daemon: None });
-            self.notify(Event::Exited { node, status: "signal 9".to_owned(), why: None });
+            self.report(Input::ExitCause { node, daemon: None });
+            self.report_event(Event::Exited { node, status: "signal 9".to_owned(), why: None });
         }
     }
 
-    /// Tells the fault that waits for a pause whether the node's server has stopped.
+    /// Reports to the fault that waits for a pause whether the node's server has stopped.
     pub(super) fn report_paused(&mut self, node: usize, seen: bool) {
-        if let Some((fault, since_ns)) = self.server_node(node).pausing.take() {
+        if let Some((fault, since_ns)) = self.server_node(node).pending_pause.take() {
             let after_ns = self.clock.now_ns() - since_ns;
-            self.notify(Event::Stopped(Signalled { fault, seen, after_ns, restless: 0, relay: None }));
+            self.report_event(Event::Stopped(Signalled { fault, seen, after_ns, restless: 0, relay: None }));
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::{Server, Stage};
+use super::{Server, ServerState};
 use crate::executor::processes::{Network, ProcessExecutor};
-use crate::run::own_tests::suite::SuiteEvent;
+use crate::run::user_tests::suite::SuiteEvent;
 use crate::store::case_lines::{CaseLine, LineEnd};
 use crate::store::logs::last_error;
 use crate::systems::daemons::Extent;
@@ -19,29 +19,29 @@ const CASE_VARIABLE: &str = "PYTEST_CURRENT_TEST";
 impl ProcessExecutor<'_> {
     pub(super) fn reply_to(&mut self, report: Report) -> io::Result<Reply> {
         match report {
-            Report::New { server, found, pid, command, folder } => {
-                return self.place(server, found, pid, &command, folder);
+            Report::New { server, found: matched, pid, command, folder } => {
+                return self.assign_node(server, matched, pid, &command, folder);
             }
             Report::Lend(server) => return self.borrow_folder(server),
-            Report::Parked(server) => self.handle_parked(server),
+            Report::Parked(server) => self.handle_stand_in_waiting(server),
             Report::Starting { server, has_loan, is_abandoned } => self.connect(server, has_loan, is_abandoned)?,
             Report::Listens { server, pid, port } => {
                 if let Some(node) = self.node_of(server) {
                     self.execution().servers.entry(server).and_modify(|server| server.has_listened = true);
-                    self.tell(SuiteEvent::Listens { node, pid, port });
+                    self.report_suite_event(SuiteEvent::Listens { node, pid, port });
                     self.report_ready(node);
                 }
             }
             Report::Crashed { server, status } => {
                 if let Some(node) = self.node_of(server).filter(|node| !self.node_handles[*node].is_dying) {
-                    self.read_last_words(node);
-                    self.tell(SuiteEvent::Crashed { node, status });
+                    self.report_exit_context(node);
+                    self.report_suite_event(SuiteEvent::Crashed { node, status });
                 }
             }
             Report::Provoked { server, is_main } => {
                 if let Some(node) = self.node_of(server) {
                     self.read_logs(node, Extent::Lines);
-                    self.tell(SuiteEvent::Provoked { node, is_main });
+                    self.report_suite_event(SuiteEvent::Provoked { node, is_main });
                 }
             }
             Report::Dying(server) => self.release_disk(server),
@@ -60,10 +60,10 @@ impl ProcessExecutor<'_> {
     }
 
     /// Finds a node for a new server. Without one, it runs on the suite's machine.
-    fn place(
+    fn assign_node(
         &mut self,
         id: ServerId,
-        found: Match,
+        matched: Match,
         pid: i32,
         command: &ServerCommand,
         folder: Option<PathBuf>,
@@ -71,32 +71,46 @@ impl ProcessExecutor<'_> {
         let real = self.real_with_suite().expect("only a suite has servers");
         let names = &self.setup.plan.nodes;
         let execution = self.execution();
-        let found = execution.slots.numbered(found, command);
-        let assigned = execution.slots.assign(id as usize, found, command);
+        let matched = execution.assignments.numbered(matched, command);
+        let assigned = execution.assignments.assign(id as usize, matched, command);
 
         let without_node =
-            execution.servers.values().filter(|other| other.node.is_none() && other.pattern == found.pattern).count();
+            execution.servers.values().filter(|other| other.node.is_none() && other.pattern == matched.pattern).count();
         let shown = folder.as_ref().map(|folder| folder.display().to_string());
-        let (node, pattern) = (assigned.ok(), found.pattern);
+        let node = assigned.ok();
+        let pattern = matched.pattern;
         execution.servers.insert(
             id,
-            Server { node, pattern, folder, stage: Stage::Parking, is_restart: false, has_listened: false },
+            Server {
+                node,
+                pattern,
+                folder,
+                state: ServerState::AwaitingStandIn,
+                is_restart: false,
+                has_listened: false,
+            },
         );
         let node = match assigned {
             Ok(node) => node,
             Err(refusal) => {
-                let why = execution.slots.explain(found, refusal, without_node, names);
-                self.tell(SuiteEvent::NoNode { why, missing: found.number.unwrap_or(without_node) });
+                let why = execution.assignments.explain(matched, refusal, without_node, names);
+                self.report_suite_event(SuiteEvent::NoNode { why, missing: matched.number.unwrap_or(without_node) });
                 return Ok(Reply::Refused);
             }
         };
 
-        let process = execution.slots.process_of(node).to_owned();
+        let process = execution.assignments.process_of(node).to_owned();
         let case =
             command.environment.get(CASE_VARIABLE).map(|case| case.rsplit_once(" (").map_or(&**case, |(case, _)| case));
         // Packets so far are those of the node's last server.
         self.read_traffic();
-        self.tell(SuiteEvent::Started { node, process, pid, folder: shown, case: case.map(str::to_owned) });
+        self.report_suite_event(SuiteEvent::Started {
+            node,
+            process,
+            pid,
+            folder: shown,
+            case: case.map(str::to_owned),
+        });
         let logs = self.logs()?;
         Ok(Reply::Placed(real.place(&names[node], &seen_inside(&logs, &logs), command, self.disks.of(node).is_some())))
     }
@@ -110,12 +124,12 @@ impl ProcessExecutor<'_> {
         }
         // A power failure may have come since the order to start.
         if let Network::Packets(network) = &self.network
-            && !self.suite.nodes[&node].is_killed
+            && !self.suite.nodes[&node].is_killed()
         {
             network.adopt(node, &namespace)?;
         }
         if self.execution().servers[&id].is_restart {
-            self.tell(SuiteEvent::Restarted { node, is_abandoned });
+            self.report_suite_event(SuiteEvent::Restarted { node, is_abandoned });
         }
         Ok(())
     }
@@ -130,7 +144,7 @@ impl ProcessExecutor<'_> {
                 case.error = last_error(&log, from, false).map(|line| format!("a server logged: {line}"));
             }
         }
-        self.tell(SuiteEvent::Case(case));
+        self.report_suite_event(SuiteEvent::Case(case));
     }
 
     pub(super) fn server_logs(&self) -> Vec<PathBuf> {
@@ -139,7 +153,7 @@ impl ProcessExecutor<'_> {
     }
 
     /// Reports what may explain the end of a server's process.
-    fn read_last_words(&mut self, node: usize) {
+    fn report_exit_context(&mut self, node: usize) {
         self.report_disk_notices();
         self.read_traffic();
         self.read_logs(node, Extent::Lines);
@@ -148,17 +162,17 @@ impl ProcessExecutor<'_> {
     pub(super) fn end_server(&mut self, id: ServerId, status: String, is_signalled: bool) {
         let execution = self.execution();
         let Some(node) = execution.servers.remove(&id).and_then(|server| server.node) else { return };
-        execution.slots.vacate(node, status.clone());
+        execution.assignments.vacate(node, status.clone());
         // A fault must not write to the folder any more.
         execution.loans.retain(|_, loan| loan.owner != id || loan.is_mounted);
         if self.conductor.is_over() {
             return;
         }
 
-        self.read_last_words(node);
+        self.report_exit_context(node);
         self.read_logs(node, Extent::All);
-        let is_signalled = is_signalled || self.suite.nodes[&node].is_killed;
-        self.tell(SuiteEvent::Ended { node, status, is_signalled });
+        let is_signalled = is_signalled || self.suite.nodes[&node].is_killed();
+        self.report_suite_event(SuiteEvent::Ended { node, status, is_signalled });
         self.report_paused(node, false);
         self.report_killed(node);
         self.report_ready(node);

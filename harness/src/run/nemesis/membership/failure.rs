@@ -1,17 +1,18 @@
-//! When a change of the members is given up, and what the user is told about it.
+//! Decides when to give up a membership change, and explains the failure to the user.
 
 use temblor_checkers::faults::evidence::MembershipEvidence;
 
-use super::Change;
+use super::MembershipChange;
 use super::steps::Step;
 use crate::run::nemesis::Nemesis;
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::ops::Effect;
-use crate::run::nemesis::running::{Progress, RunningFault};
+use crate::run::nemesis::running::{FaultStatus, RunningFault};
 use crate::run::order::Admin;
 use crate::store::record::facts::Blame;
 
-/// After the heal, a joining node is given up when it has exited in the same way so often, and for twice the time to settle.
+/// After the heal, a joining node is given up when it has exited in the same way this many times, and for twice the
+/// time to settle.
 const SAME_EXITS_MAX: u32 = 10;
 
 /// The latest exits of a joining node after the heal, which all had the same status.
@@ -26,13 +27,13 @@ impl Nemesis {
     /// Ends the changes that are unfinished after the heal. Nobody knows whether their nodes are members.
     pub fn give_up_changes(&mut self, cx: &mut Context<'_>) {
         self.running.update_all(cx, &mut |fault, _, cx| match fault {
-            RunningFault::Change(change) => change.give_up(cx),
-            _ => Progress::Running,
+            RunningFault::MembershipChange(change) => change.give_up(cx),
+            _ => FaultStatus::Running,
         });
     }
 }
 
-impl Change {
+impl MembershipChange {
     /// Whether the node will never join. Before the heal, giving up would let the next change begin.
     pub fn is_hopeless(&self, cx: &Context<'_>) -> bool {
         cx.phases.has_heal_begun() && (self.keeps_exiting(cx) || cx.cluster().has_failed_to_join(self.node))
@@ -50,12 +51,12 @@ impl Change {
         let Some(exits) = &self.exits else { return false };
         let settle_ns = cx.task.bound_ms.saturating_mul(1_000_000);
 
-        // A life that has begun may be the one that succeeds.
-        let is_between_lives = cx.now_ns < self.restart_ns;
-        is_between_lives && exits.count >= SAME_EXITS_MAX && (cx.now_ns - exits.first_ns) / 2 >= settle_ns
+        // An incarnation that has begun may be the one that succeeds.
+        let is_between_starts = cx.now_ns < self.restart_ns;
+        is_between_starts && exits.count >= SAME_EXITS_MAX && (cx.now_ns - exits.first_ns) / 2 >= settle_ns
     }
 
-    fn give_up(&mut self, cx: &mut Context<'_>) -> Progress {
+    fn give_up(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         let name = cx.name(self.node);
         if let Some(attempt) = self.attempt {
             cx.administer(self.id, attempt.member, Admin::Cancel);
@@ -68,7 +69,7 @@ impl Change {
         }
 
         let reason = self.obstacle();
-        if let Some(part) = &mut self.part {
+        if let Some(part) = &mut self.current_op {
             let mut evidence = MembershipEvidence::default();
             evidence.attempts = self.attempts;
             part.complete(Effect::Missed(reason.clone()), evidence, cx);
@@ -77,10 +78,10 @@ impl Change {
         if let Some(op) = &mut self.enclosing {
             op.complete(Effect::Missed(reason), (), cx);
         }
-        Progress::Ended
+        FaultStatus::Ended
     }
 
-    /// Why the change has not gone on.
+    /// Why the change is stuck.
     fn obstacle(&self) -> String {
         let command = match (self.steps.front(), &self.exits) {
             (Some(Step::Start | Step::AwaitReady), Some(SameExits { how, count: count @ 2.., .. })) => {

@@ -1,11 +1,11 @@
-//! The steps of a change of the members.
+//! The steps of a membership change.
 
 use temblor_checkers::faults::DiskExcuse;
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::evidence::MembershipEvidence;
 use temblor_workloads::plan::Kind;
 
-use super::{Attempt, Change};
+use super::{Attempt, MembershipChange};
 use crate::run::nemesis::actions::LIMIT_NS;
 use crate::run::nemesis::context::{Context, Notice};
 use crate::run::nemesis::ops::{self, Effect, OpenOp};
@@ -20,7 +20,7 @@ pub(super) enum Step {
     Kill,
     Erase,
     EndLeave,
-    /// The node is out until the fault is lifted.
+    /// The node is out until the fault is healed.
     Rest,
     BeginJoin,
     Add,
@@ -31,12 +31,12 @@ pub(super) enum Step {
 }
 
 pub(super) const LEAVE: &[Step] = &[Step::BeginLeave, Step::Remove, Step::Kill, Step::Erase, Step::EndLeave];
-/// A machine is lost, and the cluster learns of it afterwards.
+/// The steps for a machine that is lost. The cluster learns of it afterwards.
 pub(super) const LOSS: &[Step] = &[Step::BeginLeave, Step::Kill, Step::Erase, Step::Remove, Step::EndLeave];
 pub(super) const JOIN: &[Step] =
     &[Step::BeginJoin, Step::Add, Step::Start, Step::Promote, Step::AwaitReady, Step::EndJoin];
 
-impl Change {
+impl MembershipChange {
     /// Works on a step. Returns whether it is done; a command or an erasure is done when its result comes.
     pub(super) fn work_on(&mut self, step: Step, others: &RunningFaults, cx: &mut Context<'_>) -> bool {
         let node = self.node;
@@ -57,14 +57,14 @@ impl Change {
             Step::Erase => self.erase(cx),
             Step::EndLeave => {
                 cx.members.absent.insert(node);
-                self.complete_part(cx);
+                self.complete_op(cx);
             }
             Step::BeginJoin => self.begin_join(cx),
             Step::Add if role.adds => self.run_command(Admin::Add(node), cx),
             Step::Promote if role.promotes => self.run_command(Admin::Promote(node), cx),
             Step::EndJoin => {
                 cx.nodes[node].membership = MemberState::Member;
-                self.complete_part(cx);
+                self.complete_op(cx);
             }
             Step::Rest | Step::Add | Step::Start | Step::Promote | Step::AwaitReady => {}
         }
@@ -76,20 +76,20 @@ impl Change {
             Step::Promote => !role.promotes,
             Step::Kill => cx.nodes[node].stage == Stage::Down,
             // Another node may have begun to leave meanwhile.
-            Step::Rest => self.is_lifted && others.changes().all(|other| other.part.is_none()),
+            Step::Rest => self.is_healed && others.changes().all(|other| other.current_op.is_none()),
             Step::Start => cx.nodes[node].is_up(),
             Step::AwaitReady => is_ready,
         }
     }
 
     fn begin_leave(&mut self, cx: &mut Context<'_>) {
-        self.invoke_part("leave", cx);
+        self.invoke_op("leave", cx);
         cx.nodes[self.node].membership = MemberState::Leaving;
         cx.notify(Notice::Left(self.node));
     }
 
     fn begin_join(&mut self, cx: &mut Context<'_>) {
-        self.invoke_part("join", cx);
+        self.invoke_op("join", cx);
 
         // A spare is the first machine with its name.
         let mut generation = cx.members.generation(self.node);
@@ -100,22 +100,22 @@ impl Change {
         cx.members.absent.remove(&self.node);
     }
 
-    fn invoke_part(&mut self, f: &str, cx: &mut Context<'_>) {
-        assert!(self.part.is_none(), "a node joins after it has left");
-        let op = match self.own_op.take() {
+    fn invoke_op(&mut self, f: &str, cx: &mut Context<'_>) {
+        assert!(self.current_op.is_none(), "a node joins after it has left");
+        let op = match self.pending_op.take() {
             Some(op) => *op,
             None => FaultOp::step(f, self.id.into(), Some("membership"), cx.name(self.node)),
         };
-        self.part = Some(OpenOp::invoke(op, cx));
+        self.current_op = Some(OpenOp::invoke(op, cx));
         self.attempts = 0;
     }
 
-    fn complete_part(&mut self, cx: &mut Context<'_>) {
-        let members = cx.cluster().members_beside(self.node);
+    fn complete_op(&mut self, cx: &mut Context<'_>) {
+        let members = cx.cluster().members_of_same_role(self.node);
         let mut evidence = MembershipEvidence::default();
         evidence.members = Some(members.into_iter().map(|member| cx.name(member).to_owned()).collect());
         evidence.attempts = self.attempts;
-        self.part.take().expect("a part ends after it has begun").complete(Effect::Observed, evidence, cx);
+        self.current_op.take().expect("a part ends after it has begun").complete(Effect::Observed, evidence, cx);
     }
 
     /// Runs a command on the next member that can, or ends one whose time is over.
@@ -127,13 +127,13 @@ impl Change {
             return;
         }
 
-        let mut able = cx.cluster().members_beside(self.node);
-        able.retain(|node| cx.cluster().is_reachable_member(*node) && cx.nodes[*node].stopped_by.is_none());
-        if able.is_empty() || cx.now_ns < self.retry_ns {
+        let mut candidates = cx.cluster().members_of_same_role(self.node);
+        candidates.retain(|node| cx.cluster().is_reachable_member(*node) && cx.nodes[*node].paused_by.is_none());
+        if candidates.is_empty() || cx.now_ns < self.retry_ns {
             return;
         }
 
-        let member = able[self.attempts % able.len()];
+        let member = candidates[self.attempts % candidates.len()];
         self.attempt = Some(Attempt::new(member, cx.now_ns));
         self.attempts += 1;
         cx.administer(self.id, member, command);
@@ -171,8 +171,9 @@ impl Change {
     /// Makes the node a new machine, which inherits nothing from the one that had its name.
     fn install(&self, cx: &mut Context<'_>) {
         // An operator installs the version that all others have.
-        let mut versions =
-            Vec::from_iter(cx.cluster().members_beside(self.node).iter().map(|other| cx.nodes[*other].is_upgraded));
+        let mut versions = Vec::from_iter(
+            cx.cluster().members_of_same_role(self.node).iter().map(|other| cx.nodes[*other].is_upgraded),
+        );
         versions.dedup();
 
         let node = &mut cx.nodes[self.node];

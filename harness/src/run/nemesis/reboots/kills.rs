@@ -1,11 +1,11 @@
-//! A node's way down: the kill, its exit, and the damage to its files.
+//! Kills a node, waits for its exit, and damages its files.
 
 use serde_json::Value;
 use temblor_workloads::plan::Kind;
 
 use super::Reboot;
 use crate::run::nemesis::context::{Context, Notice};
-use crate::run::nemesis::running::Progress;
+use crate::run::nemesis::running::FaultStatus;
 use crate::run::nemesis::{NodeExit, machines, ops};
 use crate::run::nodes::state::Stage;
 use crate::run::order::{Order, Synced};
@@ -16,7 +16,7 @@ const UNREPORTED: &str =
 impl Reboot {
     pub(super) fn kill(&mut self, node: usize, cx: &mut Context<'_>) {
         if !cx.nodes[node].is_up() {
-            // What a crashed process has written is in the memory of its machine until the power fails.
+            // What a crashed process has written stays in the memory of its machine until the power fails.
             if matches!(self.kind, Kind::PowerFailure { .. }) {
                 self.cut_power_of_dead(node, cx);
             }
@@ -36,9 +36,9 @@ impl Reboot {
         cx.orders.push(Order::Kill(node));
     }
 
-    /// Handles an exit that this fault has caused. The nemesis reports the others to a restart or a shutdown of that node.
-    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
-        if exit.killed_by == Some(self.id) { self.on_killed(exit, cx) } else { Progress::Running }
+    /// Handles an exit that this fault has caused. The nemesis passes any other exit to the node's restart or shutdown.
+    pub fn on_node_exit(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
+        if exit.killed_by == Some(self.id) { self.on_killed(exit, cx) } else { FaultStatus::Running }
     }
 
     /// Damages the files of a node that has exited, if this fault cut its power while another one was killing it.
@@ -49,7 +49,7 @@ impl Reboot {
     }
 
     /// Handles the damage to the files of a dead node.
-    pub fn on_damaged(&mut self, node: usize, files: &[Value], cx: &mut Context<'_>) -> Progress {
+    pub fn on_damaged(&mut self, node: usize, files: &[Value], cx: &mut Context<'_>) -> FaultStatus {
         for mut file in files.iter().cloned() {
             if matches!(self.kind, Kind::PowerFailure { .. }) {
                 file["node"] = cx.name(node).into();
@@ -83,7 +83,7 @@ impl Reboot {
         matches!(self.kind, Kind::Kill { .. }) && self.op.is_some()
     }
 
-    fn on_killed(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> Progress {
+    fn on_killed(&mut self, exit: &NodeExit<'_>, cx: &mut Context<'_>) -> FaultStatus {
         if self.is_single_kill() {
             self.evidence.crash.status = Some(exit.status.to_owned());
         } else {
@@ -92,7 +92,7 @@ impl Reboot {
 
         if self.cuts_power() {
             self.order_damage(exit.node, cx);
-            return Progress::Running;
+            return FaultStatus::Running;
         }
         self.on_damaged(exit.node, &[], cx)
     }
@@ -118,7 +118,7 @@ impl Reboot {
     }
 }
 
-/// Tells a user who has asked for `lose-unsynced` if nothing shows which data is synced.
+/// Warns a user who has asked for `lose-unsynced` if nothing shows which data is synced.
 fn note_unreported_syncs(cx: &mut Context<'_>) {
     let are_reported = cx.nodes.iter().any(|node| node.reports_syncs || !node.synced.is_empty());
     let is_requested = cx.task.plan.requested.iter().any(|name| name == "lose-unsynced");

@@ -1,4 +1,4 @@
-//! A node's way back: its `restart` op begins with the start, and completes when the node is ready or has exited.
+//! Restarts a node. Its `restart` op begins with the start, and completes when the node is ready or has exited.
 
 use temblor_checkers::faults::FaultOp;
 use temblor_checkers::faults::RecoveryStep;
@@ -7,7 +7,7 @@ use temblor_workloads::plan::READY;
 
 use super::Reboot;
 use crate::run::nemesis::context::{Context, Notice};
-use crate::run::nemesis::running::{Progress, RunningFault};
+use crate::run::nemesis::running::{FaultStatus, RunningFault};
 use crate::run::nemesis::{Nemesis, ops};
 use crate::run::nodes::state::{MemberState, Stage};
 use crate::run::recorder::Type;
@@ -55,7 +55,7 @@ impl Nemesis {
         // The fault is over if it has left this node out of the heal.
         self.running.update(id, cx, &mut |fault, _, cx| match fault {
             RunningFault::Reboot(reboot) => reboot.on_restart_ended(node, end, cx),
-            _ => Progress::Running,
+            _ => FaultStatus::Running,
         });
         true
     }
@@ -72,7 +72,7 @@ impl Nemesis {
                 reboot.down.insert(node);
                 reboot.advance(cx)
             }
-            _ => Progress::Running,
+            _ => FaultStatus::Running,
         });
     }
 }
@@ -121,7 +121,7 @@ impl Reboot {
         }
     }
 
-    fn on_restart_ended(&mut self, node: usize, end: RestartEnd<'_>, cx: &mut Context<'_>) -> Progress {
+    fn on_restart_ended(&mut self, node: usize, end: RestartEnd<'_>, cx: &mut Context<'_>) -> FaultStatus {
         self.starting.remove(&node);
         match end {
             RestartEnd::Killed | RestartEnd::Exited => self.before_ready += 1,

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{Reboot, Wait};
 use crate::run::nemesis::Nemesis;
 use crate::run::nemesis::context::{Context, Notice};
-use crate::run::nemesis::running::{Progress, RunningFault};
+use crate::run::nemesis::running::{FaultStatus, RunningFault};
 use crate::run::order::{Order, Outcome};
 
 impl Nemesis {
@@ -30,7 +30,7 @@ impl Nemesis {
                 }
                 reboot.on_terminated(&Outcome::Refused("the node exited before its daemons had ended".to_owned()), cx)
             }
-            _ => Progress::Running,
+            _ => FaultStatus::Running,
         });
     }
 }
@@ -47,7 +47,7 @@ impl Reboot {
     }
 
     /// Continues after a pause between two steps, or after the longest wait for a write.
-    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn on_timer(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         // A served disk would stop at a later write, and nobody would kill its node.
         if self.is_armed() && cx.task.header.disk.is_some() {
             return self.disarm(cx);
@@ -58,9 +58,9 @@ impl Reboot {
     }
 
     /// Handles the write or the call that the fault waits for.
-    pub fn on_triggered(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn on_triggered(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         if !self.is_armed() {
-            return Progress::Running;
+            return FaultStatus::Running;
         }
 
         self.stop_awaiting_trigger(cx);
@@ -69,15 +69,15 @@ impl Reboot {
     }
 
     /// Handles a trigger that a served disk describes.
-    pub fn on_caught(&mut self, call: &Value, cx: &mut Context<'_>) -> Progress {
+    pub fn on_caught(&mut self, call: &Value, cx: &mut Context<'_>) -> FaultStatus {
         self.evidence.trigger.extend(call.as_object().cloned().unwrap_or_default());
         self.on_triggered(cx)
     }
 
     /// Handles the executor's answer that no trigger had come when it stopped watching.
-    pub fn on_disarmed(&mut self, cx: &mut Context<'_>) -> Progress {
+    pub fn on_disarmed(&mut self, cx: &mut Context<'_>) -> FaultStatus {
         self.stop_awaiting_trigger(cx);
-        if self.is_lifted {
+        if self.is_healed {
             self.steps.clear();
         }
         if self.kind.needs_disk() {
@@ -87,8 +87,8 @@ impl Reboot {
     }
 
     /// Handles the end of the daemons. The kill that follows ends the adapter, and whatever has not ended in time.
-    pub fn on_terminated(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> Progress {
-        let Some(Wait::Shutdown { since_ns, .. }) = self.wait else { return Progress::Running };
+    pub fn on_terminated(&mut self, outcome: &Outcome, cx: &mut Context<'_>) -> FaultStatus {
+        let Some(Wait::Shutdown { since_ns, .. }) = self.wait else { return FaultStatus::Running };
         self.wait = None;
 
         let evidence = &mut self.evidence.crash;
@@ -105,9 +105,9 @@ impl Reboot {
     }
 
     /// Asks the executor to stop watching for the trigger.
-    pub(super) fn disarm(&self, cx: &mut Context<'_>) -> Progress {
+    pub(super) fn disarm(&self, cx: &mut Context<'_>) -> FaultStatus {
         cx.orders.push(Order::Forget(self.id));
-        Progress::Running
+        FaultStatus::Running
     }
 
     fn stop_awaiting_trigger(&mut self, cx: &Context<'_>) {

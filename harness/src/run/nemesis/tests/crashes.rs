@@ -14,7 +14,7 @@ fn at_daemon(name: &str) -> Value {
 
 #[test]
 fn a_killed_node_restarts_only_after_its_exit_and_its_damage() {
-    let mut rig = Rig::after(&at_n1("wipe"), &[Rig::lift]);
+    let mut rig = Rig::after(&at_n1("wipe"), &[Rig::heal]);
     rig.exit();
     assert!(matches!(rig.orders()[..], [Order::Damage { node: 0, .. }]));
 
@@ -44,7 +44,7 @@ fn a_node_that_exits_by_itself_during_a_crash_loop_stays_down() {
 fn a_crash_at_a_call_stays_armed_when_its_node_exits_and_then_misses() {
     let crash = json!({ "crash-at-io": { "node": "n1", "at": { "call": "sync" } } });
     let mut rig = Rig::after(&crash, &[Rig::exit]);
-    rig.lift();
+    rig.heal();
     rig.event(Event::Forgotten(1));
     assert_eq!(rig.ops(), "info crash-at-io");
     assert!(matches!(rig.orders()[..], [Order::Forget(1)]) && rig.nemesis.is_idle());
@@ -71,7 +71,7 @@ fn a_node_that_loses_power_while_it_dies_gets_its_damage_before_its_restart() {
 
 #[test]
 fn the_kill_of_a_daemon_lasts_until_its_node_is_ready() {
-    let mut rig = Rig::after(&at_daemon("kill"), &[DONE, Rig::lift, DONE]);
+    let mut rig = Rig::after(&at_daemon("kill"), &[DONE, Rig::heal, DONE]);
     rig.outcome(Outcome::Refused("not yet".to_owned()));
     rig.tick();
     assert_eq!(rig.ops(), "");
@@ -89,7 +89,7 @@ fn an_exit_ends_the_fault_of_a_daemon_and_is_excused_only_while_that_is_killed()
     ];
     for (name, results) in cases {
         for (taken, ops) in results.iter().enumerate() {
-            let mut rig = Rig::after(&at_daemon(name), &[DONE, Rig::lift, DONE][..taken]);
+            let mut rig = Rig::after(&at_daemon(name), &[DONE, Rig::heal, DONE][..taken]);
             rig.exit();
             assert_eq!(rig.ops(), *ops, "{name} {taken}");
         }

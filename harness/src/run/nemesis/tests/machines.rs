@@ -1,4 +1,4 @@
-//! Errors of a disk, and the probation after them.
+//! Disk errors, and the write check after them.
 
 use super::*;
 
@@ -30,9 +30,9 @@ fn a_node_that_exits_again_after_its_restart_gets_no_further_start() {
 }
 
 #[test]
-fn a_probation_restarts_a_node_only_if_it_takes_no_writes_and_the_model_allows_it() {
+fn a_write_check_restarts_a_node_only_if_it_takes_no_writes_and_the_model_allows_it() {
     let cases: [(Step, &str); 3] =
-        [(|_| {}, "invoke kill"), (|rig| rig.nodes[0].written = 2, ""), (|rig| rig.exit_of(1), "")];
+        [(|_| {}, "invoke kill"), (|rig| rig.nodes[0].last_served_write = 2, ""), (|rig| rig.exit_of(1), "")];
     for (meanwhile, ops) in cases {
         let mut rig = Rig::after(&disk_full(), &[FAILED, RESTORED, meanwhile]);
         rig.tick();
@@ -42,7 +42,7 @@ fn a_probation_restarts_a_node_only_if_it_takes_no_writes_and_the_model_allows_i
 }
 
 #[test]
-fn a_node_that_exits_during_its_probation_is_restarted_once() {
+fn a_node_that_exits_during_its_write_check_is_restarted_once() {
     let mut rig = Rig::after(&disk_full(), &[FAILED, |rig| rig.now_ns = 1, RESTORED]);
     rig.exit();
     rig.ready();

@@ -7,7 +7,7 @@ use crate::testbed::proxy::{FaultImpact, Residence};
 
 const COUNTED: Step = |rig| count(rig, 2, 0);
 const HELD: Step = |rig| rig.call(|nemesis, cx| nemesis.on_call_held(1, 0, cx));
-const WRITTEN: Step = |rig| rig.call(|nemesis, cx| nemesis.on_rival_write(1, cx));
+const WRITTEN: Step = |rig| rig.call(|nemesis, cx| nemesis.on_concurrent_write(1, cx));
 
 fn count(rig: &mut Rig, frames: u64, connections: u64) {
     let impact = FaultImpact { from: 0, to: 1, frames, connections, residence: Residence::default().summary() };
@@ -29,7 +29,7 @@ fn a_fault_of_connections_needs_its_own_kind_of_evidence() {
     let cases = [("reset-connections", "info", "ok"), ("half-open", "ok", "info"), ("silent-drop", "ok", "ok")];
     for (name, with_frames, with_connections) in cases {
         for (frames, connections, result) in [(0, 0, "info"), (1, 0, with_frames), (0, 1, with_connections)] {
-            let mut rig = Rig::after(&on_link(name, Value::Null), &[Rig::lift]);
+            let mut rig = Rig::after(&on_link(name, Value::Null), &[Rig::heal]);
             count(&mut rig, frames, connections);
             assert_eq!(rig.ops(), format!("{result} {name}"));
         }
@@ -39,9 +39,9 @@ fn a_fault_of_connections_needs_its_own_kind_of_evidence() {
 #[test]
 fn a_fault_of_the_network_outlasts_an_exit_in_every_state() {
     let cases: [(&str, Value, &[Step]); 3] = [
-        ("loss", json!({ "chance_ppm": 9 }), &[Rig::lift, COUNTED]),
-        ("flap", json!({ "up_us": 9, "down_us": 9 }), &[Rig::tick, COUNTED, Rig::lift]),
-        ("call", json!({ "hold": "write" }), &[HELD, WRITTEN, Rig::lift, hit]),
+        ("loss", json!({ "chance_ppm": 9 }), &[Rig::heal, COUNTED]),
+        ("flap", json!({ "up_us": 9, "down_us": 9 }), &[Rig::tick, COUNTED, Rig::heal]),
+        ("call", json!({ "hold": "write" }), &[HELD, WRITTEN, Rig::heal, hit]),
     ];
     for (name, settings, steps) in cases {
         for taken in 0..steps.len() {
@@ -59,7 +59,7 @@ fn a_fault_of_the_network_outlasts_an_exit_in_every_state() {
 #[test]
 fn a_flap_that_is_lifted_during_a_cut_counts_that_cut_too() {
     let flap = on_link("flap", json!({ "up_us": 30, "down_us": 20 }));
-    let mut rig = Rig::after(&flap, &[Rig::tick, COUNTED, Rig::tick, Rig::lift]);
+    let mut rig = Rig::after(&flap, &[Rig::tick, COUNTED, Rig::tick, Rig::heal]);
     COUNTED(&mut rig);
 
     let evidence = &rig.lines()[0]["value"];

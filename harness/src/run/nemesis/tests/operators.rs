@@ -1,4 +1,4 @@
-//! What an operator does: actions, changes of the members, and upgrades.
+//! Actions, membership changes and upgrades.
 
 use super::*;
 use crate::run::nodes::state::MemberState;

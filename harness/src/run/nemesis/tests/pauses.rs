@@ -25,25 +25,25 @@ fn a_pause_is_ok_only_if_its_node_stopped_and_wrote_nothing() {
         (Signalled { relay: Some("docker"), ..SEEN }, 0, "info"),
     ];
     for (signal, restless, result) in cases {
-        let mut rig = Rig::after(&pause(), &[Rig::lift]);
+        let mut rig = Rig::after(&pause(), &[Rig::heal]);
         rig.event(Event::Stopped(signal));
         rig.event(Event::Inspected { fault: 1, restless });
         CONTINUED(&mut rig);
         assert_eq!(rig.ops(), format!("{result} pause, invoke resume, ok resume"));
-        assert!(rig.nemesis.is_idle() && rig.nodes[0].stopped_by.is_none());
+        assert!(rig.nemesis.is_idle() && rig.nodes[0].paused_by.is_none());
     }
 }
 
 #[test]
 fn an_exit_ends_a_pause_in_every_state_and_nothing_is_resumed() {
-    let steps = [STOPPED, Rig::lift, INSPECTED];
+    let steps = [STOPPED, Rig::heal, INSPECTED];
     for (taken, ops) in ["", "ok pause", "ok pause", ""].into_iter().enumerate() {
         let mut rig = Rig::after(&pause(), &steps[..taken]);
         rig.exit();
         INSPECTED(&mut rig);
         assert_eq!(rig.ops(), ops, "{taken}");
         assert!(matches!(rig.orders()[..], [Order::Inspect { .. }]), "{taken}");
-        assert!(rig.nemesis.is_idle() && rig.nodes[0].stopped_by.is_none(), "{taken}");
+        assert!(rig.nemesis.is_idle() && rig.nodes[0].paused_by.is_none(), "{taken}");
     }
 }
 
@@ -60,7 +60,7 @@ fn the_exit_of_another_node_leaves_a_node_stopped_and_a_second_pause_fails() {
 
 #[test]
 fn a_stutter_measures_its_stops_and_leaves_its_node_running() {
-    let mut rig = Rig::after(&stutter(), &[STOPPED, Rig::tick, CONTINUED, Rig::tick, Rig::lift]);
+    let mut rig = Rig::after(&stutter(), &[STOPPED, Rig::tick, CONTINUED, Rig::tick, Rig::heal]);
     STOPPED(&mut rig);
     assert!(matches!(rig.orders()[..], [Order::Continue { .. }]));
 
@@ -78,6 +78,6 @@ fn an_exit_ends_a_stutter_in_every_state() {
         let mut rig = Rig::after(&stutter(), &steps[..taken]);
         rig.exit();
         assert_eq!(rig.ops(), format!("{result} stutter"));
-        assert!(rig.orders().is_empty() && rig.nemesis.is_idle() && rig.nodes[0].stopped_by.is_none());
+        assert!(rig.orders().is_empty() && rig.nemesis.is_idle() && rig.nodes[0].paused_by.is_none());
     }
 }

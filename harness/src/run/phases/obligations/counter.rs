@@ -1,6 +1,4 @@
-//! Tracks whether the copies of a replicated counter have converged on all `live` (correct) nodes.
-//!
-//! That is one of a run's *obligations*: the conditions that it waits for before its final reads.
+//! Tracks whether the copies of a replicated counter have converged on all correct nodes. The drain waits for that.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +15,7 @@ pub(super) struct Counter {
 
 impl Obligations {
     /// Records an add to the counter.
-    pub fn counted(&mut self, delta: i64) {
+    pub fn record_counter_add(&mut self, delta: i64) {
         self.counter.sum = Some(self.counter.sum.unwrap_or(0).saturating_add(delta));
     }
 
@@ -27,21 +25,21 @@ impl Obligations {
     }
 
     /// Records the counter's value on `node`.
-    pub fn summed(&mut self, node: usize, value: i64) {
+    pub fn record_counter_read(&mut self, node: usize, value: i64) {
         self.counter.read.insert(node, value);
     }
 
     /// Whether every node has reported exactly the sum of acknowledged adds, if there is a counter.
     pub fn is_exact(&self) -> bool {
         let Counter { sum, read } = &self.counter;
-        sum.is_none_or(|sum| self.live.iter().all(|node| read.get(&node) == Some(&sum)))
+        sum.is_none_or(|sum| self.correct.iter().all(|node| read.get(&node) == Some(&sum)))
     }
 
-    /// The number of nodes with an incomplete counter. Adds without a reply may or may not count; if all nodes agree,
-    /// they are complete.
-    pub(super) fn miscounting(&self) -> usize {
+    /// The number of nodes whose counter is behind. Adds without a reply may or may not count, so no node is behind if
+    /// all agree.
+    pub(super) fn lagging_counters(&self) -> usize {
         let Counter { sum: Some(sum), read } = &self.counter else { return 0 };
-        let values: Vec<Option<&i64>> = self.live.iter().map(|node| read.get(&node)).collect();
+        let values: Vec<Option<&i64>> = self.correct.iter().map(|node| read.get(&node)).collect();
         let agreed = values.windows(2).all(|two| two[0] == two[1]) && !values.contains(&None);
         if agreed { 0 } else { values.iter().filter(|value| **value != Some(sum)).count().max(1) }
     }

@@ -1,7 +1,7 @@
-//! Tracks which node leads each *role* (group of like nodes), from the nodes' own reports.
+//! Tracks which node leads each role, from the nodes' own reports.
 //!
-//! If the system promises a leader, having one is an *obligation*: the run waits for it before it ends. Only claims of
-//! `live` (correct) nodes count, and of `candidates`, which deliver no messages but may lead.
+//! If the system promises a leader, the drain waits for one. Only the claims of correct nodes count, and those of
+//! `candidates`, which deliver no messages but may lead.
 
 use serde_json::Value;
 
@@ -9,9 +9,10 @@ use super::Obligations;
 
 impl Obligations {
     /// Records that `node` claims to lead the nodes of its role in this term.
-    pub fn led(&mut self, role: usize, node: usize, term: u64) {
+    pub fn record_leader(&mut self, role: usize, node: usize, term: u64) {
         let leader = self.leaders.entry(role).or_default();
-        if (self.live.contains(node) || self.candidates.contains(node)) && leader.is_none_or(|(_, led)| led <= term) {
+        if (self.correct.contains(node) || self.candidates.contains(node)) && leader.is_none_or(|(_, led)| led <= term)
+        {
             *leader = Some((node, term));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Decision, Obligations, RunSet};
+use super::{Decision, Obligations, RangeSet};
 
 #[test]
 fn an_acknowledged_message_is_owed_to_every_node() {
@@ -19,7 +19,7 @@ fn an_acknowledged_message_is_owed_to_every_node() {
 fn a_message_whose_sender_crashed_unheard_is_not_owed() {
     let mut owed = Obligations::new(3);
     owed.acknowledged(0, 7);
-    owed.crashed(0);
+    owed.exempt(0);
     assert!(owed.met());
 }
 
@@ -28,7 +28,7 @@ fn a_message_that_one_node_delivered_is_owed_to_the_rest() {
     let mut owed = Obligations::new(3);
     owed.acknowledged(0, 7);
     owed.delivered(0, 7);
-    owed.crashed(0);
+    owed.exempt(0);
     assert_eq!(owed.unmet(), 2);
 }
 
@@ -40,7 +40,7 @@ fn a_node_owes_its_own_broadcasts_until_it_is_down_for_good() {
     assert_eq!(owed.unmet(), 4);
     owed.exited(0);
     assert_eq!(owed.unmet(), 4);
-    owed.crashed(0);
+    owed.exempt(0);
     assert_eq!(owed.unmet(), 1);
 }
 
@@ -60,7 +60,7 @@ fn an_unacknowledged_message_of_a_killed_sender_is_owed_only_once_it_arrives() {
     let mut owed = Obligations { owes_own: true, ..Obligations::new(3) };
     owed.broadcast(0, 7);
     owed.excuse_unacknowledged(0);
-    owed.doubt(7);
+    owed.mark_in_doubt(7);
     assert!(owed.met());
 
     owed.delivered(1, 7);
@@ -79,18 +79,18 @@ fn a_snapshot_settles_the_messages_in_it() {
     assert_eq!(owed.unmet(), 1);
     owed.reached_index(1, 5);
     assert!(owed.met());
-    owed.joined(1);
+    owed.record_join(1);
     assert_eq!(owed.unmet(), 1);
 }
 
 #[test]
 fn each_role_that_has_elected_owes_a_leader() {
     let mut owed = Obligations { owes_leader: true, ..Obligations::new(3) };
-    owed.led(0, 0, 7);
-    owed.led(1, 1, 1);
+    owed.record_leader(0, 0, 7);
+    owed.record_leader(1, 1, 1);
     owed.exited(1);
     assert!(!owed.met());
-    owed.led(1, 2, 2);
+    owed.record_leader(1, 2, 2);
     assert!(owed.met());
 }
 
@@ -105,7 +105,7 @@ fn a_decision_is_owed_once_a_value_is_proposed() {
     let mut owed = Obligations { decision: Some(Decision::default()), ..Obligations::new(2) };
     owed.broadcast(1, 7);
     assert_eq!(owed.unmet(), 2);
-    owed.crashed(1);
+    owed.exempt(1);
     assert!(owed.met());
 }
 
@@ -114,23 +114,23 @@ fn a_leader_is_owed_until_one_leads_and_stays() {
     let mut owed = Obligations { owes_leader: true, ..Obligations::new(3) };
     let enters = |owed: &mut Obligations, node, term: u64| owed.record_report(node, "term", &json!({ "term": term }));
     assert_eq!((owed.met(), owed.unmet()), (false, 1));
-    owed.led(0, 0, 4);
+    owed.record_leader(0, 0, 4);
     enters(&mut owed, 0, 4);
     enters(&mut owed, 1, 5);
     owed.exited(1);
     assert!(owed.met());
     enters(&mut owed, 0, 5);
     assert!(!owed.met());
-    owed.led(0, 1, 5);
-    owed.led(0, 0, 4);
+    owed.record_leader(0, 1, 5);
+    owed.record_leader(0, 0, 4);
     assert!(owed.met());
     owed.exited(1);
     assert!(!owed.met());
-    owed.led(0, 1, 6);
+    owed.record_leader(0, 1, 6);
     assert!(owed.met());
     // A node that is cut off for good does not count as a leader.
-    owed.crashed(1);
-    owed.led(0, 1, 7);
+    owed.exempt(1);
+    owed.record_leader(0, 1, 7);
     assert!(!owed.met());
 }
 
@@ -140,7 +140,7 @@ fn what_a_later_read_lacks_is_owed_again() {
     for (node, message) in [(0, 7), (1, 7), (0, 8), (1, 8)] {
         owed.delivered(node, message);
     }
-    owed.holds_only(1, &[7].into());
+    owed.record_full_read(1, &[7].into());
     assert_eq!(owed.unmet(), 1);
     owed.delivered(1, 8);
     assert!(owed.met());
@@ -157,14 +157,14 @@ fn a_late_second_delivery_opens_nothing() {
 
 #[test]
 fn runs_hold_what_a_set_holds() {
-    let (mut runs, mut set) = (RunSet::default(), BTreeSet::new());
+    let (mut ranges, mut set) = (RangeSet::default(), BTreeSet::new());
     let mut number = 1_u64;
     for _ in 0..2_000 {
         number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let small = (number >> 33) % 500;
-        runs.insert(small);
+        ranges.insert(small);
         set.insert(small);
     }
-    assert!((0..600).all(|n| runs.contains(n) == set.contains(&n)));
-    assert!(runs.runs.len() < 40);
+    assert!((0..600).all(|n| ranges.contains(n) == set.contains(&n)));
+    assert!(ranges.ranges.len() < 40);
 }

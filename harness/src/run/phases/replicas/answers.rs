@@ -1,6 +1,6 @@
 //! Parses a node's own copy of the data, so that replicas can be compared.
 //!
-//! The user's command in a `[replicas]` table prints one line of JSON for each *part* of the data, such as a shard. A
+//! The user's command in a `[replicas]` table prints one line of JSON for each part of the data, such as a shard. A
 //! line has the part's `state`, and may have its name, its `position` in the log and the `members` that should hold it.
 //! Anything that the history could not store exactly is rejected, because it could hide a difference.
 //!

@@ -3,9 +3,8 @@
 //! These rounds prove nothing, because a correct replica may lag, or hold entries that are not committed. If the copies
 //! look wrong, the rest of the plan is skipped, and the final comparison judges them by its usual rules.
 //!
-//! A *scene* is a section of the plan. In a *round*, every node prints its copy of the data and its log position. A
-//! `Recovered` check requires the copies to agree. `NoDivergence` accepts lag, but not different states at one
-//! position.
+//! A `Recovered` check requires the copies to agree. `NoDivergence` accepts a replica that is behind, but not different
+//! states at one log position.
 //!
 //! The wait before a scene asks `is_check_due`, calls `begin_scene_check`, and then polls `advance_scene_check`.
 //! `within_us` is the time that the system's replicas have to agree.

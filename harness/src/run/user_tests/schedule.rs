@@ -1,31 +1,29 @@
-//! Schedules the user's test commands. One run of a command is an *execution*.
+//! Schedules the user's test commands.
 //!
-//! - Before the faults, and after they are *healed*, tests run one at a time from a queue. `Cleanup` (after failed
-//!   load) and `Settled` (which shows that the system has recovered) are retried until they succeed.
-//! - In between, in the *main phase*, the `During` tests run again and again as *load*. `Free` ones run side by side.
-//!   The others are Antithesis *drivers*, which are drawn at random, and whose `Manner` limits what may run with them.
+//! - Before the faults and after the heal, tests run one at a time from a queue. `Cleanup` (after failed load) and
+//!   `Settled` (which shows that the system has recovered) are retried until they succeed.
+//! - In the main phase, the `During` tests run repeatedly. `Free` ones run side by side. The others are Antithesis's
+//!   drivers, which are drawn at random, and whose [`Manner`] limits what may run with them.
 //!
-//! A test that *judges* causes a violation if it fails. One with `until_end` is not meant to finish.
+//! A test with `until_end` is not meant to finish. A `Script` test runs once in place of a plan, and requests its own
+//! faults. `Eventually` and `Finally` are Antithesis's kinds of final test.
 //!
-//! The conductor (the run's state machine) calls `begin_tests`, polls `poll_preparation` and then `advance_tests`,
-//! calls `stop_tests_at_heal`, and polls `poll_final_tests`. Each execution that `execute` starts comes back to
-//! `end_turn`. Entering a phase sets the time of its next poll; `Phase::Main(t)` lets the main phase end at `t`.
-//!
-//! A `Script` test runs once in place of a plan, and requests its own faults. `Eventually` and `Finally` are
-//! Antithesis's kinds of final test. `bound_ms` is the system's time to settle after the heal.
+//! The conductor calls `begin_tests`, polls `poll_preparation` and then `advance_tests`, calls `stop_tests_at_heal`,
+//! and polls `poll_final_tests`. Each execution that `execute` starts comes back to `reschedule_test`. Entering a phase
+//! sets the time of its next poll.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::json;
 use temblor_workloads::chance::mix;
 
-use super::executions::{Execution, Origin};
-use super::{Context, OwnTests};
+use super::execution::{Execution, Origin, TestInstance};
+use super::{Context, UserTests};
 use crate::host::text::seconds;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::phases::Phase;
-use crate::run::phases::closing::Conclusion;
+use crate::run::phases::closing::DrainResult;
 use crate::run::recorder::Type;
 use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
 
@@ -41,22 +39,13 @@ const SLOWDOWN: u64 = 3;
 /// After this much of the main phase, endless tests and drivers count as having run, in ns.
 const ENDLESS_NS: u64 = 5_000_000_000;
 
-/// One copy of a test on one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::run) struct Slot {
-    /// The index of the test in the system's list of tests.
-    pub test: usize,
-    pub node: usize,
-    pub copy: usize,
-}
-
-/// The progress of a run's tests.
+/// Decides which test runs next.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Turns {
+pub(in crate::run) struct TestSchedule {
     /// The tests that have yet to run one at a time.
-    queue: VecDeque<Slot>,
+    queue: VecDeque<TestInstance>,
     /// When each free test may run again, in ns; `u64::MAX` while it is running.
-    next_ns: BTreeMap<Slot, u64>,
+    next_ns: BTreeMap<TestInstance, u64>,
     /// When the next driver may begin, in ns.
     driver_ns: u64,
     /// The number of drivers that have begun.
@@ -66,12 +55,12 @@ pub(in crate::run) struct Turns {
     /// Whether no more load may begin.
     pub is_closed: bool,
     /// Whether some execution was cancelled or hit by a fault, instead of ending by itself.
-    pub was_cut: bool,
+    pub was_interrupted: bool,
     /// The tests that have ended at least once during the faults.
     ended_once: BTreeSet<usize>,
     /// Whether load has failed since the last cleanup.
     needs_cleanup: bool,
-    /// Since when the first of the queue has been tried in vain, and when it is tried again, in ns.
+    /// Since when the first test of the queue has been failing, and when it is tried again, in ns.
     retry_ns: Option<(u64, u64)>,
     /// Whether the retried test has used up its time limit, so that its current attempt is the last.
     pub is_last_attempt: bool,
@@ -83,12 +72,12 @@ pub(in crate::run) struct Turns {
     pub healed_ns: u64,
 }
 
-impl OwnTests {
-    /// When a test has to be looked at next, in ns.
+impl UserTests {
+    /// When the tests next need attention, in ns.
     pub(in crate::run) fn next_test_ns(&self, now_ns: u64) -> Option<u64> {
         let limits = self.executions.running.values().map(|execution| execution.until_ns);
-        let retry_ns = self.turns.retry_ns.map(|(_, next_ns)| next_ns);
-        let pauses = self.turns.next_ns.values().copied().chain([self.turns.driver_ns]).chain(retry_ns);
+        let retry_ns = self.schedule.retry_ns.map(|(_, next_ns)| next_ns);
+        let pauses = self.schedule.next_ns.values().copied().chain([self.schedule.driver_ns]).chain(retry_ns);
         limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
     }
 
@@ -100,7 +89,7 @@ impl OwnTests {
         let endless = running.filter(|(_, execution)| {
             is_late
                 && (execution.test.until_end
-                    || !execution.test.judges && !self.turns.passed.contains_key(&execution.test.name))
+                    || !execution.test.judges && !self.schedule.passed.contains_key(&execution.test.name))
         });
         for id in Vec::from_iter(endless.map(|(id, _)| *id)) {
             self.cancel(cx, id, Some("the faults were over"));
@@ -115,10 +104,11 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() {
             return self.begin_main_phase();
         }
-        self.own_tests.turns.queue = self.slots(|test| test.when == When::Before || self.is_in_control()).into();
+        self.user_tests.schedule.queue =
+            self.instances(|test| test.when == When::Before || self.is_in_control()).into();
 
         // `Settled` commands run now too: one that never succeeds is a mistake, and must not be blamed on a fault.
-        self.own_tests.turns.queue.extend(self.slots(|test| test.when == When::Settled));
+        self.user_tests.schedule.queue.extend(self.instances(|test| test.when == When::Settled));
         self.poll_preparation(self.now_ns);
     }
 
@@ -126,30 +116,30 @@ impl Conductor<'_> {
     pub(in crate::run) fn poll_preparation(&mut self, since_ns: u64) {
         self.phases.enter(Phase::Preparing { poll_ns: self.now_ns + POLL_NS, since_ns });
 
-        if self.layout.awaits_setup && !self.own_tests.turns.is_set_up {
+        if self.layout.awaits_setup && !self.user_tests.schedule.is_set_up {
             if self.now_ns < since_ns + self.task.ready_ns() {
                 return;
             }
             let within = seconds(self.task.ready_ns() / 1_000);
             let advice = "set antithesis.setup-event = false to start the tests without waiting for it";
             self.report.notes.push(format!("no process called setup_complete within {within} s; {advice}"));
-            self.own_tests.turns.is_set_up = true;
+            self.user_tests.schedule.is_set_up = true;
         }
 
-        if self.own_tests.turns.has_mistake {
+        if self.user_tests.schedule.has_mistake {
             // End the run without any fault. `drained` is the last line of a complete history.
             self.recorder.nemesis(Type::Ok, "drained", &json!({}));
             self.phases.enter(Phase::Over);
-        } else if !self.run_next_in_turn() {
+        } else if !self.run_next_queued() {
             self.begin_main_phase();
             self.record_control();
         }
     }
 
-    /// Begins the next test of the queue if none of it is running. Returns whether any is left then.
-    fn run_next_in_turn(&mut self) -> bool {
+    /// Begins the next test of the queue, unless one is running. Returns whether any is running or left.
+    fn run_next_queued(&mut self) -> bool {
         let is_busy = self
-            .own_tests
+            .user_tests
             .executions
             .running
             .values()
@@ -157,25 +147,29 @@ impl Conductor<'_> {
         if is_busy {
             return true;
         }
-        let Some(&slot) = self.own_tests.turns.queue.front() else { return false };
+        let Some(&instance) = self.user_tests.schedule.queue.front() else { return false };
 
-        let (since_ns, next_ns) = self.own_tests.turns.retry_ns.unwrap_or((self.now_ns, 0));
-        if next_ns <= self.now_ns && (!self.is_in_main_phase() || self.may_run(slot)) {
-            self.own_tests.turns.queue.pop_front();
-            self.own_tests.turns.is_last_attempt =
-                !self.is_in_main_phase() && (self.now_ns - since_ns) / 1_000 >= self.layout.tests[slot.test].limit_us;
-            self.execute_in(slot);
+        let (since_ns, next_ns) = self.user_tests.schedule.retry_ns.unwrap_or((self.now_ns, 0));
+        if next_ns <= self.now_ns && (!self.is_in_main_phase() || self.may_run(instance)) {
+            self.user_tests.schedule.queue.pop_front();
+            self.user_tests.schedule.is_last_attempt = !self.is_in_main_phase()
+                && (self.now_ns - since_ns) / 1_000 >= self.layout.tests[instance.test].limit_us;
+            self.execute_instance(instance);
         }
         true
     }
 
-    fn slots(&self, is_selected: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
-        self.slots_of(&self.layout.tests, is_selected)
+    fn instances(&self, is_selected: impl Fn(&TestLayout) -> bool) -> Vec<TestInstance> {
+        self.instances_of(&self.layout.tests, is_selected)
     }
 
     /// The copies of these tests on their nodes. After the heal, only nodes that run count.
-    pub(super) fn slots_of(&self, tests: &[TestLayout], is_selected: impl Fn(&TestLayout) -> bool) -> Vec<Slot> {
-        let mut slots = Vec::new();
+    pub(super) fn instances_of(
+        &self,
+        tests: &[TestLayout],
+        is_selected: impl Fn(&TestLayout) -> bool,
+    ) -> Vec<TestInstance> {
+        let mut instances = Vec::new();
         for (test, layout) in tests.iter().enumerate().filter(|(_, layout)| is_selected(layout)) {
             let nodes = self.layout.roles[layout.role].nodes.iter().copied();
             let nodes = nodes.filter(|node| {
@@ -183,70 +177,72 @@ impl Conductor<'_> {
                     && (!self.phases.has_heal_begun() || self.cluster().is_reachable_member(*node))
             });
             for (_, node) in nodes.enumerate().filter(|(nth, _)| layout.which.has(*nth)) {
-                slots.extend((0..layout.copies).map(|copy| Slot { test, node, copy }));
+                instances.extend((0..layout.copies).map(|copy| TestInstance { test, node, copy }));
             }
         }
-        slots
+        instances
     }
 
     /// Ends the executions that have had their time, and begins those that run during the faults.
     pub(in crate::run) fn advance_tests(&mut self) {
         self.limit_executions();
-        self.look_for_planned_faults();
-        if !self.is_in_main_phase() || self.own_tests.turns.is_closed || self.phases.is_in_first_start() {
+        self.check_for_planned_faults();
+        if !self.is_in_main_phase() || self.user_tests.schedule.is_closed || self.phases.is_in_first_start() {
             return;
         }
-        if self.own_tests.turns.has_mistake {
-            self.own_tests.turns.is_closed = true;
+        if self.user_tests.schedule.has_mistake {
+            self.user_tests.schedule.is_closed = true;
             return self.cut_short("a test failed before any fault");
         }
         if self.clean_up() {
             return;
         }
 
-        for slot in self.slots(|test| matches!(test.when, When::During | When::Script) && test.manner == Manner::Free) {
-            if self.may_run(slot)
-                && self.own_tests.turns.next_ns.get(&slot).is_none_or(|next_ns| *next_ns <= self.now_ns)
+        for instance in
+            self.instances(|test| matches!(test.when, When::During | When::Script) && test.manner == Manner::Free)
+        {
+            if self.may_run(instance)
+                && self.user_tests.schedule.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
             {
-                self.own_tests.turns.next_ns.insert(slot, u64::MAX);
-                self.execute_in(slot);
+                self.user_tests.schedule.next_ns.insert(instance, u64::MAX);
+                self.execute_instance(instance);
             }
         }
 
-        while let Some(slot) = self.next_driver() {
-            self.own_tests.turns.drivers += 1;
-            self.execute_in(slot);
+        while let Some(instance) = self.next_driver() {
+            self.user_tests.schedule.drivers += 1;
+            self.execute_instance(instance);
         }
     }
 
     /// Cleans up after failed load. Returns whether new load has to wait. The cleanup waits for each execution that
     /// `ends_by_itself`: load that is meant to finish, and is still within its time limit.
     fn clean_up(&mut self) -> bool {
-        let mut running = self.own_tests.executions.running.values();
-        if self.own_tests.turns.needs_cleanup
+        let mut running = self.user_tests.executions.running.values();
+        if self.user_tests.schedule.needs_cleanup
             && !running.any(|execution| execution.ends_by_itself(self.now_ns) || execution.test.when == When::Cleanup)
         {
-            self.own_tests.turns.needs_cleanup = false;
-            self.own_tests.turns.queue = self.slots(|test| test.when == When::Cleanup).into();
+            self.user_tests.schedule.needs_cleanup = false;
+            self.user_tests.schedule.queue = self.instances(|test| test.when == When::Cleanup).into();
         }
-        self.own_tests.turns.needs_cleanup || self.run_next_in_turn()
+        self.user_tests.schedule.needs_cleanup || self.run_next_queued()
     }
 
     /// Whether the first execution of some load has not yet run for as long as the same test took before the faults.
     pub(in crate::run) fn has_uncovered_load(&self) -> bool {
-        self.own_tests.executions.running.values().any(|execution| self.is_early_in_first_execution(execution))
+        self.user_tests.executions.running.values().any(|execution| self.is_early_in_first_execution(execution))
     }
 
     fn is_early_in_first_execution(&self, execution: &Execution) -> bool {
-        let Origin::Test(slot) = execution.origin else { return false };
-        if self.own_tests.turns.ended_once.contains(&slot.test) || !execution.ends_by_itself(self.now_ns) {
+        let Origin::Test(instance) = execution.origin else { return false };
+        if self.user_tests.schedule.ended_once.contains(&instance.test) || !execution.ends_by_itself(self.now_ns) {
             return false;
         }
 
         // Any test with the same name or the same command shows how long this one takes.
         let TestLayout { name, invocation, .. } = &execution.test;
         let alike = self.layout.tests.iter().filter(|test| test.name == *name || test.invocation == *invocation);
-        let took_ns = alike.filter_map(|test| self.own_tests.turns.passed.get(&test.name)).max();
+        let took_ns = alike.filter_map(|test| self.user_tests.schedule.passed.get(&test.name)).max();
         took_ns.is_some_and(|took_ns| self.now_ns < execution.begun_ns + took_ns)
     }
 
@@ -254,10 +250,10 @@ impl Conductor<'_> {
     pub(in crate::run) fn has_run_its_load(&self) -> bool {
         let is_late = self.now_ns > self.report.main_phase_ns + ENDLESS_NS;
         let mut load = self.layout.tests.iter().enumerate().filter(|(_, test)| test.when == When::During);
-        self.own_tests.turns.is_closed
+        self.user_tests.schedule.is_closed
             || self.overdue_test().is_some()
             || load.all(|(at, test)| {
-                self.own_tests.turns.ended_once.contains(&at)
+                self.user_tests.schedule.ended_once.contains(&at)
                     || is_late && (test.until_end || test.manner != Manner::Free)
             })
     }
@@ -265,7 +261,7 @@ impl Conductor<'_> {
     /// A test that a fault has held up beyond its limit. That limit counts from the heal, so the fault must not wait
     /// for the test.
     pub(in crate::run) fn overdue_test(&self) -> Option<&str> {
-        let mut running = self.own_tests.executions.running.values();
+        let mut running = self.user_tests.executions.running.values();
         let overdue = running.find(|execution| {
             let test = &execution.test;
             test.when == When::During && test.judges && !test.until_end && !execution.ends_by_itself(self.now_ns)
@@ -280,31 +276,32 @@ impl Conductor<'_> {
         if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
             return;
         }
-        self.own_tests.turns.next_ns.retain(|_, next_ns| *next_ns == u64::MAX);
-        self.own_tests.turns.driver_ns = 0;
+        self.user_tests.schedule.next_ns.retain(|_, next_ns| *next_ns == u64::MAX);
+        self.user_tests.schedule.driver_ns = 0;
         self.advance_tests();
     }
 
-    /// Whether the node of a slot is ready, and is not paused or shutting down.
-    pub(super) fn may_run(&self, Slot { node, .. }: Slot) -> bool {
+    /// Whether the node of a test instance is ready, and is not paused or shutting down.
+    pub(super) fn may_run(&self, TestInstance { node, .. }: TestInstance) -> bool {
         let state = &self.nodes[node];
         state.stage == Stage::Ready
             && state.is_up()
-            && state.stopped_by.is_none()
+            && state.paused_by.is_none()
             && !self.nemesis.is_shutting_down(node)
     }
 
-    fn execute_in(&mut self, slot: Slot) {
-        let mut test = self.layout.tests[slot.test].clone();
+    fn execute_instance(&mut self, instance: TestInstance) {
+        let mut test = self.layout.tests[instance.test].clone();
         if self.is_in_control() {
-            (test.when, test.judges) = (When::Before, false);
+            test.when = When::Before;
+            test.judges = false;
         }
 
         // A test that doesn't judge gets a tighter limit once its duration is known, rounded up to the next whole ms.
         // If it hung on a dead connection, the next faults would meet no load.
         if !test.judges
             && self.is_in_main_phase()
-            && let Some(took_ns) = self.own_tests.turns.passed.get(&test.name)
+            && let Some(took_ns) = self.user_tests.schedule.passed.get(&test.name)
         {
             test.limit_us =
                 test.limit_us.min((SLOWDOWN * took_ns + self.task.bound_ms * 1_000_000) / 1_000_000 * 1_000 + 1_000);
@@ -312,7 +309,7 @@ impl Conductor<'_> {
 
         // The last attempt of a `Settled` command must pass. Nothing must pass on a cluster that has failed to start,
         // which a script may still look at.
-        test.judges |= test.when == When::Settled && self.own_tests.turns.is_last_attempt;
+        test.judges |= test.when == When::Settled && self.user_tests.schedule.is_last_attempt;
         test.judges &= !self.phases.has_failed_start;
 
         if test.when == When::Script {
@@ -320,62 +317,63 @@ impl Conductor<'_> {
             self.announce_cluster();
         }
         // The command is empty because a test has its own.
-        self.execute(test, slot.node, Origin::Test(slot), Vec::new());
+        self.execute(test, instance.node, Origin::Test(instance), Vec::new());
     }
 
-    /// The driver whose turn it is, if those that are running leave room for it.
-    fn next_driver(&self) -> Option<Slot> {
-        let drivers = self.slots(|test| test.when == When::During && test.manner != Manner::Free);
-        let drivers = Vec::from_iter(drivers.into_iter().filter(|slot| slot.copy == 0));
-        let drawn = mix(self.task.plan.seed, &[self.own_tests.turns.drivers]).checked_rem(drivers.len() as u64)?;
-        let slot = drivers[drawn as usize];
-        let test = &self.layout.tests[slot.test];
+    /// The next driver, if those that are running leave room for it.
+    fn next_driver(&self) -> Option<TestInstance> {
+        let drivers = self.instances(|test| test.when == When::During && test.manner != Manner::Free);
+        let drivers = Vec::from_iter(drivers.into_iter().filter(|instance| instance.copy == 0));
+        let drawn = mix(self.task.plan.seed, &[self.user_tests.schedule.drivers]).checked_rem(drivers.len() as u64)?;
+        let instance = drivers[drawn as usize];
+        let test = &self.layout.tests[instance.test];
 
-        let running = &self.own_tests.executions.running;
+        let running = &self.user_tests.executions.running;
         let serial = running.values().filter(|execution| execution.test.manner == Manner::Serial).count();
         let parallel = running.values().filter(|execution| execution.test.manner == Manner::Parallel).count();
         let has_room = match test.manner {
             Manner::Parallel => serial == 0 && parallel < test.copies,
             Manner::Serial => serial + parallel == 0,
             // A singleton runs once, as the only driver.
-            _ => self.own_tests.turns.drivers == 0,
+            _ => self.user_tests.schedule.drivers == 0,
         };
-        (has_room && self.may_run(slot) && self.own_tests.turns.driver_ns <= self.now_ns).then_some(slot)
+        (has_room && self.may_run(instance) && self.user_tests.schedule.driver_ns <= self.now_ns).then_some(instance)
     }
 
-    /// Handles the end of an execution in a slot.
-    pub(super) fn end_turn(&mut self, slot: Slot, kind: Type, took_ns: u64) {
-        let test = &self.layout.tests[slot.test];
+    /// Handles the end of an execution, and decides when its test runs again.
+    pub(super) fn reschedule_test(&mut self, instance: TestInstance, kind: Type, took_ns: u64) {
+        let test = &self.layout.tests[instance.test];
         if kind == Type::Ok {
-            let longest_ns = self.own_tests.turns.passed.entry(test.name.clone()).or_default();
+            let longest_ns = self.user_tests.schedule.passed.entry(test.name.clone()).or_default();
             *longest_ns = took_ns.max(*longest_ns);
         }
         if test.when == When::During {
-            self.own_tests.turns.ended_once.insert(slot.test);
-            self.own_tests.turns.needs_cleanup |=
+            self.user_tests.schedule.ended_once.insert(instance.test);
+            self.user_tests.schedule.needs_cleanup |=
                 kind != Type::Ok && self.layout.tests.iter().any(|test| test.when == When::Cleanup);
         }
 
         let next_ns = self.now_ns + if kind == Type::Ok { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
         match (test.when, test.manner) {
-            (When::During, Manner::Free) => _ = self.own_tests.turns.next_ns.insert(slot, next_ns),
-            (When::During, _) => self.own_tests.turns.driver_ns = next_ns,
+            (When::During, Manner::Free) => _ = self.user_tests.schedule.next_ns.insert(instance, next_ns),
+            (When::During, _) => self.user_tests.schedule.driver_ns = next_ns,
             (When::Script, _) => self.end_script(),
-            (When::Cleanup | When::Settled, _) if kind != Type::Ok && !self.own_tests.turns.is_last_attempt => {
-                self.own_tests.turns.queue.push_front(slot);
-                let since_ns = self.own_tests.turns.retry_ns.map_or(self.now_ns - took_ns, |(since_ns, _)| since_ns);
-                self.own_tests.turns.retry_ns = Some((since_ns, next_ns));
+            (When::Cleanup | When::Settled, _) if kind != Type::Ok && !self.user_tests.schedule.is_last_attempt => {
+                self.user_tests.schedule.queue.push_front(instance);
+                let since_ns =
+                    self.user_tests.schedule.retry_ns.map_or(self.now_ns - took_ns, |(since_ns, _)| since_ns);
+                self.user_tests.schedule.retry_ns = Some((since_ns, next_ns));
             }
             // After a failed cleanup the remaining tests are dropped: they would only stumble over what is left.
-            (When::Cleanup, _) if kind != Type::Ok => self.own_tests.turns.queue.clear(),
-            (When::Cleanup | When::Settled, _) => self.own_tests.turns.retry_ns = None,
+            (When::Cleanup, _) if kind != Type::Ok => self.user_tests.schedule.queue.clear(),
+            (When::Cleanup | When::Settled, _) => self.user_tests.schedule.retry_ns = None,
             _ => {}
         }
     }
 
     /// Ends the main phase of a script.
     pub(in crate::run) fn end_script(&mut self) {
-        self.own_tests.turns.is_closed = true;
+        self.user_tests.schedule.is_closed = true;
         if self.is_in_main_phase() {
             self.phases.enter(Phase::Main(self.now_ns));
         }
@@ -384,10 +382,10 @@ impl Conductor<'_> {
     /// At the end of the plan, if tests have requested faults of their own: lets no more tests begin, and extends the
     /// main phase while one is still due to finish. Returns whether it was extended.
     pub(in crate::run) fn extend_for_scripted_tests(&mut self) -> bool {
-        let has_requests = self.scripts.has_faults() || self.suite_asks_for_faults();
-        self.own_tests.turns.is_closed |= has_requests;
+        let has_requests = self.scripts.has_faults() || self.user_tests.suite.asks_for_faults();
+        self.user_tests.schedule.is_closed |= has_requests;
         let is_running =
-            self.own_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
+            self.user_tests.executions.running.values().any(|execution| execution.ends_by_itself(self.now_ns));
         let goes_on = is_running && has_requests && !self.phases.is_plan_abandoned();
         if goes_on {
             self.phases.enter(Phase::Main(self.now_ns + POLL_NS));
@@ -397,14 +395,14 @@ impl Conductor<'_> {
 
     /// Ends, at the heal, the tests that must not go on.
     pub(in crate::run) fn stop_tests_at_heal(&mut self) {
-        self.own_tests.turns.healed_ns = self.now_ns;
+        self.user_tests.schedule.healed_ns = self.now_ns;
 
         // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
         let ends_all = (self.has_test_with(Manner::Eventually) && !self.has_test_with(Manner::Finally))
             || self.phases.is_plan_abandoned()
             // The rest of a suite would start fresh servers, so only its first execution is worth the wait.
-            || self.layout.has_suite && !self.own_tests.turns.ended_once.is_empty();
-        let running = self.own_tests.executions.running.iter();
+            || self.layout.has_suite && !self.user_tests.schedule.ended_once.is_empty();
+        let running = self.user_tests.executions.running.iter();
         let ended =
             running.filter(|(_, execution)| ends_all || matches!(execution.test.when, When::Script | When::Cleanup));
         for id in Vec::from_iter(ended.map(|(id, _)| *id)) {
@@ -425,17 +423,17 @@ impl Conductor<'_> {
         let has_final = self.has_final_tests() && self.layout.tests.iter().all(|test| test.when != When::Settled);
         // `disturbed_ns` is `None` if no fault was ever in force.
         has_final
-            && self.own_tests.executions.disturbed_ns.is_some()
+            && self.user_tests.executions.disturbed_ns.is_some()
             && !self.phases.is_interrupted()
-            && !self.own_tests.turns.has_mistake
+            && !self.user_tests.schedule.has_mistake
     }
 
     /// Waits for the load to end, and then runs the tests after the heal. `since_ns` is when those began, if they have.
-    /// `conclusion`, the result of the final reads, is only passed on.
-    pub(in crate::run) fn poll_final_tests(&mut self, conclusion: Conclusion, since_ns: Option<u64>) {
+    /// `drain_result`, the result of the final reads, is only passed on.
+    pub(in crate::run) fn poll_final_tests(&mut self, drain_result: DrainResult, since_ns: Option<u64>) {
         let poll_ns = self.now_ns + POLL_NS;
-        if since_ns.is_none() && self.with_own_tests(OwnTests::awaits_load) {
-            self.phases.enter(Phase::FinalTests { poll_ns, since_ns, conclusion });
+        if since_ns.is_none() && self.with_user_tests(UserTests::awaits_load) {
+            self.phases.enter(Phase::FinalTests { poll_ns, since_ns, drain_result });
             return;
         }
         if since_ns.is_none() {
@@ -443,32 +441,32 @@ impl Conductor<'_> {
         }
 
         let since_ns = since_ns.unwrap_or(self.now_ns);
-        if !self.own_tests.turns.has_mistake && self.run_next_in_turn() {
-            self.phases.enter(Phase::FinalTests { poll_ns, since_ns: Some(since_ns), conclusion });
+        if !self.user_tests.schedule.has_mistake && self.run_next_queued() {
+            self.phases.enter(Phase::FinalTests { poll_ns, since_ns: Some(since_ns), drain_result });
         } else {
             // Before the run ends, wait for the measurement of how busy the host was during these tests.
-            self.await_lag_report(Phase::LagAfterTests(since_ns, conclusion));
+            self.await_lag_report(Phase::LagAfterTests(since_ns, drain_result));
         }
     }
 
     /// Replaces the queue with the tests after the heal, preceded by a cleanup if one is needed or unfinished.
     fn queue_final_tests(&mut self) {
-        let needs_cleanup = !self.own_tests.turns.queue.is_empty() || self.own_tests.turns.needs_cleanup;
-        self.own_tests.turns.queue.clear();
-        if self.phases.is_interrupted() || self.own_tests.turns.has_mistake {
+        let needs_cleanup = !self.user_tests.schedule.queue.is_empty() || self.user_tests.schedule.needs_cleanup;
+        self.user_tests.schedule.queue.clear();
+        if self.phases.is_interrupted() || self.user_tests.schedule.has_mistake {
             return;
         }
 
         // `Finally` tests take the place of `Eventually` tests if all load has ended by itself.
-        let runs_finally = self.has_test_with(Manner::Finally) && !self.own_tests.turns.was_cut;
+        let runs_finally = self.has_test_with(Manner::Finally) && !self.user_tests.schedule.was_interrupted;
         let left_out = if runs_finally { Manner::Eventually } else { Manner::Finally };
         for when in [When::Cleanup, When::Settled, When::After] {
             if when != When::Cleanup || needs_cleanup {
-                let slots = self.slots(|test| test.when == when && test.manner != left_out);
-                self.own_tests.turns.queue.extend(slots);
+                let instances = self.instances(|test| test.when == when && test.manner != left_out);
+                self.user_tests.schedule.queue.extend(instances);
             }
         }
-        self.own_tests.turns.retry_ns = None;
+        self.user_tests.schedule.retry_ns = None;
 
         // A busy host may excuse a test that misses its limit.
         self.start_measuring_lag();

@@ -1,10 +1,11 @@
-//! Decides whether an *execution* (one run of a user's test command) is `ok`, `fail` or `info` in the history.
+//! Decides whether an execution is `ok`, `fail` or `info` in the history.
 //!
 //! It has passed only if its exit code, its JUnit report and its assertions all say so. It is `info` if it has an
-//! *excuse*, such as a fault on its own machine, or if there is a *doubt*, such as cases that were skipped.
+//! excuse, such as a fault on its own machine, or if its results are incomplete (`doubt`), for example because cases
+//! were skipped.
 //!
-//! A test that *judges* must not fail. *Load*, which only exercises the system under faults, may. A failure of load
-//! still *counts* as a violation if it is a crash, or matches one of the test's `fail-on` patterns.
+//! Load may fail. Its failure still counts as a violation (`counts`) if it is a crash, or matches one of the test's
+//! `fail-on` patterns.
 //!
 //! `Results::decide` is called once as each execution ends. Its `status` is an exit status such as `code 1`, or a word
 //! such as `timeout` or `running`. A test's `when` says whether it runs before, during or after the faults.
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use temblor_checkers::status::ProcessStatus;
 
-use super::executions::Execution;
+use super::execution::Execution;
 use crate::host::pattern::contains;
 use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
@@ -29,19 +30,19 @@ pub(super) const RUNNING: &str = "running";
 /// The most failed cases of one op, and the most bytes for them.
 const CASES_MAX: usize = 200;
 const CASE_BYTES_MAX: usize = 512 << 10;
-/// So many characters of a long message come before the text that `fail-on` has matched.
+/// How many characters of a long message are kept before the text that `fail-on` has matched.
 const BEFORE_MATCH: usize = 40;
 /// How many skipped cases a reason names.
-const NAMED: usize = 5;
+const NAMED_CASES_MAX: usize = 5;
 
-/// What executions have shown so far.
+/// The results of the executions so far.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Results {
     /// What has passed before the faults were healed, by a test's name and invocation (its full command).
     passed: BTreeMap<(String, String), Baseline>,
-    /// By the name of a test: the cases that have passed in any execution.
+    /// For each test: the cases that have passed in any execution.
     pub passed_cases: BTreeMap<String, BTreeSet<String>>,
-    /// The failures of load that don't count.
+    /// The failures of load that are no violation.
     pub load: LoadFailures,
 }
 
@@ -186,8 +187,12 @@ impl Results {
             }
         }
 
-        let more = if names.len() > NAMED { format!(" and {} more", names.len() - NAMED) } else { String::new() };
-        let names = Vec::from_iter(names.into_iter().take(NAMED));
+        let more = if names.len() > NAMED_CASES_MAX {
+            format!(" and {} more", names.len() - NAMED_CASES_MAX)
+        } else {
+            String::new()
+        };
+        let names = Vec::from_iter(names.into_iter().take(NAMED_CASES_MAX));
         (!names.is_empty())
             .then(|| format!("skipped {}{more} after the heal, which had passed before", names.join(", ")))
     }

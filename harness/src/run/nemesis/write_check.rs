@@ -1,24 +1,25 @@
-//! The time after an error of a disk from which a system claims to recover.
+//! Checks that a node accepts writes again after a disk error from which the system claims to recover.
 //!
 //! ```text
 //! waiting --the node takes writes, or exits--> ended
 //! waiting --it takes none, and the model allows one more node to be down--> followed by a restart
 //! ```
 //!
-//! Many stores refuse writes after such an error until they are restarted, so their operators restart them.
+//! Many stores refuse writes after a disk error until they are restarted, so their operators restart them.
 
 use super::context::Context;
 use super::reboots::Reboot;
-use super::running::{Progress, RunningFault, RunningFaults};
+use super::running::{FaultStatus, RunningFault, RunningFaults};
 use super::{Nemesis, NodeExit, POLL_NS};
 use crate::run::nodes::state::Stage;
 use crate::run::schedule::ScheduleEntry;
 
 /// How long a node has to show that it takes writes, in ns.
-const PROBATION_NS: u64 = 1_000_000_000;
+const WAIT_NS: u64 = 1_000_000_000;
 
+/// A wait for a node to accept writes after a disk error.
 #[derive(Debug)]
-pub(super) struct Probation {
+pub(super) struct WriteCheck {
     /// The id of the fault that caused the error.
     id: u32,
     node: usize,
@@ -27,35 +28,35 @@ pub(super) struct Probation {
 }
 
 impl Nemesis {
-    /// Ends the probations that have waited for other nodes in vain.
-    pub fn give_up_probations(&mut self, cx: &mut Context<'_>) {
+    /// Ends the checks that have waited in vain for other nodes to come back.
+    pub fn give_up_write_checks(&mut self, cx: &mut Context<'_>) {
         self.running
-            .update_each(|fault| matches!(fault, RunningFault::Probation(_)), cx, &mut |_, _, _| Progress::Ended);
+            .update_each(|fault| matches!(fault, RunningFault::WriteCheck(_)), cx, &mut |_, _, _| FaultStatus::Ended);
     }
 }
 
-impl Probation {
+impl WriteCheck {
     pub fn new(id: u32, node: usize, cx: &Context<'_>) -> Self {
         Self { id, node, since: cx.clients.latest() }
     }
 
-    pub fn start_timer(&self, cx: &mut Context<'_>) -> Progress {
+    pub fn start_timer(&self, cx: &mut Context<'_>) -> FaultStatus {
         // No requests come during the heal, so there is nothing to wait for.
-        let length_ns = if cx.phases.has_heal_begun() { 0 } else { PROBATION_NS };
+        let length_ns = if cx.phases.has_heal_begun() { 0 } else { WAIT_NS };
         cx.schedule_in(length_ns, ScheduleEntry::Lift(self.id));
-        Progress::Running
+        FaultStatus::Running
     }
 
-    /// Ends the probation, with a restart if the node needs one.
-    pub fn lift(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> Progress {
+    /// Ends the check, with a restart if the node needs one.
+    pub fn heal(&mut self, others: &RunningFaults, cx: &mut Context<'_>) -> FaultStatus {
         let cluster = cx.cluster();
         let state = &cx.nodes[self.node];
-        let takes_writes = state.written > self.since && state.unwritten <= self.since;
+        let takes_writes = state.last_served_write > self.since && state.last_failed_write <= self.since;
         if takes_writes || !cluster.is_reachable_member(self.node) {
-            return Progress::Ended;
+            return FaultStatus::Ended;
         }
 
-        let mut peers = cluster.members_beside(self.node);
+        let mut peers = cluster.members_of_same_role(self.node);
         peers.retain(|peer| *peer != self.node);
         let allowed = self.faulty_max(cx);
 
@@ -64,20 +65,20 @@ impl Probation {
             cluster.stays_faulty(peer) || cx.nodes[peer].stage == Stage::Down && !others.keeps_down(peer)
         });
         if gone.count() >= allowed {
-            return Progress::Ended;
+            return FaultStatus::Ended;
         }
 
         let away =
             peers.iter().filter(|&&peer| !cluster.is_reachable_member(peer) || cx.nodes[peer].stage != Stage::Ready);
         if away.count() >= allowed || others.is_busy_with(self.node, cx) {
             cx.schedule_in(POLL_NS, ScheduleEntry::Lift(self.id));
-            return Progress::Running;
+            return FaultStatus::Running;
         }
         Reboot::of_running(self.id, self.node, cx).follow()
     }
 
-    pub fn on_node_exit(&self, exit: &NodeExit<'_>) -> Progress {
-        if exit.node == self.node { Progress::Ended } else { Progress::Running }
+    pub fn on_node_exit(&self, exit: &NodeExit<'_>) -> FaultStatus {
+        if exit.node == self.node { FaultStatus::Ended } else { FaultStatus::Running }
     }
 
     /// How many nodes with the role of this one may be down.

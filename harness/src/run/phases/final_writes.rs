@@ -1,15 +1,13 @@
-//! The *rewrite*: writes every key, lock and log once more, to show that none is stuck after the faults.
+//! Writes every key, lock and log once more, to show that none is stuck after the faults.
 //!
 //! A write could repair what a fault left behind, so this follows all final reads. First, logs that no final poll has
-//! reached are polled again. An *early* rewrite does the writes for a few keys in the middle of a plan.
+//! reached are polled again. The check between two episodes uses the same code for a few keys.
 //!
-//! Each key has one request at a time, which goes to node after node until one serves it. A *round* ends when all nodes
-//! have failed. Rounds are repeated for as long as the system may take to settle. Written values must be unique, also
-//! among *probes*, the other writes that are not in the plan.
+//! Each key has one request at a time, which goes to node after node until one serves it. If all nodes fail, another
+//! round begins, for as long as the system may take to settle. Written values must be unique, also among probes.
 //!
-//! The run's state machine, the `Conductor`, calls `begin_rewrite` and then `poll_rewrite` until that returns true.
-//! Replies arrive at `record_rewrite_outcome`. Logs are Kafka-style (`Finals::Series`), and a *poll* of one reads its
-//! next entries. `Ask::Acquire` marks the lock workload.
+//! The conductor calls `begin_final_writes` and then `poll_final_writes` until that returns true. Replies arrive at
+//! `record_final_write_outcome`. Logs are Kafka-style (`Finals::Series`), and `Ask::Acquire` marks the lock workload.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -26,19 +24,19 @@ const KEYS_MAX: usize = 1_000;
 /// How many keys are tried at a time.
 const AT_ONCE: usize = 32;
 
-/// The progress of a rewrite.
+/// The progress of the final writes, or of those between two episodes.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Rewrite {
-    /// When the rewrite began, in ns. The conductor sets it on entering the phase.
+pub(in crate::run) struct FinalWrites {
+    /// When the writes began, in ns. The conductor sets it on entering the phase.
     pub begun_ns: u64,
     /// Whether the polls of logs are over.
     pub is_writing: bool,
-    /// Whether some key stayed without service.
+    /// Whether no node has served some key in time.
     pub has_given_up: bool,
     /// The keys that have not been tried yet.
     waiting: VecDeque<u64>,
     /// The keys that are being tried.
-    tried: Vec<Attempts>,
+    in_progress: Vec<Attempts>,
     /// The node that served last. In many systems only one does.
     server: usize,
     /// The value of the latest write.
@@ -52,7 +50,7 @@ struct Attempts {
     /// The client whose request is open.
     client: Option<u32>,
     /// The nodes that have failed in this round.
-    refusers: BTreeSet<usize>,
+    failed_nodes: BTreeSet<usize>,
     /// When the current round began, in ns.
     round_ns: u64,
     /// When the next request is due, in ns.
@@ -62,8 +60,9 @@ struct Attempts {
 }
 
 impl Conductor<'_> {
-    /// Begins the rewrite, if the system has keys, must recover, and has served since the heal. Returns whether it did.
-    pub(super) fn begin_rewrite(&mut self) -> bool {
+    /// Begins the final writes, if the system has keys, must recover, and has served since the heal. Returns whether it
+    /// did.
+    pub(super) fn begin_final_writes(&mut self) -> bool {
         // `asks` is the workload's main kind of request, and `key_read` its final read of a key, if it has one. A run
         // that `ends_early` stops once no reply or delivery is outstanding.
         let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
@@ -77,36 +76,36 @@ impl Conductor<'_> {
 
         // New values must also exceed those in the plan's transactions, which count their own.
         let number = self.task.plan.bodies.values().map(largest).fold(self.last_probe_number(), u64::max);
-        self.phases.rewrite = Rewrite { waiting: unpolled.collect(), number, ..Rewrite::default() };
+        self.phases.final_writes = FinalWrites { waiting: unpolled.collect(), number, ..FinalWrites::default() };
         true
     }
 
     /// Begins to write these registers again in the middle of a plan, since a key may be stuck only until a restart.
-    pub(super) fn begin_early_rewrite(&mut self, keys: BTreeSet<u64>) {
+    pub(super) fn begin_episode_writes(&mut self, keys: BTreeSet<u64>) {
         // Begin at the node that served the last write: time is short, and the others may let each write time out.
         // `writes` maps each node to the sequence number of its latest successful write.
         let last_writer = self.phases.recovery.writes.iter().max_by_key(|(_, request)| **request);
-        self.phases.rewrite = Rewrite {
+        self.phases.final_writes = FinalWrites {
             waiting: keys.into_iter().collect(),
             server: last_writer.map_or(0, |(node, _)| *node),
             number: self.last_probe_number(),
             is_writing: true,
-            ..Rewrite::default()
+            ..FinalWrites::default()
         };
     }
 
-    /// Sends the due writes of an early rewrite. Returns whether all have succeeded, which ends it.
-    pub(super) fn poll_early_rewrite(&mut self) -> bool {
-        self.poll_rewrite();
+    /// Sends the due writes between two episodes. Returns whether all have succeeded, which ends them.
+    pub(super) fn poll_episode_writes(&mut self) -> bool {
+        self.poll_final_writes();
 
         // Later probes must not write the same values. So count the values used beyond the plan's highest
         // (`last_number`) as rounds of probes, which take one value per node.
-        let used = self.phases.rewrite.number - self.phases.extent.last_number;
+        let used = self.phases.final_writes.number - self.phases.plan_values.last_number;
         self.phases.probe_rounds = self.phases.probe_rounds.max(used.div_ceil(self.nodes.len() as u64));
 
-        let is_done = self.phases.rewrite.waiting.is_empty() && self.phases.rewrite.tried.is_empty();
+        let is_done = self.phases.final_writes.waiting.is_empty() && self.phases.final_writes.in_progress.is_empty();
         if is_done {
-            self.phases.rewrite = Rewrite::default();
+            self.phases.final_writes = FinalWrites::default();
         }
         is_done
     }
@@ -114,33 +113,35 @@ impl Conductor<'_> {
     /// An upper bound on the values written so far. Probes count on from the plan's highest value (`last_number`), and
     /// each of their rounds uses one value per node.
     fn last_probe_number(&self) -> u64 {
-        self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
+        self.phases.plan_values.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64
     }
 
     /// Whether the final writes may replace stored values. Those to logs and locks don't.
-    pub(super) fn rewrite_may_overwrite(&self) -> bool {
+    pub(super) fn final_writes_may_overwrite(&self) -> bool {
         !matches!(self.workload.finals, Finals::Series(_)) && self.workload.asks != Ask::Acquire
     }
 
     /// Sends the requests that are due, be they polls of logs or writes. Returns whether the phase is over.
-    pub(super) fn poll_rewrite(&mut self) -> bool {
+    pub(super) fn poll_final_writes(&mut self) -> bool {
         // If nothing more can be sent, wait for the open requests. `awaited` omits watchers, which always have one.
-        if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node)) {
+        if self.phases.final_writes.has_given_up
+            || !(0..self.nodes.len()).any(|node| self.cluster().takes_requests(node))
+        {
             return self.requests.clients().awaited().next().is_none();
         }
 
-        if self.is_rewrite_idle() {
-            if self.phases.rewrite.is_writing {
+        if self.are_final_writes_idle() {
+            if self.phases.final_writes.is_writing {
                 return true;
             }
             self.begin_writes();
         }
 
-        while self.phases.rewrite.tried.len() < AT_ONCE
-            && let Some(key) = self.phases.rewrite.waiting.pop_front()
+        while self.phases.final_writes.in_progress.len() < AT_ONCE
+            && let Some(key) = self.phases.final_writes.waiting.pop_front()
         {
-            let lease_over_ns = self.now_ns.max(self.phases.rewrite.begun_ns + self.lease_ns());
-            self.phases.rewrite.tried.push(Attempts {
+            let lease_over_ns = self.now_ns.max(self.phases.final_writes.begun_ns + self.lease_ns());
+            self.phases.final_writes.in_progress.push(Attempts {
                 key,
                 lease_over_ns,
                 round_ns: self.now_ns,
@@ -148,7 +149,7 @@ impl Conductor<'_> {
             });
         }
 
-        let idle = self.phases.rewrite.tried.iter().filter(|attempts| attempts.client.is_none());
+        let idle = self.phases.final_writes.in_progress.iter().filter(|attempts| attempts.client.is_none());
         let due = Vec::from_iter(idle.filter(|attempts| attempts.due_ns <= self.now_ns).map(|attempts| attempts.key));
         for key in due {
             self.try_key(key);
@@ -157,26 +158,27 @@ impl Conductor<'_> {
     }
 
     /// Whether the polls, or the writes after them, are all done.
-    pub(super) fn is_rewrite_idle(&self) -> bool {
-        let Rewrite { waiting, tried, .. } = &self.phases.rewrite;
-        waiting.is_empty() && tried.is_empty() && self.requests.clients().awaited().next().is_none()
+    pub(super) fn are_final_writes_idle(&self) -> bool {
+        let FinalWrites { waiting, in_progress, .. } = &self.phases.final_writes;
+        waiting.is_empty() && in_progress.is_empty() && self.requests.clients().awaited().next().is_none()
     }
 
-    /// Records the completion of a request, if it belongs to the rewrite.
-    pub(in crate::run) fn record_rewrite_outcome(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
+    /// Records the completion of a request, if it is one of the final writes or their polls.
+    pub(in crate::run) fn record_final_write_outcome(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
         let lease_ns = self.lease_ns();
-        let Some(at) = self.phases.rewrite.tried.iter().position(|attempts| attempts.client == Some(client)) else {
+        let Some(at) = self.phases.final_writes.in_progress.iter().position(|attempts| attempts.client == Some(client))
+        else {
             return;
         };
         if matches!(outcome, Outcome::Done(_)) {
-            self.phases.rewrite.server = node;
-            self.phases.rewrite.tried.remove(at);
+            self.phases.final_writes.server = node;
+            self.phases.final_writes.in_progress.remove(at);
             return;
         }
 
-        let attempts = &mut self.phases.rewrite.tried[at];
+        let attempts = &mut self.phases.final_writes.in_progress[at];
         attempts.client = None;
-        attempts.refusers.insert(node);
+        attempts.failed_nodes.insert(node);
 
         // A lock may have been granted, so the next attempt waits until its lease is over.
         if !outcome.is_known() {
@@ -193,8 +195,8 @@ impl Conductor<'_> {
         }
 
         self.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
-        self.phases.rewrite.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
-        self.phases.rewrite.is_writing = true;
+        self.phases.final_writes.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
+        self.phases.final_writes.is_writing = true;
     }
 
     /// Asks the next node for a key. If all have failed, ends the round, and schedules the next one after `pause_ns`.
@@ -203,20 +205,26 @@ impl Conductor<'_> {
         let settle_ns = self.task.bound_ms * 1_000_000;
         let pause_ns = self.pause_ns();
         let nodes = self.nodes_from_last_server();
-        let at = self.phases.rewrite.tried.iter().position(|attempts| attempts.key == key).expect("it is being tried");
-        let attempts = &mut self.phases.rewrite.tried[at];
+        let at = self
+            .phases
+            .final_writes
+            .in_progress
+            .iter()
+            .position(|attempts| attempts.key == key)
+            .expect("it is being tried");
+        let attempts = &mut self.phases.final_writes.in_progress[at];
 
-        if let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) {
+        if let Some(node) = nodes.into_iter().find(|node| !attempts.failed_nodes.contains(node)) {
             let client = self.take_client(node);
-            self.phases.rewrite.tried[at].client = Some(client);
+            self.phases.final_writes.in_progress[at].client = Some(client);
             return self.send_poll_or_write(client, node, key);
         }
 
         // Give up only after a whole round that no lease can explain, and after the time to settle.
         if attempts.round_ns >= attempts.lease_over_ns && now_ns >= attempts.lease_over_ns + settle_ns {
-            self.phases.rewrite.has_given_up = true;
+            self.phases.final_writes.has_given_up = true;
         }
-        attempts.refusers.clear();
+        attempts.failed_nodes.clear();
         attempts.round_ns = now_ns + pause_ns;
         attempts.due_ns = now_ns + pause_ns;
     }
@@ -224,25 +232,25 @@ impl Conductor<'_> {
     /// The nodes that take requests, in rotation from the one that served last.
     fn nodes_from_last_server(&self) -> Vec<usize> {
         let count = self.nodes.len();
-        let first = self.phases.rewrite.server;
+        let first = self.phases.final_writes.server;
         (first..first + count).map(|node| node % count).filter(|node| self.cluster().takes_requests(*node)).collect()
     }
 
     fn send_poll_or_write(&mut self, client: u32, node: usize, key: u64) {
         let request = match self.workload.finals {
-            Finals::Series(first_poll) if !self.phases.rewrite.is_writing => {
+            Finals::Series(first_poll) if !self.phases.final_writes.is_writing => {
                 // Make the client send the further polls of this log by itself.
                 self.workload_clients().begin_series(client);
                 first_poll(key)
             }
             _ => {
-                self.phases.rewrite.number += 1;
+                self.phases.final_writes.number += 1;
                 let plan = self.task.plan;
-                let turn = Turn::probe(client, node, self.workload.asks, self.phases.rewrite.number, key);
+                let turn = Turn::probe(client, node, self.workload.asks, self.phases.final_writes.number, key);
                 self.workload_clients().request(plan, turn)
             }
         };
-        self.ask_as(client, node, request);
+        self.send_request_as(client, node, request);
     }
 
     /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.

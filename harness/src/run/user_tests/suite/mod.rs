@@ -1,8 +1,8 @@
-//! A *suite* is a test that starts and kills its own servers (`harness/docs/suites.md`). It was not written for faults, so each
-//! of its executions is compared with a *control* that had none.
+//! Judges a suite (`harness/docs/suites.md`). A suite was not written for faults, so each of its executions is compared
+//! with a control that had none.
 //!
-//! This file follows the servers. `control.rs` has the control, `incidents.rs` decides which crashes are violations, and
-//! `cases.rs` which failed cases are.
+//! This file follows the servers. `control.rs` has the control, `incidents.rs` decides which crashes are violations,
+//! and `cases.rs` which failed cases are.
 
 mod cases;
 mod control;
@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 use crate::run::conductor::Conductor;
 use crate::store::case_lines::CaseLine;
 use crate::testbed::machines::traffic::Exchange;
-use cases::Progress;
+use cases::ExecutionState;
 pub(crate) use control::Control;
 pub(in crate::run) use control::REFUSAL;
-use incidents::Kind;
+use incidents::IncidentKind;
 
 /// The share of unsynced data that survives in every other execution, in ppm. The others lose all of it.
 const KEEP_PPM: u32 = 500_000;
@@ -37,7 +37,7 @@ pub(crate) enum SuiteEvent {
         folder: Option<String>,
         case: Option<String>,
     },
-    /// A server runs without a node. The more are `missing`, the better the reason.
+    /// A server runs without a node. The reason with the most `missing` nodes is the one that is reported.
     NoNode {
         why: String,
         missing: usize,
@@ -61,7 +61,7 @@ pub(crate) enum SuiteEvent {
         node: usize,
         is_main: bool,
     },
-    /// `is_signalled`: the suite has asked for the end.
+    /// A server has exited. `is_signalled`: the suite has asked for that.
     Ended {
         node: usize,
         status: String,
@@ -89,19 +89,19 @@ pub(in crate::run) struct Suite {
     is_control_reused: bool,
     /// The number of executions after the control.
     executions: u64,
-    /// By node.
+    /// The server on each node.
     servers: BTreeMap<usize, Server>,
     /// The number of servers so far. Each begins as a cluster of its own.
     server_count: u64,
     /// The clusters in which a server has claimed to lead. Their numbers are in the history.
     led: BTreeSet<u64>,
-    progress: Progress,
+    progress: ExecutionState,
 }
 
 #[derive(Debug)]
 struct Server {
     process: String,
-    /// Its first process, and those that listen.
+    /// The server's first process, and those that listen.
     pids: BTreeSet<i32>,
     ports: BTreeSet<u16>,
     has_listened: bool,
@@ -110,52 +110,103 @@ struct Server {
     is_successor: bool,
     folder: Option<String>,
     cluster: u64,
-    /// The nodes to whose present servers it has sent packets.
+    /// The nodes to whose present servers this one has sent packets.
     peers: BTreeSet<usize>,
     started_ns: u64,
-    /// Whether the suite has made it crash, so that it may log anything.
+    /// Whether the suite has made the server crash, so that it may log anything.
     is_provoked: bool,
-    /// The same for one of its other processes, in the present case.
+    /// Whether the suite has made one of the server's other processes crash, in the present case.
     has_provoked_child: bool,
-    /// What it has to recover from, and since when, in ns.
-    recovery: Option<(Recovery, u64)>,
+    /// What the server has to recover from, and since when, in ns.
+    recovery: Option<(RecoveryCause, u64)>,
 }
 
 #[derive(Clone, Debug)]
-enum Recovery {
-    /// A fault has killed it.
+enum RecoveryCause {
+    /// A fault has killed the server.
     Fault,
     /// The suite has killed the last server with its folder, and these files have changed.
     PowerFailure(Vec<String>),
 }
 
+impl Suite {
+    /// Joins the clusters of two servers that have sent each other packets.
+    pub fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
+        let Self { servers, led, .. } = self;
+        let Some((sender, receiver)) = servers.get(&from).zip(servers.get(&to)) else { return };
+        if last_ns < sender.started_ns.max(receiver.started_ns) {
+            return;
+        }
+
+        let mut clusters = [sender.cluster, receiver.cluster];
+        clusters.sort_by_key(|cluster| (!led.contains(cluster), *cluster));
+        if receiver.peers.contains(&from) {
+            servers
+                .values_mut()
+                .filter(|server| server.cluster == clusters[1])
+                .for_each(|server| server.cluster = clusters[0]);
+        }
+        servers.entry(from).and_modify(|sender| _ = sender.peers.insert(to));
+    }
+
+    /// The name of the cluster of a suite's server.
+    pub fn cluster_of_server(&self, node: usize) -> Option<String> {
+        self.servers.get(&node).map(|server| format!("cluster {}", server.cluster))
+    }
+
+    pub fn note_leading_server(&mut self, node: usize) {
+        self.led.extend(self.servers.get(&node).map(|server| server.cluster));
+    }
+
+    /// Adds the server of a node to its status.
+    pub fn add_server_status(&self, node: usize, status: &mut Value) {
+        if let Some(server) = self.servers.get(&node) {
+            status["pids"] = json!(server.pids);
+            status["ports"] = json!(server.ports);
+        }
+    }
+
+    /// Records that the suite has asked for a fault.
+    pub fn note_request_for_fault(&mut self) {
+        self.progress.note_request();
+    }
+
+    pub fn asks_for_faults(&self) -> bool {
+        self.control.as_ref().is_some_and(|control| control.has_asked)
+    }
+}
+
 impl Conductor<'_> {
-    /// No fault can hit a node until it has a server. The suite's own machine never has one.
+    /// Marks the nodes of a suite as having no server yet, so that no fault hits them. The suite's own machine never
+    /// gets one.
     pub(in crate::run) fn vacate_nodes(&mut self) {
         self.nodes.iter_mut().for_each(|node| node.is_vacant = self.layout.has_suite);
     }
 
     /// How much unsynced data survives if the suite kills a server now, in ppm; `None` if that is a plain kill.
     pub(crate) fn keep_ppm_after_kill(&self) -> Option<u32> {
-        let keep_ppm = if self.own_tests.suite.executions % 2 == 1 { 0 } else { KEEP_PPM };
+        let keep_ppm = if self.user_tests.suite.executions % 2 == 1 { 0 } else { KEEP_PPM };
         (self.layout.converts_kills && !self.is_in_control()).then_some(keep_ppm)
     }
 
     pub(in crate::run) fn handle_suite_event(&mut self, now_ns: u64, event: SuiteEvent) {
         self.set_time(now_ns);
-        let suite = &mut self.own_tests.suite;
+        let suite = &mut self.user_tests.suite;
         match event {
-            SuiteEvent::Control(control) => (suite.control, suite.is_control_reused) = (Some(control), true),
+            SuiteEvent::Control(control) => {
+                suite.control = Some(control);
+                suite.is_control_reused = true;
+            }
             SuiteEvent::Started { node, process, pid, folder, case } => {
                 self.server_started(node, process, pid, folder, case)
             }
             SuiteEvent::NoNode { why, missing } => {
-                suite.progress.shortage = suite.progress.shortage.take().max(Some((missing, why)));
+                suite.progress.missing_nodes = suite.progress.missing_nodes.take().max(Some((missing, why)));
             }
             SuiteEvent::Restarted { node, is_abandoned } => {
                 // Many servers don't survive a kill during their first start.
                 if let Some(server) = suite.servers.get_mut(&node).filter(|server| server.has_listened) {
-                    server.recovery = (!is_abandoned).then_some((Recovery::Fault, now_ns));
+                    server.recovery = (!is_abandoned).then_some((RecoveryCause::Fault, now_ns));
                 }
             }
             SuiteEvent::Listens { node, pid, port } => {
@@ -166,7 +217,7 @@ impl Conductor<'_> {
                     self.nodes[node].is_vacant = false;
                 }
             }
-            SuiteEvent::Crashed { node, status } => self.add_incident(node, Kind::Crash(status)),
+            SuiteEvent::Crashed { node, status } => self.add_incident(node, IncidentKind::Crash(status)),
             SuiteEvent::Provoked { node, is_main } => {
                 if let Some(server) = suite.servers.get_mut(&node) {
                     server.is_provoked |= is_main;
@@ -206,7 +257,7 @@ impl Conductor<'_> {
         }
         self.recorder.node(self.name(node), "server-start", &value);
 
-        let suite = &mut self.own_tests.suite;
+        let suite = &mut self.user_tests.suite;
         let lost = suite.progress.note_start(folder.as_deref());
         suite.server_count += 1;
         suite.servers.values_mut().for_each(|other| _ = other.peers.remove(&node));
@@ -226,50 +277,24 @@ impl Conductor<'_> {
             started_ns: self.now_ns,
             is_provoked: false,
             has_provoked_child: false,
-            recovery: lost.map(|files| (Recovery::PowerFailure(files), self.now_ns)),
+            recovery: lost.map(|files| (RecoveryCause::PowerFailure(files), self.now_ns)),
         };
         suite.servers.insert(node, server);
     }
 
     fn server_ended(&mut self, node: usize, status: String, is_signalled: bool) {
-        let Some(server) = self.own_tests.suite.servers.get(&node) else { return };
+        let Some(server) = self.user_tests.suite.servers.get(&node) else { return };
         let value = json!({ "process": server.process, "status": status, "by_suite": is_signalled });
         self.recorder.node(self.name(node), "server-exit", &value);
         if !is_signalled {
             self.note_exit_of_server(node, status);
         }
 
-        let Suite { servers, progress, .. } = &mut self.own_tests.suite;
+        let Suite { servers, progress, .. } = &mut self.user_tests.suite;
         progress.clusters.extend(servers.remove(&node).and_then(|server| Some((server.folder?, server.cluster))));
         self.nodes[node].is_vacant = true;
         // The next cluster counts its terms anew.
         self.leaders.retain(|_, (_, leader)| *leader != node);
-    }
-
-    /// Joins the clusters of two servers that have sent each other packets.
-    pub(in crate::run) fn join_clusters(&mut self, &Exchange { from, to, last_ns, .. }: &Exchange) {
-        let Suite { servers, led, .. } = &mut self.own_tests.suite;
-        let Some((sender, receiver)) = servers.get(&from).zip(servers.get(&to)) else { return };
-        if last_ns < sender.started_ns.max(receiver.started_ns) {
-            return;
-        }
-
-        let mut clusters = [sender.cluster, receiver.cluster];
-        clusters.sort_by_key(|cluster| (!led.contains(cluster), *cluster));
-        if receiver.peers.contains(&from) {
-            servers.values_mut().filter(|server| server.cluster == clusters[1]).for_each(|it| it.cluster = clusters[0]);
-        }
-        servers.entry(from).and_modify(|sender| _ = sender.peers.insert(to));
-    }
-
-    /// The name of the cluster of a suite's server.
-    pub(in crate::run) fn cluster_of_server(&self, node: usize) -> Option<String> {
-        self.own_tests.suite.servers.get(&node).map(|server| format!("cluster {}", server.cluster))
-    }
-
-    pub(in crate::run) fn note_leading_server(&mut self, node: usize) {
-        let suite = &mut self.own_tests.suite;
-        suite.led.extend(suite.servers.get(&node).map(|server| server.cluster));
     }
 
     /// The node that a script means by `port:N` or `pid:N`; `None` for any other name.
@@ -283,7 +308,7 @@ impl Conductor<'_> {
             _ => number.parse().is_ok_and(|pid| server.pids.contains(&pid)),
         };
 
-        let servers = &self.own_tests.suite.servers;
+        let servers = &self.user_tests.suite.servers;
         Some(match Vec::from_iter(servers.iter().filter(|(_, server)| has_it(server)))[..] {
             [(node, _)] => Ok(*node),
             [] => {
@@ -295,13 +320,6 @@ impl Conductor<'_> {
             }
             _ => Err(format!("several servers have {kind} {number}; name one by its pid")),
         })
-    }
-
-    /// Adds the server of a node to its status.
-    pub(in crate::run) fn add_server_status(&self, node: usize, status: &mut Value) {
-        if let Some(server) = self.own_tests.suite.servers.get(&node) {
-            (status["pids"], status["ports"]) = (json!(server.pids), json!(server.ports));
-        }
     }
 
     fn note_once(&mut self, note: String) {

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use temblor_checkers::status::ProcessStatus;
 
-use super::incidents::{Incident, Trace};
+use super::incidents::{Incident, Signature};
 use crate::host::text::{clipped, counted, first_listed};
 use crate::run::conductor::Conductor;
-use crate::run::own_tests::executions::Execution;
-use crate::run::own_tests::results::matching_line;
 use crate::run::recorder::Type;
+use crate::run::user_tests::execution::Execution;
+use crate::run::user_tests::results::matching_line;
 use crate::store::case_lines::CaseLine;
 use crate::store::test_cases::{CaseEnd, Junit};
 use crate::store::test_output::TEXT_MAX;
@@ -22,37 +22,39 @@ const NOTES_MAX: usize = 10;
 
 /// What has happened in the present execution.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct ExecutionState {
     pub lines: Vec<CaseLine>,
     /// The number of servers, and of those with a data folder.
     pub starts: u64,
     pub starts_with_folder: u64,
-    /// The worst lack of nodes.
-    pub shortage: Option<(usize, String)>,
-    /// The incidents that wait for the name of their case, and those of the control.
+    /// The largest number of nodes that were missing for the servers, with the explanation.
+    pub missing_nodes: Option<(usize, String)>,
+    /// The incidents that wait for the name of their case, and those that the control had.
     pub incidents: Vec<Incident>,
-    pub expected: Vec<Trace>,
+    pub expected: Vec<Signature>,
+    /// Whether the suite has asked for a fault in this execution.
     pub has_asked: bool,
+    /// Whether the present case has asked for a fault.
     pub is_asking: bool,
     /// The cases that have asked for faults.
     pub asking: BTreeSet<String>,
     has_met_planned_fault: bool,
-    /// By data folder: the files that the last kill has lost; `None` if its server had never synced.
+    /// For each data folder: the files that the last kill has lost; `None` if its server had never synced.
     pub killed: BTreeMap<String, Option<Vec<String>>>,
-    /// By data folder: the cluster of its last server.
+    /// For each data folder: the cluster of its last server.
     pub clusters: BTreeMap<String, u64>,
     /// An incident in a case that the control has not reached.
     pub uncontrolled: Option<String>,
     /// The kills that a restart has followed. Those of a teardown are no evidence.
     power_failures: u64,
     spared_kills: u64,
-    /// The files that servers have had to do without, each list with the position of its case in `lines`.
+    /// The files that servers lost before a restart, each list with the position of its case in `lines`.
     losses: Vec<(usize, Vec<String>)>,
     /// Why the control has ended the run, and whether that is a mistake in the set-up.
-    pub verdict: Option<(String, bool)>,
+    pub control_failure: Option<(String, bool)>,
 }
 
-impl Progress {
+impl ExecutionState {
     pub fn note_request(&mut self) {
         self.has_asked = true;
         self.is_asking = true;
@@ -67,7 +69,11 @@ impl Progress {
             return None;
         };
         self.power_failures += 1;
-        (!files.is_empty()).then(|| self.losses.push((self.lines.len(), files.clone()))).map(|()| files)
+        if files.is_empty() {
+            return None;
+        }
+        self.losses.push((self.lines.len(), files.clone()));
+        Some(files)
     }
 
     pub fn junit(&self, output: &str) -> Option<Junit> {
@@ -78,7 +84,7 @@ impl Progress {
     fn lost_in(&self, case: &str) -> Vec<String> {
         let is_named = self.lines.iter().any(|line| line.name == case);
         let losses =
-            self.losses.iter().filter(|(at, _)| !is_named || self.lines.get(*at).is_some_and(|it| it.name == case));
+            self.losses.iter().filter(|(at, _)| !is_named || self.lines.get(*at).is_some_and(|line| line.name == case));
         let mut seen = BTreeSet::new();
         losses.rev().flat_map(|(_, files)| files).filter(|file| seen.insert(*file)).cloned().collect()
     }
@@ -86,25 +92,25 @@ impl Progress {
 
 impl Conductor<'_> {
     /// Begins an execution of the suite.
-    pub(in crate::run::own_tests) fn begin_suite(&mut self) {
+    pub(in crate::run::user_tests) fn begin_suite(&mut self) {
         let is_control = self.is_in_control();
-        let suite = &mut self.own_tests.suite;
+        let suite = &mut self.user_tests.suite;
         suite.executions += u64::from(!is_control);
         let expected = suite.control.as_ref().map(|control| control.incidents.clone()).unwrap_or_default();
-        suite.progress = Progress { expected, ..Progress::default() };
+        suite.progress = ExecutionState { expected, ..ExecutionState::default() };
     }
 
-    /// Notes whether a fault is in force that the suite has not asked for.
-    pub(in crate::run::own_tests) fn look_for_planned_faults(&mut self) {
+    /// Records whether a fault is in force that the suite has not asked for.
+    pub(in crate::run::user_tests) fn check_for_planned_faults(&mut self) {
         let is_planned =
             self.layout.has_suite && self.nemesis.running_ids().any(|id| !self.scripts.faults.contains_key(&id));
-        self.own_tests.suite.progress.has_met_planned_fault |= is_planned;
+        self.user_tests.suite.progress.has_met_planned_fault |= is_planned;
     }
 
     pub(super) fn case_ended(&mut self, case: CaseLine) {
         self.settle_incidents(Some(&case.name));
-        self.own_tests.suite.servers.values_mut().for_each(|server| server.has_provoked_child = false);
-        let progress = &mut self.own_tests.suite.progress;
+        self.user_tests.suite.servers.values_mut().for_each(|server| server.has_provoked_child = false);
+        let progress = &mut self.user_tests.suite.progress;
         if std::mem::take(&mut progress.is_asking) {
             progress.asking.insert(case.name.clone());
         }
@@ -114,7 +120,7 @@ impl Conductor<'_> {
     }
 
     /// Decides the outcome of an execution after the control, and adds the evidence to the value of its op.
-    pub(in crate::run::own_tests) fn judge_suite(
+    pub(in crate::run::user_tests) fn judge_suite(
         &mut self,
         execution: &mut Execution,
         status: &str,
@@ -122,7 +128,7 @@ impl Conductor<'_> {
         value: &mut Value,
     ) -> Type {
         self.settle_incidents(None);
-        let mut progress = std::mem::take(&mut self.own_tests.suite.progress);
+        let mut progress = std::mem::take(&mut self.user_tests.suite.progress);
         let is_from_lines = execution.junit.is_none();
         if execution.test.when != When::Script {
             execution.junit = execution.junit.take().or_else(|| progress.junit(output));
@@ -134,16 +140,21 @@ impl Conductor<'_> {
         let has_only_own_faults = progress.has_asked && !progress.has_met_planned_fault;
         if has_only_own_faults {
             value["fail_on"] = true.into();
-            execution.asking.extend(progress.asking.iter().chain(control.iter().flat_map(|it| &it.asking)).cloned());
+            execution
+                .asking
+                .extend(progress.asking.iter().chain(control.iter().flat_map(|control| &control.asking)).cloned());
         }
-        let kind = self.own_tests.executions.results.decide(execution, status, output, value);
+        let kind = self.user_tests.executions.results.decide(execution, status, output, value);
 
         if kind == Type::Fail {
             // Some runners print the reasons after all cases.
             let is_new = control.is_some_and(|control| !control.matches_fail_on);
-            if let Some(line) = matching_line(execution.test.fail_on.iter(), output).filter(|_| is_from_lines && is_new)
+            if is_from_lines
+                && is_new
+                && let Some(line) = matching_line(execution.test.fail_on.iter(), output)
             {
-                (value["counts"], value["cause"]) = (true.into(), clipped(line, TEXT_MAX).into());
+                value["counts"] = true.into();
+                value["cause"] = clipped(line, TEXT_MAX).into();
             }
             if has_only_own_faults && execution.junit.is_none() {
                 if self.control().is_some_and(|control| control.has_other_errors) {
@@ -159,7 +170,7 @@ impl Conductor<'_> {
     }
 
     /// Sets the cases aside that have failed in the control. Returns whether only they explain the status.
-    fn set_cases_aside(&self, execution: &mut Execution, status: &str, progress: &mut Progress) -> bool {
+    fn set_cases_aside(&self, execution: &mut Execution, status: &str, progress: &mut ExecutionState) -> bool {
         let (Some(junit), Some(control)) = (&mut execution.junit, self.control()) else { return false };
         for case in &mut junit.cases {
             match &mut case.end {
@@ -173,6 +184,7 @@ impl Conductor<'_> {
                 _ => {}
             }
         }
+
         let is_complete = junit.names(CaseEnd::Passed).count() >= control.passed.max(1);
         status == control.status
             && !ProcessStatus::parse(status).is_success()
@@ -181,7 +193,7 @@ impl Conductor<'_> {
     }
 
     /// Names the files that were lost before each failure.
-    fn add_losses(&mut self, progress: &Progress, value: &mut Value) {
+    fn add_losses(&mut self, progress: &ExecutionState, value: &mut Value) {
         let has_cases = value["cases"].as_array().is_some_and(|cases| !cases.is_empty());
         let all = progress.lost_in("");
         if !all.is_empty() {
@@ -211,8 +223,8 @@ impl Conductor<'_> {
         ));
     }
 
-    /// Says what the execution has not tested.
-    fn add_doubts(&mut self, progress: &Progress, execution: &Execution, value: &mut Value) {
+    /// Reports what the execution has not tested.
+    fn add_doubts(&mut self, progress: &ExecutionState, execution: &Execution, value: &mut Value) {
         if progress.power_failures > 0 {
             value["power_failures"] = progress.power_failures.into();
             let kills = counted(progress.power_failures, "kill of the suite", "kills of the suite");
@@ -229,7 +241,7 @@ impl Conductor<'_> {
             let advice = "let the suite go on after a failed case";
             value["doubt"] = format!("had {what}, but the control stopped before that case; {advice}").into();
         }
-        match &progress.shortage {
+        match &progress.missing_nodes {
             Some((_, why)) if execution.test.when == When::Script => {
                 value["doubt"] = format!("started more servers than there are nodes: {why}").into();
             }

@@ -1,24 +1,22 @@
-//! Starts, times and records *executions*: single runs of a user's test command, or of a command for a script.
+//! Starts, times and records executions of the user's tests, and of the commands that scripts request.
 //!
-//! Each execution is one op in the history, and runs on a node's *machine* (sandbox). A test that *judges* causes a
-//! violation if it fails. One that runs during the faults and does not judge is only *load*. A test with `until_end` is
-//! meant to run until the faults have been *healed* (lifted at the end of the plan).
+//! Each execution is one op in the history, and runs on a node's machine. A test with `until_end` is meant to run until
+//! the heal.
 //!
 //! The outcome is unknown if the test could not do its work: its own machine was hit, or temblor ended it early.
 //!
-//! `execute` orders the machine to run the command, and the outcome comes back to `executed`. Meanwhile the scheduler
-//! of tests polls `limit_executions`. Every execution ends in `conclude_execution`. `task.bound_ms` is the system's
-//! time to settle after the heal. A *script* is a user's program that requests faults and commands during the run.
+//! `execute` orders the machine to run the command, and the outcome comes back to `handle_execution_outcome`. Meanwhile
+//! `schedule.rs` polls `limit_executions`. Every execution ends in `conclude_execution`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
+use super::execution::{Execution, Origin, TestInstance};
 use super::results::{RUNNING, Results, has_reported_failure};
-use super::turns::Slot;
-use super::{Context, OwnTests};
+use super::{Context, UserTests};
 use crate::host::text::seconds;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
@@ -63,63 +61,8 @@ impl Executions {
     }
 }
 
-/// Who asked for an execution.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::run) enum Origin {
-    /// The schedule of the tests, for this copy of a test.
-    Test(Slot),
-    /// A script, which waits for the result on this connection.
-    Script { connection: u64 },
-}
-
-/// One run of a command.
-#[derive(Debug)]
-pub(in crate::run) struct Execution {
-    pub test: TestLayout,
-    pub origin: Origin,
-    pub node: usize,
-    client: u32,
-    /// The value of the op in the history.
-    value: Value,
-    pub begun_ns: u64,
-    /// The deadline of the execution or, once it is cancelled, of the machine's confirmation, in ns.
-    pub until_ns: u64,
-    /// Why a failure would prove nothing.
-    pub excuse: Option<String>,
-    /// Why temblor cancelled the execution, unless that counts as a failure.
-    pub stopped: Option<String>,
-    pub is_cancelled: bool,
-    /// Whether any fault had begun before the execution ended.
-    is_disturbed: bool,
-    /// Whether a fault has hit the disk or clock of the execution's machine.
-    pub is_degraded: bool,
-    /// The times of the execution's first and last use of the system, in ns.
-    pub contact_ns: Option<(u64, u64)>,
-    pub junit: Option<Junit>,
-    /// Whether the test has reported a failed assertion through the Antithesis SDK.
-    pub has_failed_assertion: bool,
-    /// Whether the file to which that SDK writes ends in half a line.
-    pub has_torn_assertion: bool,
-    /// Whether the test starts its own servers, and its cases that have met only the faults that they asked for.
-    pub is_suite: bool,
-    pub asking: BTreeSet<String>,
-}
-
-impl Execution {
-    /// Whether the execution is load that has met a fault, and so may fail without a violation.
-    pub fn is_load(&self) -> bool {
-        self.test.when == When::During && !self.test.judges && (self.is_disturbed || self.is_suite)
-    }
-
-    /// Whether this is a test during the faults that is meant to finish, and is still within its limit.
-    pub fn ends_by_itself(&self, now_ns: u64) -> bool {
-        self.test.when == When::During && !self.test.until_end && (now_ns - self.begun_ns) / 1_000 < self.test.limit_us
-    }
-}
-
-// `OwnTests` is the state of the user's tests: their `executions`, and the scheduler's `turns`.
-impl OwnTests {
-    /// Ends an execution for this reason. Without a reason it has failed.
+impl UserTests {
+    /// Cancels an execution for this reason. Without a reason, that counts as a failure.
     pub(in crate::run) fn cancel(&mut self, cx: &mut Context<'_>, id: u32, why: Option<&str>) {
         let Some(execution) = self.executions.running.get_mut(&id).filter(|execution| !execution.is_cancelled) else {
             return;
@@ -156,7 +99,7 @@ impl OwnTests {
         }
     }
 
-    /// Adds what the execution whose outcome comes next has left in files.
+    /// Adds the result files of the execution whose outcome comes next.
     pub(in crate::run) fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
         if let Some(execution) = self.executions.running.get_mut(&id) {
             execution.junit = junit.map(|junit| *junit);
@@ -165,12 +108,11 @@ impl OwnTests {
     }
 }
 
-// The `Conductor` interprets the plan and writes the history. It does no I/O with nodes, but issues orders.
 impl Conductor<'_> {
     /// Records the `invoke` of an execution and starts it. Only a script passes a `command`; a test has its own.
     pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, origin: Origin, command: Vec<String>) {
-        self.own_tests.executions.count += 1;
-        let id = self.own_tests.executions.count;
+        self.user_tests.executions.count += 1;
+        let id = self.user_tests.executions.count;
         let client = self.requests.new_client();
 
         // Each execution gets its own 31-bit seed.
@@ -192,14 +134,14 @@ impl Conductor<'_> {
             self.begin_suite();
         }
         let admin = match origin {
-            Origin::Test(slot) => Admin::Test { test: slot.test, server: self.server_of(slot), seed },
+            Origin::Test(instance) => Admin::Test { test: instance.test, server: self.server_of(instance), seed },
             Origin::Script { .. } => {
                 value["command"] = json!(command);
                 Admin::Execute(command)
             }
         };
         self.recorder.any_client(client, Type::Invoke, "test", &value, None);
-        self.order_job(JobId::Test(id), node, admin);
+        self.order_machine_command(JobId::Test(id), node, admin);
 
         let begun_ns = self.now_ns;
         let until_ns = if test.until_end { u64::MAX } else { begun_ns + test.limit_us * 1_000 };
@@ -223,18 +165,18 @@ impl Conductor<'_> {
             is_suite,
             asking: BTreeSet::new(),
         };
-        self.own_tests.executions.running.insert(id, execution);
+        self.user_tests.executions.running.insert(id, execution);
     }
 
     /// The node that the placeholders in a test's command refer to. That is the test's own node if it runs servers. On
-    /// a client machine, the copies of the test are spread over the main role (the first group of nodes).
-    pub(super) fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
+    /// a client machine, the copies of the test are spread over the first role.
+    pub(super) fn server_of(&self, TestInstance { node, copy, .. }: TestInstance) -> usize {
         if self.layout.roles[self.layout.role_of(node)].has_daemons {
             return node;
         }
 
-        // Choose among the main role's current members. From the heal on, skip those that are down.
-        let members = self.cluster().members_beside(self.layout.roles[0].nodes[0]);
+        // Choose among the first role's current members. From the heal on, skip those that are down.
+        let members = self.cluster().members_of_same_role(self.layout.roles[0].nodes[0]);
         let up = Vec::from_iter(
             members.iter().copied().filter(|node| !self.phases.has_heal_begun() || self.nodes[*node].is_up()),
         );
@@ -244,11 +186,11 @@ impl Conductor<'_> {
     /// Handles the executions whose deadlines have passed.
     pub(super) fn limit_executions(&mut self) {
         if !self.nemesis.is_idle() {
-            self.own_tests.executions.disturbed_ns = Some(self.now_ns);
+            self.user_tests.executions.disturbed_ns = Some(self.now_ns);
         }
 
         let overdue =
-            self.own_tests.executions.running.iter().filter(|(_, execution)| execution.until_ns <= self.now_ns);
+            self.user_tests.executions.running.iter().filter(|(_, execution)| execution.until_ns <= self.now_ns);
         for (id, is_cancelled) in Vec::from_iter(overdue.map(|(id, execution)| (*id, execution.is_cancelled))) {
             if is_cancelled {
                 self.conclude_execution(id, "timeout", "");
@@ -263,17 +205,18 @@ impl Conductor<'_> {
         let is_cluster_healthy = self.nemesis.is_idle()
             && (0..self.nodes.len())
                 .all(|node| self.cluster().is_reachable_member(node) || !self.cluster().is_member(node));
-        let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
+        let Some(execution) = self.user_tests.executions.running.get_mut(&id) else { return };
         let TestLayout { when, judges, limit_us, .. } = execution.test;
         let limit_ns = limit_us * 1_000;
         let settle_ns = self.task.bound_ms * 1_000_000;
         let is_disturbed = when == When::During
-            && self.own_tests.executions.disturbed_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
+            && self.user_tests.executions.disturbed_ns.is_some_and(|ns| ns + settle_ns >= execution.begun_ns);
 
-        // Faults may hold a test up. So one that judges gets the time to settle and its whole limit from the heal.
-        // Closed-loop plans, whose operations follow each other regardless of their times, get no such extension.
+        // Faults may hold a test up. So one whose failure is a violation gets the time to settle and its whole limit
+        // from the heal. Closed-loop plans, whose operations follow each other regardless of their times, get no such
+        // extension.
         if is_disturbed && judges && !self.task.plan.surroundings.closed_loop {
-            let healed_ns = self.own_tests.executions.healed_ns;
+            let healed_ns = self.user_tests.executions.healed_ns;
             let until_ns = healed_ns.map_or(self.now_ns + HEAL_POLL_NS, |ns| ns + settle_ns + limit_ns);
             if self.now_ns < until_ns {
                 execution.until_ns = until_ns;
@@ -298,19 +241,19 @@ impl Conductor<'_> {
 
     /// Cancels an execution. With `None` for the reason, that counts as a failure of the test.
     pub(super) fn cancel(&mut self, id: u32, why: Option<&str>) {
-        self.with_own_tests(|tests, cx| tests.cancel(cx, id, why));
+        self.with_user_tests(|tests, cx| tests.cancel(cx, id, why));
     }
 
     /// Ends the executions on a node that has exited, or on all nodes, with `why` as their excuse.
     pub(in crate::run) fn end_executions(&mut self, node: Option<usize>, why: &str) {
-        let there = self
-            .own_tests
+        let on_node = self
+            .user_tests
             .executions
             .running
             .iter()
             .filter(|(_, execution)| node.is_none_or(|node| node == execution.node));
-        for id in Vec::from_iter(there.map(|(id, _)| *id)) {
-            if let Some(execution) = self.own_tests.executions.running.get_mut(&id) {
+        for id in Vec::from_iter(on_node.map(|(id, _)| *id)) {
+            if let Some(execution) = self.user_tests.executions.running.get_mut(&id) {
                 execution.excuse.get_or_insert_with(|| why.to_owned());
             }
             // There is neither an exit status nor any output.
@@ -320,12 +263,12 @@ impl Conductor<'_> {
 
     /// The test whose execution has this id.
     pub(crate) fn test_of(&self, id: u32) -> Option<&TestLayout> {
-        self.own_tests.executions.running.get(&id).map(|execution| &execution.test)
+        self.user_tests.executions.running.get(&id).map(|execution| &execution.test)
     }
 
     /// Handles the outcome of an execution.
-    pub(in crate::run) fn executed(&mut self, id: u32, outcome: &Outcome) {
-        let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
+    pub(in crate::run) fn handle_execution_outcome(&mut self, id: u32, outcome: &Outcome) {
+        let Some(execution) = self.user_tests.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
             // The command wrote too much output.
             Outcome::Ran { status, output } if status == FLOODED => {
@@ -340,8 +283,8 @@ impl Conductor<'_> {
         };
 
         // A test that has never passed gets no excuse before any fault: that is a mistake in the set-up like any other.
-        let is_first = self.own_tests.executions.disturbed_ns.is_none()
-            && !self.own_tests.turns.passed.contains_key(&execution.test.name);
+        let is_first = self.user_tests.executions.disturbed_ns.is_none()
+            && !self.user_tests.schedule.passed.contains_key(&execution.test.name);
         if !is_first && execution.excuse.is_none() {
             execution.excuse = excuse;
         }
@@ -350,10 +293,10 @@ impl Conductor<'_> {
 
     /// Decides the outcome of an execution, records it, and passes it on to whoever asked for the execution.
     fn conclude_execution(&mut self, id: u32, mut status: &str, output: &str) {
-        let Some(mut execution) = self.own_tests.executions.running.remove(&id) else { return };
+        let Some(mut execution) = self.user_tests.executions.running.remove(&id) else { return };
         // For a test during the faults, write to the history which nodes it used, and when.
         self.record_contact(&execution);
-        execution.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
+        execution.is_disturbed = self.user_tests.executions.disturbed_ns.is_some();
         // Both kinds run after the heal: `After` once, and `Settled` until it succeeds.
         if execution.excuse.is_none() && matches!(execution.test.when, When::After | When::Settled) {
             execution.excuse = self.lost_node_excuse();
@@ -375,12 +318,12 @@ impl Conductor<'_> {
         let kind = match execution.is_suite {
             true if is_control => self.judge_control(&mut execution, status, output),
             true => self.judge_suite(&mut execution, status, output, &mut value),
-            false => self.own_tests.executions.results.decide(&execution, status, output, &mut value),
+            false => self.user_tests.executions.results.decide(&execution, status, output, &mut value),
         };
         value["status"] = json!(status);
         value["output"] = json!(tail(output, if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE }));
         // A cleanup after failed load is retried, so only the failure of its last attempt casts doubt on the run.
-        if execution.test.when == When::Cleanup && kind != Type::Ok && self.own_tests.turns.is_last_attempt {
+        if execution.test.when == When::Cleanup && kind != Type::Ok && self.user_tests.schedule.is_last_attempt {
             value["doubt"] = "did not succeed within its limit after the heal".into();
         }
         self.recorder.any_client(execution.client, kind, "test", &value, None);
@@ -396,10 +339,10 @@ impl Conductor<'_> {
         }
         if kind == Type::Info && (execution.is_cancelled || execution.excuse.is_some()) {
             // Antithesis's `finally` tests run only if all load has ended by itself.
-            self.own_tests.turns.was_cut = true;
+            self.user_tests.schedule.was_interrupted = true;
         }
         match execution.origin {
-            Origin::Test(slot) => self.end_turn(slot, kind, self.now_ns - execution.begun_ns),
+            Origin::Test(instance) => self.reschedule_test(instance, kind, self.now_ns - execution.begun_ns),
             Origin::Script { connection } => {
                 self.reply(connection, Ok(json!({ "status": status, "output": tail(output, OUTPUT_OF_FAILURE) })))
             }
@@ -417,16 +360,16 @@ impl Conductor<'_> {
     fn counts_as_running(&self, execution: &Execution, output: &str) -> bool {
         self.is_unseen(execution)
             || (execution.junit.is_none() && has_reported_failure(&execution.test, output))
-            || execution.contact_ns.map(|(_, last_ns)| last_ns) >= self.own_tests.executions.disturbed_ns
+            || execution.contact_ns.map(|(_, last_ns)| last_ns) >= self.user_tests.executions.disturbed_ns
     }
 
     /// Remembers a missed time limit, and adds hints if the failure looks like a mistake in the set-up.
     fn note_failed_execution(&mut self, execution: &Execution, status: &str, output: &str) {
         let test = &execution.test;
         if status == "timeout" {
-            self.own_tests.executions.missed_limit_us = Some(test.limit_us);
+            self.user_tests.executions.missed_limit_us = Some(test.limit_us);
         }
-        if self.own_tests.turns.passed.contains_key(&test.name) {
+        if self.user_tests.schedule.passed.contains_key(&test.name) {
             return;
         }
 
@@ -442,7 +385,7 @@ impl Conductor<'_> {
         }
 
         let is_test = test.when == When::During || (test.judges && test.when != When::Script);
-        if is_test && self.own_tests.executions.disturbed_ns.is_none() {
+        if is_test && self.user_tests.executions.disturbed_ns.is_none() {
             self.note_mistake(&test.name, execution.node, output);
         }
     }
@@ -459,10 +402,10 @@ impl Conductor<'_> {
 
     /// Marks the set-up as mistaken, and shows the output of the first test that failed before any fault.
     fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
-        if self.own_tests.turns.has_mistake {
+        if self.user_tests.schedule.has_mistake {
             return;
         }
-        self.own_tests.turns.has_mistake = true;
+        self.user_tests.schedule.has_mistake = true;
         self.show_output(test, node, output);
 
         let name = self.name(node);

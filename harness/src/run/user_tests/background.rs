@@ -1,4 +1,5 @@
-//! Background requests: their commands run again and again during the main phase. Nothing waits for them, and no verdict is theirs.
+//! Runs the commands that send background requests, repeatedly during the main phase. Nothing waits for them, and they
+//! don't affect the verdict.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +7,17 @@ use serde_json::json;
 use temblor_checkers::status::ProcessStatus;
 use temblor_workloads::chance::mix;
 
-use super::turns::Slot;
+use super::execution::TestInstance;
 use crate::host::text::clipped;
 use crate::run::conductor::Conductor;
 use crate::run::order::{Admin, Outcome};
 use crate::run::recorder::Type;
+use crate::systems::daemons::Layout;
 use crate::testbed::machines::control::{JobId, Successes};
 
 /// The pause before a command runs again after it has ended with code 0, and after anything else, in ns.
 const PAUSES_NS: [u64; 2] = [10_000_000, 200_000_000];
-/// The least time that they get, in ns. A shrunk plan may be shorter than a command needs to start.
+/// The least time that background requests get, in ns. A shrunk plan may be shorter than a command needs to start.
 const SPAN_MIN_NS: u64 = 1_000_000_000;
 /// Sets the seeds of these commands apart from those of tests.
 const PURPOSE: u64 = 0x42_41_43_4B;
@@ -26,8 +28,8 @@ const LINE_MAX: usize = 200;
 pub(in crate::run) struct Background {
     running: BTreeMap<u32, Running>,
     count: u32,
-    /// When each slot may run again, in ns.
-    next_ns: BTreeMap<Slot, u64>,
+    /// When each instance of a command may run again, in ns.
+    next_ns: BTreeMap<TestInstance, u64>,
     /// When the first command was started, in ns.
     begun_ns: Option<u64>,
     is_stopped: bool,
@@ -39,10 +41,10 @@ pub(in crate::run) struct Background {
 
 #[derive(Debug)]
 struct Running {
-    slot: Slot,
-    /// The life of its node.
+    instance: TestInstance,
+    /// The incarnation of the command's node.
     incarnation: u32,
-    /// Its limit, in ns; `None` once it has been cancelled.
+    /// The command's deadline, in ns; `None` once it has been cancelled.
     until_ns: Option<u64>,
 }
 
@@ -53,63 +55,89 @@ impl Background {
         let pauses = self.next_ns.values().copied().filter(|_| !self.is_stopped);
         limits.chain(pauses).filter(|at_ns| (now_ns + 1..u64::MAX).contains(at_ns)).min()
     }
+
+    /// Until when the heal has to wait for background requests that have only just begun, in ns.
+    pub fn awaited_until_ns(&self, now_ns: u64) -> Option<u64> {
+        let Self { begun_ns, is_stopped, .. } = self;
+        begun_ns.map(|begun_ns| begun_ns + SPAN_MIN_NS).filter(|until_ns| !is_stopped && *until_ns > now_ns)
+    }
+
+    /// How often each kind that the run has sent succeeded. Kinds of several tests have their test's name in front.
+    pub fn success_counts(&self, layout: &Layout) -> BTreeMap<String, u64> {
+        let mut all = BTreeMap::new();
+        for (test, counts) in &self.successes {
+            let name = &layout.background[*test].name;
+            let prefix = if layout.has_several_background_tests { format!("{name}/") } else { String::new() };
+            all.extend(counts.iter().map(|(kind, count)| (format!("{prefix}{kind}"), *count)));
+        }
+        all
+    }
+
+    /// Adds a note for each command of which no request succeeded, because it is probably broken.
+    pub fn note_unsuccessful(&self, layout: &Layout, notes: &mut Vec<String>) {
+        let Self { successes, last_lines, .. } = self;
+        for (test, _) in successes.iter().filter(|(_, counts)| counts.values().all(|count| *count == 0)) {
+            let last = last_lines
+                .get(test)
+                .map_or(String::new(), |line| format!("; its last line: {}", clipped(line, LINE_MAX)));
+            notes.push(format!("{} never printed `ok KIND`{last}", layout.background[*test].name));
+        }
+    }
 }
 
 impl Conductor<'_> {
     /// Ends the commands that have had their time, and starts those that are due.
     pub(in crate::run) fn advance_background(&mut self) {
         let nodes = &self.nodes;
-        let background = &mut self.own_tests.background;
+        let background = &mut self.user_tests.background;
         // A machine that has ended sends no outcome.
         background.running.retain(|_, running| {
-            let node = &nodes[running.slot.node];
+            let node = &nodes[running.instance.node];
             node.is_up() && node.incarnation == running.incarnation
         });
         let now_ns = self.now_ns;
         self.cancel_background(|until_ns| until_ns <= now_ns);
-        let is_held = self.own_tests.background.is_stopped || self.is_checking_scene();
+
+        let is_held = self.user_tests.background.is_stopped || self.is_checking_scene();
         if !self.is_in_main_phase() || is_held || self.phases.is_in_first_start() {
             return;
         }
-        for slot in self.slots_of(&self.layout.background, |_| true) {
-            let background = &self.own_tests.background;
-            let is_due = background.next_ns.get(&slot).is_none_or(|next_ns| *next_ns <= self.now_ns)
-                && background.running.values().all(|running| running.slot != slot);
-            if is_due && self.may_run(slot) {
-                self.start_background(slot);
+        for instance in self.instances_of(&self.layout.background, |_| true) {
+            let background = &self.user_tests.background;
+            let is_due = background.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
+                && background.running.values().all(|running| running.instance != instance);
+            if is_due && self.may_run(instance) {
+                self.start_background(instance);
             }
         }
     }
 
-    fn start_background(&mut self, slot: Slot) {
-        let test = &self.layout.background[slot.test];
+    fn start_background(&mut self, instance: TestInstance) {
+        let test = &self.layout.background[instance.test];
         let until_ns = if test.until_end { u64::MAX } else { self.now_ns + test.limit_us * 1_000 };
-        let background = &mut self.own_tests.background;
+
+        let background = &mut self.user_tests.background;
         background.begun_ns.get_or_insert(self.now_ns);
         background.count += 1;
         let id = background.count;
-        background
-            .running
-            .insert(id, Running { slot, incarnation: self.nodes[slot.node].incarnation, until_ns: Some(until_ns) });
+        background.running.insert(
+            id,
+            Running { instance, incarnation: self.nodes[instance.node].incarnation, until_ns: Some(until_ns) },
+        );
         background
             .successes
-            .entry(slot.test)
+            .entry(instance.test)
             .or_insert_with(|| test.kinds.iter().map(|kind| (kind.clone(), 0)).collect());
+
         let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
         let seed = (mix(seed, &[PURPOSE, id.into()]) >> 33) as u32;
-        let admin = Admin::Test { test: slot.test, server: self.server_of(slot), seed };
-        self.order_job(JobId::Background(id), slot.node, admin);
-    }
-
-    /// Until when the heal has to wait for background requests that have only just begun, in ns.
-    pub(in crate::run) fn background_awaited_ns(&self) -> Option<u64> {
-        let Background { begun_ns, is_stopped, .. } = &self.own_tests.background;
-        begun_ns.map(|begun_ns| begun_ns + SPAN_MIN_NS).filter(|until_ns| !is_stopped && *until_ns > self.now_ns)
+        let admin = Admin::Test { test: instance.test, server: self.server_of(instance), seed };
+        self.order_machine_command(JobId::Background(id), instance.node, admin);
     }
 
     /// Ends the background requests for good.
     pub(in crate::run) fn stop_background(&mut self) {
-        self.own_tests.background.is_stopped = true;
+        self.user_tests.background.is_stopped = true;
         self.cancel_background(|_| true);
     }
 
@@ -120,60 +148,41 @@ impl Conductor<'_> {
 
     fn cancel_background(&mut self, is_over: impl Fn(u64) -> bool) {
         let mut cancelled = Vec::new();
-        for (id, running) in &mut self.own_tests.background.running {
+        for (id, running) in &mut self.user_tests.background.running {
             if running.until_ns.take_if(|until_ns| is_over(*until_ns)).is_some() {
-                cancelled.push((*id, running.slot.node));
+                cancelled.push((*id, running.instance.node));
             }
         }
         for (id, node) in cancelled {
-            self.order_job(JobId::Background(id), node, Admin::Cancel);
+            self.order_machine_command(JobId::Background(id), node, Admin::Cancel);
         }
     }
 
     /// Handles the outcome of a command, and records which of its requests have succeeded.
     pub(in crate::run) fn background_ended(&mut self, id: u32, outcome: &Outcome) {
-        let Some(Running { slot, until_ns, .. }) = self.own_tests.background.running.remove(&id) else { return };
+        let Some(Running { instance, until_ns, .. }) = self.user_tests.background.running.remove(&id) else { return };
         let (status, mut printed) = match outcome {
             Outcome::Ran { status, output } => (status.as_str(), serde_json::from_str(output).unwrap_or_default()),
             Outcome::Refused(why) => ("not started", Successes { last_line: why.clone(), ..Successes::default() }),
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
-        let test = &self.layout.background[slot.test];
+
+        let test = &self.layout.background[instance.test];
         let status = if until_ns.is_none() { "stopped" } else { status };
         printed.counts.retain(|kind, _| test.kinds.contains(kind));
-        let value = json!({ "node": self.name(slot.node), "name": test.name, "status": status, "ok": printed.counts });
+        let value =
+            json!({ "node": self.name(instance.node), "name": test.name, "status": status, "ok": printed.counts });
         self.recorder.nemesis(Type::Info, "background", &value);
-        let background = &mut self.own_tests.background;
+
+        let background = &mut self.user_tests.background;
         for (kind, count) in printed.counts {
-            *background.successes.entry(slot.test).or_default().entry(kind).or_default() += count;
+            *background.successes.entry(instance.test).or_default().entry(kind).or_default() += count;
         }
         if !printed.last_line.is_empty() {
-            background.last_lines.insert(slot.test, printed.last_line);
+            background.last_lines.insert(instance.test, printed.last_line);
         }
         background
             .next_ns
-            .insert(slot, self.now_ns + PAUSES_NS[usize::from(!ProcessStatus::parse(status).is_success())]);
-    }
-
-    /// How often each kind that the run has sent succeeded. Kinds of several tests have their test's name in front.
-    pub(in crate::run) fn background_successes(&self) -> BTreeMap<String, u64> {
-        let mut all = BTreeMap::new();
-        for (test, counts) in &self.own_tests.background.successes {
-            let name = &self.layout.background[*test].name;
-            let prefix = if self.layout.has_several_background_tests { format!("{name}/") } else { String::new() };
-            all.extend(counts.iter().map(|(kind, count)| (format!("{prefix}{kind}"), *count)));
-        }
-        all
-    }
-
-    /// Notes the tests of which no request succeeded. Their commands are probably broken.
-    pub(in crate::run) fn note_idle_background(&mut self) {
-        let Background { successes, last_lines, .. } = &self.own_tests.background;
-        for (test, _) in successes.iter().filter(|(_, counts)| counts.values().all(|count| *count == 0)) {
-            let last = last_lines
-                .get(test)
-                .map_or(String::new(), |line| format!("; its last line: {}", clipped(line, LINE_MAX)));
-            self.report.notes.push(format!("{} never printed `ok KIND`{last}", self.layout.background[*test].name));
-        }
+            .insert(instance, self.now_ns + PAUSES_NS[usize::from(!ProcessStatus::parse(status).is_success())]);
     }
 }

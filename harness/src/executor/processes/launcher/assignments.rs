@@ -7,24 +7,25 @@ use crate::host::text::{counted, listed};
 use crate::systems::daemons::ServerPattern;
 use crate::testbed::launcher::{Match, ServerCommand};
 
-/// What tells servers apart: their arguments, working directory and environment. The path of their program may be random.
+/// Identifies a server by its arguments, working directory and environment. The path of its program may be random.
 type ServerKey = (Vec<String>, PathBuf, BTreeMap<String, String>);
 
-pub(in crate::executor::processes) struct Slots {
+/// Which server runs on which node.
+pub(in crate::executor::processes) struct Assignments {
     patterns: Vec<ServerPattern>,
-    /// By node.
-    slots: BTreeMap<usize, Slot>,
+    /// The assignment of each node.
+    assignments: BTreeMap<usize, Assignment>,
     /// The nodes whose servers have exited without a signal from the launcher, the earliest first.
     exits: Vec<(usize, String)>,
 }
 
 #[derive(Default)]
-struct Slot {
+struct Assignment {
     pattern: usize,
-    /// That of its last server.
+    /// The command of the node's last server.
     command: Option<ServerKey>,
     is_running: bool,
-    /// A server that has gone into the background has none.
+    /// The server's stand-in; `None` once the server has gone into the background.
     stand_in: Option<usize>,
     is_signalled: bool,
 }
@@ -32,28 +33,33 @@ struct Slot {
 /// Why a server gets no node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::executor::processes) enum Refusal {
-    /// Its `<number>` is that of no node.
+    /// The server's `<number>` is that of no node.
     Number,
-    /// All nodes that could take it have a server.
+    /// All nodes that could take the server have one already.
     Taken,
 }
 
-impl Slots {
+impl Assignments {
     pub fn new(patterns: Vec<ServerPattern>) -> Self {
-        let mut slots = BTreeMap::new();
+        let mut assignments = BTreeMap::new();
         for (position, pattern) in patterns.iter().enumerate() {
-            slots.extend(pattern.nodes.iter().map(|node| (*node, Slot { pattern: position, ..Slot::default() })));
+            assignments.extend(
+                pattern.nodes.iter().map(|node| (*node, Assignment { pattern: position, ..Assignment::default() })),
+            );
         }
-        Self { patterns, slots, exits: Vec::new() }
+        Self { patterns, assignments, exits: Vec::new() }
     }
 
     /// Completes a match with the number of the node whose port is in `$PORT`, as in most Procfiles.
-    pub fn numbered(&self, found: Match, command: &ServerCommand) -> Match {
+    pub fn numbered(&self, matched: Match, command: &ServerCommand) -> Match {
         let port = command.environment.get("PORT").and_then(|port| port.parse::<u16>().ok());
-        let ports = &self.patterns[found.pattern].ports;
-        let mut owners = (1..).zip(ports).filter(|(_, own)| Some(**own) == port).map(|(number, _)| number);
-        let only_owner = owners.next().filter(|_| owners.next().is_none());
-        Match { number: found.number.or(only_owner), ..found }
+        let ports = &self.patterns[matched.pattern].ports;
+        let mut owners = (1..).zip(ports).filter(|(_, node_port)| Some(**node_port) == port).map(|(number, _)| number);
+        let only_owner = match (owners.next(), owners.next()) {
+            (Some(number), None) => Some(number),
+            _ => None,
+        };
+        Match { number: matched.number.or(only_owner), ..matched }
     }
 
     /// Each node with its entry in `ports`.
@@ -61,61 +67,66 @@ impl Slots {
         self.patterns.iter().flat_map(|pattern| pattern.nodes.iter().copied().zip(pattern.ports.iter().copied()))
     }
 
-    /// Whether several nodes could take such a server.
-    pub fn has_choice(&self, found: Match) -> bool {
-        found.number.is_none() && self.patterns[found.pattern].nodes.len() > 1
+    /// Whether several nodes could take a server with this match.
+    pub fn has_choice(&self, matched: Match) -> bool {
+        matched.number.is_none() && self.patterns[matched.pattern].nodes.len() > 1
     }
 
     /// Takes the node with the server's number, or the one that has run the same command, or the first vacant one.
-    pub fn assign(&mut self, stand_in: usize, found: Match, command: &ServerCommand) -> Result<usize, Refusal> {
-        let nodes = &self.patterns[found.pattern].nodes;
-        let nodes = match found.number {
+    pub fn assign(&mut self, stand_in: usize, matched: Match, command: &ServerCommand) -> Result<usize, Refusal> {
+        let nodes = &self.patterns[matched.pattern].nodes;
+        let nodes = match matched.number {
             Some(number) => nodes.get(number.wrapping_sub(1)..number).ok_or(Refusal::Number)?,
             None => nodes,
         };
         let command = Some(key_of(command));
-        let vacant = nodes.iter().filter(|node| !self.slots[node].is_running);
-        let difference = |node: &&usize| match (&self.slots[*node].command, &command) {
+        let vacant = nodes.iter().filter(|node| !self.assignments[node].is_running);
+        let difference = |node: &&usize| match (&self.assignments[*node].command, &command) {
             (Some(last), Some(new)) if (&last.0, &last.1) == (&new.0, &new.1) => u8::from(last.2 != new.2),
             _ => 2,
         };
         let node = *vacant.min_by_key(difference).ok_or(Refusal::Taken)?;
 
-        let slot =
-            Slot { pattern: found.pattern, command, is_running: true, stand_in: Some(stand_in), is_signalled: false };
-        self.slots.insert(node, slot);
+        let assignment = Assignment {
+            pattern: matched.pattern,
+            command,
+            is_running: true,
+            stand_in: Some(stand_in),
+            is_signalled: false,
+        };
+        self.assignments.insert(node, assignment);
         self.exits.retain(|(other, _)| *other != node);
         Ok(node)
     }
 
     pub fn node_of(&self, stand_in: usize) -> Option<usize> {
-        self.slots.iter().find(|(_, slot)| slot.stand_in == Some(stand_in)).map(|(node, _)| *node)
+        self.assignments.iter().find(|(_, assignment)| assignment.stand_in == Some(stand_in)).map(|(node, _)| *node)
     }
 
     /// The name of the launched process of a node.
     pub fn process_of(&self, node: usize) -> &str {
-        &self.patterns[self.slots[&node].pattern].process
+        &self.patterns[self.assignments[&node].pattern].process
     }
 
-    /// Notes that the launcher has signalled the server of a node. Returns the name of its process.
+    /// Records that the launcher has signalled the server of a node. Returns the name of its process.
     pub fn note_signal(&mut self, node: usize) -> &str {
-        self.slot(node).is_signalled = true;
+        self.assignment(node).is_signalled = true;
         self.process_of(node)
     }
 
     pub fn release_stand_in(&mut self, node: usize) -> Option<usize> {
-        self.slot(node).stand_in.take()
+        self.assignment(node).stand_in.take()
     }
 
     pub fn vacate(&mut self, node: usize, status: String) {
-        self.slot(node).is_running = false;
-        if !self.slots[&node].is_signalled {
+        self.assignment(node).is_running = false;
+        if !self.assignments[&node].is_signalled {
             self.exits.push((node, status));
         }
     }
 
     pub fn vacant(&self) -> Vec<usize> {
-        self.slots.iter().filter(|(_, slot)| !slot.is_running).map(|(node, _)| *node).collect()
+        self.assignments.iter().filter(|(_, assignment)| !assignment.is_running).map(|(node, _)| *node).collect()
     }
 
     /// The status with which the server of a vacant node has exited by itself.
@@ -127,11 +138,11 @@ impl Slots {
         self.exits.first().map(|(node, status)| (*node, &**status))
     }
 
-    /// Why a server has no node. `others` more of its kind wait for one.
-    pub fn explain(&self, found: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
-        let ServerPattern { text, process, nodes, .. } = &self.patterns[found.pattern];
+    /// Explains why a server has no node. `others` is how many more servers of its kind wait for one.
+    pub fn explain(&self, matched: Match, refusal: Refusal, others: usize, names: &[String]) -> String {
+        let ServerPattern { text, process, nodes, .. } = &self.patterns[matched.pattern];
         let size = counted(nodes.len(), "node", "nodes");
-        match (refusal, found.number) {
+        match (refusal, matched.number) {
             (Refusal::Number, Some(number)) if number == nodes.len() + 1 => {
                 format!("{process} has only {size}; set `nodes` to at least {number}")
             }
@@ -147,11 +158,11 @@ impl Slots {
         }
     }
 
-    /// Which servers the launcher has never started, if any.
+    /// Explains which servers the launcher has never started, if any.
     pub fn explain_vacancies(&self, names: &[String]) -> Option<String> {
-        let (_, slot) = self.slots.iter().find(|(_, slot)| slot.command.is_none())?;
-        let ServerPattern { text, nodes, .. } = &self.patterns[slot.pattern];
-        let missing = Vec::from_iter(nodes.iter().filter(|node| self.slots[node].command.is_none()));
+        let (_, assignment) = self.assignments.iter().find(|(_, assignment)| assignment.command.is_none())?;
+        let ServerPattern { text, nodes, .. } = &self.patterns[assignment.pattern];
+        let missing = Vec::from_iter(nodes.iter().filter(|node| self.assignments[node].command.is_none()));
         Some(match nodes.len() - missing.len() {
             0 => format!("none of its commands matched `{text}`"),
             started => format!(
@@ -161,8 +172,8 @@ impl Slots {
         })
     }
 
-    fn slot(&mut self, node: usize) -> &mut Slot {
-        self.slots.get_mut(&node).expect("only the launcher's nodes run before the conductor begins")
+    fn assignment(&mut self, node: usize) -> &mut Assignment {
+        self.assignments.get_mut(&node).expect("only the launcher's nodes run before the conductor begins")
     }
 }
 

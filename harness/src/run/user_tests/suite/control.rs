@@ -1,4 +1,4 @@
-//! The control of a suite: one execution before any fault, whose kills are plain kills.
+//! Runs the control of a suite: one execution before any fault, in which no kill becomes a power failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 use serde_json::json;
 use temblor_checkers::status::ProcessStatus;
 
-use super::incidents::Trace;
+use super::incidents::Signature;
 use crate::host::text::{counted, first_listed, seconds};
 use crate::run::conductor::Conductor;
-use crate::run::own_tests::executions::Execution;
-use crate::run::own_tests::results::matching_line;
 use crate::run::recorder::Type;
+use crate::run::user_tests::execution::Execution;
+use crate::run::user_tests::results::matching_line;
 use crate::store::test_cases::CaseEnd;
 use crate::store::test_output::messages;
 use crate::systems::daemons::test_commands::When;
@@ -26,28 +26,28 @@ pub(crate) struct Control {
     took_ns: u64,
     pub(super) status: String,
     pub(super) passed: usize,
-    /// The cases that have failed although they asked for no fault. They are set aside.
+    /// The cases that have failed although they asked for no fault. Later executions ignore them.
     pub(super) failed: BTreeSet<String>,
     /// Whether the suite has asked for faults, and the cases that are known to have.
     pub(super) has_asked: bool,
     pub(super) asking: BTreeSet<String>,
-    /// Whether its output shows when each case ends.
+    /// Whether the suite's output shows when each case ends.
     pub(super) has_lines: bool,
     pub(super) matches_fail_on: bool,
-    /// Whether its output has error messages other than temblor's refusal.
+    /// Whether the suite's output has error messages other than temblor's refusal.
     pub(super) has_other_errors: bool,
-    /// The cases that it ran, if it ended right after a refusal, as `pytest -x` does.
+    /// The cases that the control ran, if it ended right after a refusal, as `pytest -x` does.
     reached: Option<BTreeSet<String>>,
-    pub(super) incidents: Vec<Trace>,
+    pub(super) incidents: Vec<Signature>,
 }
 
 impl Control {
-    /// Whether a refusal may have ended it early.
+    /// Whether a refusal may have ended the control early.
     pub(super) fn is_cut_short(&self) -> bool {
         self.reached.is_some()
     }
 
-    /// Whether it ended before this case, and so knows nothing of it.
+    /// Whether the control ended before this case, and so knows nothing of it.
     pub(super) fn has_missed(&self, case: &str) -> bool {
         self.reached.as_ref().is_some_and(|reached| !reached.contains(case))
     }
@@ -55,32 +55,23 @@ impl Control {
 
 impl Conductor<'_> {
     pub(crate) fn control(&self) -> Option<Arc<Control>> {
-        self.own_tests.suite.control.clone()
+        self.user_tests.suite.control.clone()
     }
 
     /// Whether the suite has yet to finish its control. The script of `temblor up` has none.
     pub(in crate::run) fn is_in_control(&self) -> bool {
-        self.layout.has_suite && self.own_tests.suite.control.is_none() && !self.is_scripted()
-    }
-
-    /// Notes that the suite has asked for a fault.
-    pub(in crate::run) fn note_request_for_fault(&mut self) {
-        self.own_tests.suite.progress.note_request();
-    }
-
-    pub(in crate::run) fn suite_asks_for_faults(&self) -> bool {
-        self.own_tests.suite.control.as_ref().is_some_and(|control| control.has_asked)
+        self.layout.has_suite && self.user_tests.suite.control.is_none() && !self.is_scripted()
     }
 
     /// Handles the end of the control. Returns the type of its op.
-    pub(in crate::run::own_tests) fn judge_control(
+    pub(in crate::run::user_tests) fn judge_control(
         &mut self,
         execution: &mut Execution,
         status: &str,
         output: &str,
     ) -> Type {
         self.settle_incidents(None);
-        let progress = std::mem::take(&mut self.own_tests.suite.progress);
+        let progress = std::mem::take(&mut self.user_tests.suite.progress);
         let junit = execution.junit.take().or_else(|| progress.junit(output)).unwrap_or_default();
         let is_refused = |texts: &[String]| texts.iter().any(|text| text.contains(REFUSAL));
         let refused = junit.failed().filter(|(_, failure)| is_refused(&failure.texts)).map(|(name, _)| name.to_owned());
@@ -105,12 +96,12 @@ impl Conductor<'_> {
 
         let name = &execution.test.name;
         let has_failed = control.passed == 0 && !control.has_asked && !ProcessStatus::parse(status).is_success();
-        let mistake = if let Some((_, why)) = progress.shortage {
+        let mistake = if let Some((_, why)) = progress.missing_nodes {
             format!("the test {name} started more servers than there are nodes: {why}")
         } else if execution.is_cancelled || execution.excuse.is_some() {
             let limit = format!("it reached its limit of {} s; raise `limit`", seconds(execution.test.limit_us));
             let why = execution.excuse.as_ref().unwrap_or(&limit);
-            self.own_tests.suite.progress.verdict =
+            self.user_tests.suite.progress.control_failure =
                 Some((format!("the control of the test {name} did not end: {why}"), false));
             return Type::Info;
         } else if has_failed {
@@ -120,16 +111,16 @@ impl Conductor<'_> {
         } else if progress.starts_with_folder == 0 && self.layout.converts_kills {
             "`data-folder` matches no server's arguments, variables or configuration files".to_owned()
         } else {
-            self.own_tests.suite.control = Some(Arc::new(control));
+            self.user_tests.suite.control = Some(Arc::new(control));
             return Type::Ok;
         };
-        self.own_tests.suite.progress.verdict = Some((mistake, true));
+        self.user_tests.suite.progress.control_failure = Some((mistake, true));
         Type::Info
     }
 
     /// Ends the run if its control has failed. The control's op is in the history by now.
-    pub(in crate::run::own_tests) fn end_if_control_failed(&mut self, execution: &Execution, output: &str) {
-        let Some((reason, is_mistake)) = self.own_tests.suite.progress.verdict.take() else { return };
+    pub(in crate::run::user_tests) fn end_if_control_failed(&mut self, execution: &Execution, output: &str) {
+        let Some((reason, is_mistake)) = self.user_tests.suite.progress.control_failure.take() else { return };
         self.show_output(&execution.test.name, execution.node, output);
         if is_mistake {
             return self.launch_failed(self.now_ns, &reason);
@@ -141,7 +132,7 @@ impl Conductor<'_> {
     /// Records the control, so that the history can be judged by itself. Call this as the faults begin.
     pub(in crate::run) fn record_control(&mut self) {
         let Some(control) = self.control() else { return };
-        let is_reused = self.own_tests.suite.is_control_reused;
+        let is_reused = self.user_tests.suite.is_control_reused;
         let value = json!({
             "reused": is_reused,
             "took_us": control.took_ns / 1_000,
@@ -154,7 +145,7 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Info, "control", &value);
 
         let suite = self.layout.tests.iter().find(|test| test.when == When::During).expect("it has had a control");
-        self.own_tests.turns.passed.insert(suite.name.clone(), control.took_ns);
+        self.user_tests.schedule.passed.insert(suite.name.clone(), control.took_ns);
         let mut note = format!("the control took {} s", seconds(control.took_ns / 100_000_000 * 100_000));
         if control.passed > 0 {
             note += &format!(", and {} passed", counted(control.passed, "case", "cases"));

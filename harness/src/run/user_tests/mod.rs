@@ -1,12 +1,15 @@
-//! A description's own tests: which run when, how each execution ends, and what it shows.
+//! Runs the test commands of a description: which run when, how each execution ends, and what it shows.
+//!
+//! The failure of a test with `judges` is a violation. A test without it that runs during the faults is only load.
 
 pub(crate) mod assertions;
 mod background;
 mod contact;
-pub(super) mod executions;
+pub(super) mod execution;
+mod executions;
 mod results;
+mod schedule;
 pub(crate) mod suite;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +19,8 @@ use self::assertions::Assertions;
 use self::background::Background;
 use self::contact::Contact;
 use self::executions::Executions;
+use self::schedule::TestSchedule;
 use self::suite::Suite;
-use self::turns::Turns;
 use super::commands::Outbox;
 use super::conductor::Conductor;
 use super::nemesis::Nemesis;
@@ -25,18 +28,18 @@ use crate::store::record::facts::ReachedFacts;
 use crate::systems::daemons::Layout;
 use crate::systems::daemons::test_commands::When;
 
-/// The state of a run's tests. Only this folder reaches its fields.
+/// The state of a run's tests. Only this folder reaches its fields, except for the public ones.
 #[derive(Debug, Default)]
-pub(super) struct OwnTests {
+pub(super) struct UserTests {
     executions: Executions,
-    turns: Turns,
+    schedule: TestSchedule,
     contact: Contact,
     assertions: Assertions,
-    background: Background,
-    suite: Suite,
+    pub background: Background,
+    pub suite: Suite,
 }
 
-/// What the methods of [`OwnTests`] get of the rest of the run.
+/// What the methods of [`UserTests`] get of the rest of the run.
 pub(super) struct Context<'a> {
     now_ns: u64,
     /// The time to settle, in ms.
@@ -47,7 +50,7 @@ pub(super) struct Context<'a> {
 }
 
 impl Conductor<'_> {
-    pub(super) fn with_own_tests<T>(&mut self, call: impl FnOnce(&mut OwnTests, &mut Context<'_>) -> T) -> T {
+    pub(super) fn with_user_tests<T>(&mut self, call: impl FnOnce(&mut UserTests, &mut Context<'_>) -> T) -> T {
         let mut context = Context {
             now_ns: self.now_ns,
             bound_ms: self.task.bound_ms,
@@ -55,12 +58,12 @@ impl Conductor<'_> {
             nemesis: &self.nemesis,
             orders: &mut self.orders,
         };
-        call(&mut self.own_tests, &mut context)
+        call(&mut self.user_tests, &mut context)
     }
 }
 
-impl OwnTests {
-    /// Notes that tests can reach a server without packets, so a lack of packets shows nothing.
+impl UserTests {
+    /// Records that tests can reach a server without packets, so a lack of packets shows nothing.
     pub fn note_bypass(&mut self) {
         self.contact.has_bypass = true;
     }
@@ -74,7 +77,7 @@ impl OwnTests {
         self.executions.healed_ns = Some(now_ns);
     }
 
-    /// Says why a failure of the tests that run during the faults would prove nothing.
+    /// Excuses the running load, for this reason.
     pub fn excuse_load(&mut self, why: &str) {
         for execution in self.executions.running.values_mut().filter(|execution| execution.test.when == When::During) {
             execution.excuse = Some(why.to_owned());
@@ -83,16 +86,16 @@ impl OwnTests {
 
     /// Starts no more tests during the faults.
     pub fn stop_load(&mut self) {
-        self.turns.is_closed = true;
+        self.schedule.is_closed = true;
     }
 
     /// Whether a test failed before any fault, which points to a mistake in the setup.
     pub fn has_failed_before_faults(&self) -> bool {
-        self.turns.has_mistake
+        self.schedule.has_mistake
     }
 
     pub fn has_any_passed(&self) -> bool {
-        !self.turns.passed.is_empty()
+        !self.schedule.passed.is_empty()
     }
 
     /// Whether a fault of this node's disk or clock is in force.
@@ -101,7 +104,7 @@ impl OwnTests {
     }
 
     pub fn heal_begun_ns(&self) -> u64 {
-        self.turns.healed_ns
+        self.schedule.healed_ns
     }
 
     /// The limit of a test that failed by reaching it.
@@ -119,7 +122,7 @@ impl OwnTests {
         self.executions
             .running
             .values()
-            .filter(|execution| matches!(execution.origin, executions::Origin::Script { .. }))
+            .filter(|execution| matches!(execution.origin, execution::Origin::Script { .. }))
             .count()
     }
 

@@ -1,11 +1,11 @@
-//! Measures *lateness*, or lag: how long the harness or the nodes waited for a CPU on a busy host.
+//! Measures lag ([`Lateness`]): how long the harness or the nodes waited for a CPU on a busy host.
 //!
-//! The executor, which runs the nodes, begins a measurement on `Order::Watch` and reports it on `Order::Weigh`. If time
-//! limits apply during the faults, the lag is *sampled* periodically until they are healed. Enough lag becomes a `late`
-//! line in the history, so that the checker does not blame the system for that time.
+//! The executor measures from `start_measuring_lag` until `request_lag_report`. If time limits apply during the faults,
+//! the lag is sampled periodically until the heal. Enough lag becomes a `late` line in the history, so that the checker
+//! does not blame the system for that time.
 //!
-//! Reports arrive later, as events. The conductor (the run's state machine) offers each to `record_sample` first, and
-//! otherwise gives it to the phase that `await_lag_report` has entered.
+//! Reports arrive later, as events. The conductor offers each to `record_sample` first, and otherwise gives it to the
+//! phase that `await_lag_report` has entered.
 
 use serde_json::json;
 
@@ -22,7 +22,7 @@ const OVERLAP_SAMPLE_MIN_NS: u64 = 500_000_000;
 
 /// The state of the periodic sampling.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Samples {
+pub(in crate::run) struct LagSamples {
     /// When the next sample is due, in ns.
     pub next_ns: Option<u64>,
     /// When the executor reported last, in ns.
@@ -35,7 +35,7 @@ pub(in crate::run) struct Samples {
     delay_ns: Option<u64>,
 }
 
-impl Samples {
+impl LagSamples {
     pub fn add_delay(&mut self, delay_ns: u64) {
         self.delay_ns = self.delay_ns.max(Some(delay_ns));
     }
@@ -48,30 +48,31 @@ impl Samples {
 impl Conductor<'_> {
     /// Begins the periodic sampling, if the run needs it.
     pub(super) fn begin_samples(&mut self) {
-        self.phases.samples.reported_ns = self.now_ns;
-        self.phases.samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
-        if self.phases.samples.next_ns.is_some() {
-            self.orders.push(Order::Watch);
+        self.phases.lag_samples.reported_ns = self.now_ns;
+        self.phases.lag_samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
+        if self.phases.lag_samples.next_ns.is_some() {
+            self.start_measuring_lag();
         }
     }
 
     /// Requests a sample if one is due, and the last one at the heal.
-    pub(in crate::run) fn sample_lateness(&mut self) {
-        if self.phases.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.has_heal_begun) {
-            self.phases.samples.next_ns =
+    pub(in crate::run) fn sample_lag(&mut self) {
+        if self.phases.lag_samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.has_heal_begun) {
+            self.phases.lag_samples.next_ns =
                 if self.phases.has_heal_begun { None } else { self.sample_ns().map(|span_ns| self.now_ns + span_ns) };
-            self.phases.samples.is_awaited = true;
-            self.orders.extend([Order::Weigh, Order::Watch]);
+            self.phases.lag_samples.is_awaited = true;
+            self.request_lag_report();
+            self.start_measuring_lag();
         }
     }
 
     /// Requests an extra sample for a test that has exceeded this time limit after the heal.
     pub(in crate::run) fn sample_since_heal(&mut self, limit_ns: u64) {
-        if !self.phases.samples.is_awaited {
-            self.phases.samples.is_awaited = true;
-            self.phases.samples.limit_ns = Some(limit_ns);
-            // No `Watch` follows, so the measurement that is under way continues.
-            self.orders.push(Order::Weigh);
+        if !self.phases.lag_samples.is_awaited {
+            self.phases.lag_samples.is_awaited = true;
+            self.phases.lag_samples.limit_ns = Some(limit_ns);
+            // The measurement that is under way continues.
+            self.request_lag_report();
         }
     }
 
@@ -80,33 +81,38 @@ impl Conductor<'_> {
         self.orders.push(Order::Watch);
     }
 
+    /// Requests the lag since the measurement began.
+    fn request_lag_report(&mut self) {
+        self.orders.push(Order::Weigh);
+    }
+
     /// Requests the result of the measurement, and enters the phase that waits for it.
     pub(in crate::run) fn await_lag_report(&mut self, phase: Phase) {
-        self.orders.push(Order::Weigh);
+        self.request_lag_report();
         self.phases.current = phase;
     }
 
     /// Records a lag report as a sample, if one is awaited. Returns false if the report is for the current phase.
-    pub(super) fn record_sample(&mut self, lateness: Lateness) -> bool {
-        if !self.phases.samples.is_awaited {
+    pub(super) fn record_sample(&mut self, lag: Lateness) -> bool {
+        if !self.phases.lag_samples.is_awaited {
             return false;
         }
         let Some(span_ns) = self.sample_ns() else { return false };
 
-        let span_ns = self.phases.samples.limit_ns.take().unwrap_or(span_ns);
-        self.record_lateness(lateness, self.phases.samples.reported_ns, span_ns);
-        self.phases.samples.reported_ns = self.now_ns;
-        self.phases.samples.is_awaited = false;
+        let span_ns = self.phases.lag_samples.limit_ns.take().unwrap_or(span_ns);
+        self.record_lag(lag, self.phases.lag_samples.reported_ns, span_ns);
+        self.phases.lag_samples.reported_ns = self.now_ns;
+        self.phases.lag_samples.is_awaited = false;
         true
     }
 
-    /// Records the lateness since a time, if it excuses a system that was silent for `span_ns`.
-    pub(in crate::run) fn record_lateness(&mut self, lateness: Lateness, since_ns: u64, span_ns: u64) {
+    /// Records the lag since a time, if it excuses a system that was silent for `span_ns`.
+    pub(in crate::run) fn record_lag(&mut self, lag: Lateness, since_ns: u64, span_ns: u64) {
         // Drop the host-wide lag, which only stands in for the short-lived processes of starting nodes. The rest is an
         // excuse if the harness lagged for a tenth of the span, or a node for a third.
-        let lateness = lateness.of_settled_nodes();
-        if lateness.excuses(span_ns) {
-            let value = json!({ "late_us": lateness.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
+        let lag = lag.of_settled_nodes();
+        if lag.excuses(span_ns) {
+            let value = json!({ "late_us": lag.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
             self.recorder.nemesis(Type::Info, "late", &value);
         }
     }
@@ -118,8 +124,8 @@ impl Conductor<'_> {
         for_leaders.into_iter().chain(self.service_sample_ns()).min()
     }
 
-    /// A quarter of the time within which the system promises to serve, or else a fixed interval for the user's tests, or
-    /// the time to settle if stretches without faults or the order between consumers are judged.
+    /// A quarter of the time within which the system promises to serve, or else a fixed interval for the user's tests,
+    /// or the time to settle if stretches without faults or the order between consumers are judged.
     fn service_sample_ns(&self) -> Option<u64> {
         if let Some(within_us) = self.guarantees.serves_within_us {
             // 1,000 ns per us, divided by 4.

@@ -1,14 +1,12 @@
-//! Overtime: extends the main phase of a run, in which faults are injected, beyond the end of its plan.
+//! Extends the main phase beyond the end of its plan.
 //!
 //! The plan's faults are repeated for two reasons, in this order:
-//! 1. One of the user's tests, which serves as load, outlasts the plan. More faults *cover* the rest of that test.
+//! 1. A load test outlasts the plan. More faults cover the rest of that test.
 //! 2. A fault that the user requested by name has had no effect, so the run would prove nothing about it. The fault is
 //!    repeated under writes, for twice as long each time.
 //!
-//! Each call extends the phase by a few milliseconds, after which the conductor (the run's state machine) asks again.
-//!
-//! The entry points are `cover_long_test` and `repeat_ineffective_faults`. `Phase::Main(t)` schedules their next call
-//! for time `t`; once both return false, the faults are healed. A *real system* consists of third-party servers.
+//! The entry points are `cover_long_test` and `repeat_ineffective_faults`. Each call extends the phase by a few
+//! milliseconds, after which the conductor calls them again. Once both return false, the heal begins.
 
 use std::collections::BTreeMap;
 
@@ -25,18 +23,19 @@ use crate::run::nodes::state::Stage;
 const WRITE_NS: u64 = 10_000_000;
 /// The maximum number of repetitions for one requested fault name.
 const REPETITIONS_MAX: u32 = 4;
-/// The first repetition lasts for the overtime limit divided by this, so that four of them fill it: 1 + 2 + 4 + 8.
+/// The first repetition lasts for the time limit of the extension divided by this, so that four of them fill it: 1 + 2
+/// + 4 + 8.
 const FIRST_DURATION_DIVISOR: u64 = 15;
 /// The maximum number of faults that cover a long test.
 const COVERING_MAX: usize = 200;
 /// The minimum duration of a repeated fault, in us.
 const DURATION_MIN_US: u64 = 4;
 /// The longest pause before each fault that covers a long test, in ns.
-const CALM_MAX_NS: u64 = 1_000_000_000;
+const PAUSE_MAX_NS: u64 = 1_000_000_000;
 
-/// The repetitions so far.
+/// The faults that have been repeated after the end of the plan.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Overtime {
+pub(in crate::run) struct Extension {
     /// The deadline for repeating ineffective faults, in ns, once that has begun.
     pub until_ns: Option<u64>,
     /// The position in the plan of each repeated fault, by the id of its repetition.
@@ -49,7 +48,7 @@ pub(in crate::run) struct Overtime {
     covering: usize,
 }
 
-impl Overtime {
+impl Extension {
     /// Whether the main phase has been extended, for either reason.
     pub fn has_begun(&self) -> bool {
         self.until_ns.is_some() || self.cover_ns.is_some()
@@ -71,7 +70,7 @@ impl<'a> Conductor<'a> {
         }
 
         // Covering ends when the test or the supply of faults does. Pending readiness checks are then cancelled.
-        let count = self.phases.overtime.covering;
+        let count = self.phases.extension.covering;
         let repeatable = Vec::from_iter((0..plan.faults.len()).filter(|at| is_repeatable(&plan.faults[*at])));
         if repeatable.is_empty() || count == COVERING_MAX || !self.has_uncovered_load() {
             self.reset_readiness_checks();
@@ -83,8 +82,8 @@ impl<'a> Conductor<'a> {
         }
 
         // The first call ends the faults that the plan has left active.
-        if self.phases.overtime.cover_ns.is_none() {
-            self.with_nemesis(Nemesis::lift_all);
+        if self.phases.extension.cover_ns.is_none() {
+            self.with_nemesis(Nemesis::heal_all);
         }
         self.repeat_after_pause(repeatable[count % repeatable.len()]);
         self.phases.current = Phase::Main(self.now_ns + WRITE_NS);
@@ -93,14 +92,13 @@ impl<'a> Conductor<'a> {
 
     /// Whether this run may repeat faults to cover a long test.
     fn may_cover_long_test(&self) -> bool {
-        // Covering applies to plans with scenes (sections that wait for the system), whose only load is the user's
-        // tests that run during the faults.
+        // Covering applies to plans with scenes, whose only load is the user's tests that run during the faults.
         let has_load_tests = self.tracks_test_traffic();
         let applies = has_load_tests && self.has_only_tests() && !self.task.plan.scenes.is_empty();
-        let is_repeating_ineffective_faults = self.phases.overtime.until_ns.is_some();
+        let is_repeating_ineffective_faults = self.phases.extension.until_ns.is_some();
 
-        // It stops if the plan was interrupted or cut short (abandoned). It also yields to a membership change that is
-        // under way, and to the user's scripts that request their own faults.
+        // Covering stops if the plan was interrupted or cut short. It also yields to a membership change that is under
+        // way, and to the user's scripts that request their own faults.
         applies
             && !is_repeating_ineffective_faults
             && !self.phases.is_plan_abandoned()
@@ -111,21 +109,21 @@ impl<'a> Conductor<'a> {
     /// Covers a long test with the plan's fault at index `at`, once the system has been ready for a random pause.
     fn repeat_after_pause(&mut self, at: usize) {
         let plan = self.task.plan;
-        let count = self.phases.overtime.covering;
+        let count = self.phases.extension.covering;
         // `are_all_ready` also starts the nodes' readiness checks. Their successes count until they are reset.
         let is_ready = self.is_between_faults() && self.are_all_ready();
 
-        match self.phases.overtime.cover_ns {
+        match self.phases.extension.cover_ns {
             Some(due_ns) if is_ready && self.now_ns < due_ns => {}
             Some(_) if is_ready => {
                 self.reset_readiness_checks();
-                self.phases.overtime.covering += 1;
+                self.phases.extension.covering += 1;
                 // This pause applies only if the fault is over by the next call. Otherwise the last arm replaces it.
-                self.phases.overtime.cover_ns = Some(self.now_ns + CALM_MAX_NS);
+                self.phases.extension.cover_ns = Some(self.now_ns + PAUSE_MAX_NS);
                 self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(DURATION_MIN_US));
             }
             // The pause starts over for as long as the system is not ready.
-            _ => self.phases.overtime.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % CALM_MAX_NS),
+            _ => self.phases.extension.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % PAUSE_MAX_NS),
         }
     }
 
@@ -138,14 +136,14 @@ impl<'a> Conductor<'a> {
     fn repeat(&mut self, at: usize, for_us: u64) {
         // Take the nth id that the plan does not use. The 0th is reserved for the partition that cuts off the nodes
         // that stay faulty after the heal.
-        let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
-        self.phases.overtime.repeated.insert(id, at);
+        let id = fault_ids::unused(self.task.plan, 1 + self.phases.extension.repeated.len());
+        self.phases.extension.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
         self.inject(&fault);
     }
 
     /// Extends the main phase of a real system to repeat requested faults that have had no effect, if the plan allows
-    /// overtime. Returns whether the phase was extended.
+    /// that. Returns whether the phase was extended.
     pub(super) fn repeat_ineffective_faults(&mut self) -> bool {
         let Some(bound_us) = self.task.plan.surroundings.overtime_us else { return false };
         if !self.task.is_real {
@@ -153,15 +151,15 @@ impl<'a> Conductor<'a> {
         }
 
         // An active repetition may finish even if no other is needed.
-        let is_busy = self.phases.overtime.until_ns.is_some() && !self.nemesis.is_idle();
+        let is_busy = self.phases.extension.until_ns.is_some() && !self.nemesis.is_idle();
         let missing = self.missing_effect();
         let is_done = !is_busy && missing.is_none();
         if is_done
             || self.phases.scenes.is_cut_short
             || self.nemesis.has_membership_change()
-            || self.phases.overtime.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
+            || self.phases.extension.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
         {
-            let count = self.phases.overtime.repeated.len() - self.phases.overtime.covering;
+            let count = self.phases.extension.repeated.len() - self.phases.extension.covering;
             if count > 0 {
                 let faults = counted(count, "more fault", "more faults");
                 self.report
@@ -171,22 +169,22 @@ impl<'a> Conductor<'a> {
             return false;
         }
 
-        if self.phases.overtime.until_ns.is_none() {
-            self.phases.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
-            self.with_nemesis(Nemesis::lift_all);
+        if self.phases.extension.until_ns.is_none() {
+            self.phases.extension.until_ns = Some(self.now_ns + bound_us * 1_000);
+            self.with_nemesis(Nemesis::heal_all);
         }
 
         if self.is_between_faults()
             && let Some((name, at)) = missing
         {
-            let tries = self.phases.overtime.tries.entry(name.clone()).or_default();
+            let tries = self.phases.extension.tries.entry(name.clone()).or_default();
             let for_us = ((bound_us / FIRST_DURATION_DIVISOR) << *tries).max(DURATION_MIN_US);
             *tries += 1;
             self.repeat(at, for_us);
         }
 
-        // Send a write (probe) to each ready node that has no open request, so that the fault has something to hit.
-        // Requests are numbered, so "since 0" means any. Each round of probes writes new values.
+        // Send a probe to each ready node that has no open request, so that the fault has something to hit. Requests
+        // are numbered, so "since 0" means any. Each round of probes writes new values.
         for node in 0..self.nodes.len() {
             if !self.is_busy_since(node, 0) && self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
@@ -206,7 +204,7 @@ impl<'a> Conductor<'a> {
         let effective_or_active = Vec::from_iter(ids.filter_map(|id| self.planned(id)));
 
         for name in &plan.requested {
-            let is_exhausted = self.phases.overtime.tries.get(name).is_some_and(|tries| *tries >= REPETITIONS_MAX);
+            let is_exhausted = self.phases.extension.tries.get(name).is_some_and(|tries| *tries >= REPETITIONS_MAX);
             if is_exhausted || effective_or_active.iter().any(|fault| fault.is_meant_by(name)) {
                 continue;
             }

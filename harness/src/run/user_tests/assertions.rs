@@ -1,4 +1,5 @@
-//! What the Antithesis SDK writes: assertions become ops and behaviours, and the end of the set-up lets the tests begin.
+//! Reads the output of the Antithesis SDK. Assertions become ops and behaviours, and the end of the set-up lets the
+//! tests begin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -15,27 +16,28 @@ const ASSERTIONS_MAX: usize = 10_000;
 /// The longest message, in columns.
 const MESSAGE_MAX: usize = 300;
 
-/// What has come so far.
+/// The assertions that have been reported so far.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Assertions {
-    /// The node, the message and the condition of each that is recorded, by whether it has failed.
+    /// The node, the message and the condition of each recorded assertion, by whether it has failed.
     recorded: [BTreeSet<(usize, String, bool)>; 2],
-    /// How often each was reached that some run should reach.
+    /// How often each assertion that some run should reach was reached.
     pub reached: BTreeMap<String, u64>,
-    /// How many were announced that no run has to reach.
+    /// How many assertions were declared that no run has to reach.
     pub declared: u64,
-    /// The messages of those that were evaluated, or that hold by not being reached.
+    /// The messages of the assertions that were evaluated, or that hold by not being reached.
     pub checked: BTreeSet<String>,
     lines: u64,
     pub unread: u64,
     /// How often an `always` was evaluated.
     evaluated: u64,
-    /// The kinds that were announced or reached, and `sdk` once one has introduced itself.
+    /// The kinds of assertion that were declared or reached, and `sdk` once an SDK has announced itself.
     kinds: BTreeSet<String>,
 }
 
 impl Assertions {
-    /// How often an `always` was evaluated. `None` without assertions, and for a program that checks only with `unreachable`.
+    /// How often an `always` was evaluated. `None` without assertions, and for a program that checks only with
+    /// `unreachable`.
     pub fn evaluated(&self) -> Option<u64> {
         (self.kinds.contains("always") || !self.kinds.is_empty() && !self.kinds.contains("unreachable"))
             .then_some(self.evaluated)
@@ -43,80 +45,88 @@ impl Assertions {
 }
 
 impl Conductor<'_> {
-    /// Takes a line that a process has written.
-    pub(in crate::run) fn sdk_wrote(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
+    /// Handles a line that a process has written to the SDK's file.
+    pub(in crate::run) fn handle_sdk_line(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
         self.set_time(now_ns);
-        self.own_tests.assertions.lines += 1;
+        self.user_tests.assertions.lines += 1;
         match parse(line) {
             Some(line) if line["antithesis_assert"].is_object() => {
-                self.asserted(node, process, &line["antithesis_assert"])
+                self.record_assertion(node, process, &line["antithesis_assert"])
             }
-            Some(line) if line.get("antithesis_assert").is_some() => self.own_tests.assertions.unread += 1,
+            Some(line) if line.get("antithesis_assert").is_some() => self.user_tests.assertions.unread += 1,
             Some(line) if line["antithesis_sdk"].is_object() => {
-                self.own_tests.assertions.kinds.insert("sdk".to_owned());
+                self.user_tests.assertions.kinds.insert("sdk".to_owned());
             }
-            Some(line) => self.own_tests.turns.is_set_up |= line["antithesis_setup"]["status"] == "complete",
-            None => self.own_tests.assertions.unread += 1,
+            Some(line) => self.user_tests.schedule.is_set_up |= line["antithesis_setup"]["status"] == "complete",
+            None => self.user_tests.assertions.unread += 1,
         }
     }
 
-    fn asserted(&mut self, node: usize, process: &str, of: &Value) {
-        let (must_hit, is_hit, condition) = (of["must_hit"] == true, of["hit"] == true, of["condition"].as_bool());
-        let kind = match of["assert_type"].as_str() {
-            _ if !of["hit"].is_boolean() => return self.own_tests.assertions.unread += 1,
+    fn record_assertion(&mut self, node: usize, process: &str, assertion: &Value) {
+        let must_hit = assertion["must_hit"] == true;
+        let is_hit = assertion["hit"] == true;
+        let condition = assertion["condition"].as_bool();
+        let kind = match assertion["assert_type"].as_str() {
+            _ if !assertion["hit"].is_boolean() => return self.user_tests.assertions.unread += 1,
             Some(kind @ ("always" | "sometimes")) if condition.is_some() => kind,
             Some("reachability") if must_hit => "reachable",
             Some("reachability") => "unreachable",
-            _ => return self.own_tests.assertions.unread += 1,
+            _ => return self.user_tests.assertions.unread += 1,
         };
-        let message = clipped(of["message"].as_str().or(of["id"].as_str()).unwrap_or_default(), MESSAGE_MAX);
+        let message =
+            clipped(assertion["message"].as_str().or(assertion["id"].as_str()).unwrap_or_default(), MESSAGE_MAX);
         let holds = if kind.ends_with("reachable") { must_hit } else { condition == Some(true) };
-        self.own_tests.assertions.kinds.insert(kind.to_owned());
-        self.own_tests.assertions.evaluated += u64::from(is_hit && kind == "always");
-        let reached = &mut self.own_tests.assertions.reached;
+
+        self.user_tests.assertions.kinds.insert(kind.to_owned());
+        if is_hit && kind == "always" {
+            self.user_tests.assertions.evaluated += 1;
+        }
+        let reached = &mut self.user_tests.assertions.reached;
         if must_hit && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
             *reached.entry(message.clone()).or_default() += u64::from(is_hit && (holds || kind == "always"));
         }
-        if (is_hit || !must_hit) && self.own_tests.assertions.checked.len() < ASSERTIONS_MAX {
-            self.own_tests.assertions.checked.insert(message.clone());
+        if (is_hit || !must_hit) && self.user_tests.assertions.checked.len() < ASSERTIONS_MAX {
+            self.user_tests.assertions.checked.insert(message.clone());
         }
         if !is_hit {
-            self.own_tests.assertions.declared += u64::from(!must_hit);
+            self.user_tests.assertions.declared += u64::from(!must_hit);
             return;
         }
+
         let is_goal = matches!(kind, "sometimes" | "reachable");
         if is_goal && holds {
-            self.wrote_line(self.now_ns, node, &format!("{kind}: {message}"));
+            self.handle_log_line(self.now_ns, node, &format!("{kind}: {message}"));
         }
-        let writers = self
-            .own_tests
-            .executions
-            .running
-            .values_mut()
-            .filter(|of| of.node == node && process.strip_prefix("test-") == Some(&of.test.name));
+        let writers =
+            self.user_tests.executions.running.values_mut().filter(|execution| {
+                execution.node == node && process.strip_prefix("test-") == Some(&execution.test.name)
+            });
         writers.for_each(|execution| execution.has_failed_assertion |= !holds && !is_goal);
-        let recorded = &mut self.own_tests.assertions.recorded[usize::from(!holds && !is_goal)];
+
+        let recorded = &mut self.user_tests.assertions.recorded[usize::from(!holds && !is_goal)];
         if recorded.len() < ASSERTIONS_MAX && recorded.insert((node, message.clone(), holds)) {
-            let (place, details) = (place(&of["location"]), truncate::whole(&of["details"]));
+            let place = place(&assertion["location"]);
+            let details = truncate::whole(&assertion["details"]);
             let value = json!({ "process": process, "kind": kind, "message": message, "condition": condition,
                                 "place": place, "details": details });
             self.recorder.node(self.name(node), "assertion", &value);
         }
     }
 
-    /// Notes about output that is missing.
+    /// A note if the SDK wrote nothing, or evaluated no `always` assertion.
     pub(crate) fn notes_on_sdk(&self) -> Option<String> {
-        match self.own_tests.assertions {
+        match self.user_tests.assertions {
             Assertions { lines: 0, .. } if self.report.main_phase_ns > 0 => Some(
                 "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),
             ),
-            _ => (self.own_tests.assertions.evaluated() == Some(0))
+            _ => (self.user_tests.assertions.evaluated() == Some(0))
                 .then(|| "no `always` assertion was evaluated in this run".to_owned()),
         }
     }
 }
 
-/// Reads a line. Details may have what JSON lacks: Python writes NaN, and halves of surrogate pairs for bytes that are no text.
+/// Reads a line. Details may have what JSON lacks: Python writes NaN, and halves of surrogate pairs for bytes that are
+/// no text.
 pub(crate) fn parse(line: &[u8]) -> Option<Value> {
     static SURROGATE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\\u[dD][89a-fA-F]..").expect("it is valid"));
     static TOKEN: LazyLock<Regex> =
@@ -132,11 +142,11 @@ pub(crate) fn parse(line: &[u8]) -> Option<Value> {
     })
 }
 
-/// `store.py:12`
+/// Formats the location of an assertion, as in `store.py:12`.
 fn place(location: &Value) -> String {
     let file = clipped(location["file"].as_str().unwrap_or_default(), MESSAGE_MAX);
-    match location["begin_line"].as_u64().filter(|_| !file.is_empty()) {
-        Some(line) => format!("{file}:{line}"),
-        None => file,
+    match location["begin_line"].as_u64() {
+        Some(line) if !file.is_empty() => format!("{file}:{line}"),
+        _ => file,
     }
 }

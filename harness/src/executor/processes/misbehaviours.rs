@@ -1,8 +1,7 @@
-//! Writes the notes that the user gets about *troubles*: nodes that misbehaved, for example by exiting or never getting
-//! ready. Each note quotes the log that most likely has the cause.
+//! Writes the notes about nodes that misbehaved, for example by exiting or never getting ready. Each note quotes the
+//! log that most likely has the cause.
 //!
-//! A node of a real system runs daemons, each with its own log. Its stderr comes from their supervisor and from the
-//! *adapter*, the client program that answers temblor's requests.
+//! Each daemon of a real system has its own log. The node's stderr comes from the supervisor and the adapter.
 
 use super::ProcessExecutor;
 use crate::host::text::listed;
@@ -16,26 +15,26 @@ const LOG_LINES: usize = 5;
 const SEARCHED_BYTES: u64 = 16 << 10;
 
 impl ProcessExecutor<'_> {
-    /// The misbehaviour of nodes, with the details for debugging.
-    pub(super) fn describe_troubles(&self) -> Vec<String> {
+    /// Notes on the nodes that misbehaved, with the details for debugging.
+    pub(super) fn describe_misbehaviours(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let mut reported: Vec<&String> = Vec::new();
-        for (node, trouble) in &self.troubles {
-            // A trouble of several nodes probably has one cause, so it is described once.
-            if !reported.contains(&trouble) {
-                reported.push(trouble);
-                self.describe_trouble(*node, trouble, &mut notes);
+        for (node, misbehaviour) in &self.misbehaviours {
+            // The same misbehaviour at several nodes probably has one cause, so it is described once.
+            if !reported.contains(&misbehaviour) {
+                reported.push(misbehaviour);
+                self.describe_misbehaviour(*node, misbehaviour, &mut notes);
             }
         }
 
         // The hints follow the first note, because a search shows only the first few.
-        if let Some((node, _)) = self.troubles.first() {
+        if let Some((node, _)) = self.misbehaviours.first() {
             notes.splice(1..1, self.hints_on_host(*node));
         }
         notes
     }
 
-    /// What on this host may have caused the trouble of a node.
+    /// Hints on what about this host may have made a node misbehave.
     fn hints_on_host(&self, node: usize) -> Vec<String> {
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
         let mut hints = real.confinement_hints();
@@ -56,13 +55,13 @@ impl ProcessExecutor<'_> {
             .any(|text| text.lines().any(|line| names_localhost(line) && line.to_lowercase().contains("refused")))
     }
 
-    /// Adds the notes on a trouble that `node` was the first to have.
-    fn describe_trouble(&self, node: usize, trouble: &str, notes: &mut Vec<String>) {
+    /// Adds the notes on a misbehaviour that `node` was the first to show.
+    fn describe_misbehaviour(&self, node: usize, misbehaviour: &str, notes: &mut Vec<String>) {
         let name = &self.setup.plan.nodes[node];
         let is_real = self.setup.launch.real.is_some();
         // A real system has several commands, and its supervisor has logged which one ended.
         let command = if is_real { String::new() } else { format!("; its command was: {}", self.launch_of(node)) };
-        notes.push(format!("{name} {trouble}{command}"));
+        notes.push(format!("{name} {misbehaviour}{command}"));
         // If a daemon ended, quote its log. The adapter's complaints are only the consequence.
         let stderr = self.setup.folder.stderr(name);
         let daemon = if is_real { ended_daemon(&stderr) } else { None };
@@ -88,7 +87,7 @@ impl ProcessExecutor<'_> {
             }
             notes.push(format!("log: {}", log.display()));
         }
-        let alike = self.troubles.iter().filter(|(other, what)| *other != node && what == trouble);
+        let alike = self.misbehaviours.iter().filter(|(other, what)| *other != node && what == misbehaviour);
         let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
         if !alike.is_empty() {
             notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.iter().copied())));
@@ -99,7 +98,8 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    /// The last lines of these nodes' adapters that have not been shown. The same trouble may have different causes.
+    /// The last lines of these nodes' adapters that have not been shown. The same misbehaviour may have different
+    /// causes.
     fn other_last_lines(&self, names: &[&str], mut shown: Vec<String>) -> Vec<String> {
         let mut notes = Vec::new();
         for name in names.iter().take(LOG_LINES) {

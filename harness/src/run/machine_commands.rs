@@ -1,4 +1,5 @@
-//! Jobs are the commands that machines run for the conductor. Their ids say who gets their outcomes and timers.
+//! Tracks the commands that the conductor runs on machines, such as set-up steps and tests. A command's id determines
+//! which handler gets its outcome and its timer.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,11 @@ use super::nemesis::Nemesis;
 use super::order::{Admin, Outcome};
 use crate::testbed::machines::control::JobId;
 
-/// When each job needs attention again, in ns. Unlike the schedule, they outlive the main phase.
+/// When each command next needs attention, in ns. Unlike the schedule, these timers outlive the main phase.
 #[derive(Debug, Default)]
-pub(super) struct JobTimers(BTreeMap<JobId, u64>);
+pub(super) struct CommandTimers(BTreeMap<JobId, u64>);
 
-impl JobTimers {
+impl CommandTimers {
     pub fn set(&mut self, job: JobId, at_ns: u64) {
         self.0.insert(job, at_ns);
     }
@@ -28,18 +29,18 @@ impl JobTimers {
 }
 
 impl Conductor<'_> {
-    /// Starts or cancels a job.
-    pub(super) fn order_job(&mut self, job: JobId, node: usize, admin: Admin) {
+    /// Starts or cancels a command on the machine of a node.
+    pub(super) fn order_machine_command(&mut self, job: JobId, node: usize, admin: Admin) {
         self.orders.push(Command::Job { job, node, admin });
     }
 
-    pub(super) fn job_ended(&mut self, now_ns: u64, job: JobId, outcome: Outcome) {
+    pub(super) fn handle_command_outcome(&mut self, now_ns: u64, job: JobId, outcome: Outcome) {
         self.set_time(now_ns);
         match job {
             JobId::Fault(id) => self.with_nemesis(|nemesis, cx| nemesis.on_outcome(id, &outcome, cx)),
             JobId::SetUp(step) => self.handle_step_outcome(step, &outcome),
             JobId::Readiness(check) => self.handle_readiness_outcome(check, &outcome),
-            JobId::Test(execution) => self.executed(execution, &outcome),
+            JobId::Test(execution) => self.handle_execution_outcome(execution, &outcome),
             JobId::Upgrade => self.with_nemesis(|nemesis, cx| nemesis.on_upgrade_result(&outcome, cx)),
             JobId::Copy(id) => self.handle_copy_outcome(id, &outcome),
             JobId::Background(id) => self.background_ended(id, &outcome),
@@ -50,8 +51,8 @@ impl Conductor<'_> {
     }
 
     /// Handles one timer that is due. Returns whether there was one.
-    pub(super) fn wake_job(&mut self) -> bool {
-        let Some(job) = self.job_timers.pop(self.now_ns) else { return false };
+    pub(super) fn fire_command_timer(&mut self) -> bool {
+        let Some(job) = self.command_timers.pop(self.now_ns) else { return false };
         match job {
             JobId::SetUp(_) | JobId::Readiness(_) => self.advance_start(),
             JobId::Upgrade => self.with_nemesis(Nemesis::on_upgrade_timer),

@@ -1,0 +1,71 @@
+//! The state of one execution of a test or of a script's command.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::store::test_cases::Junit;
+use crate::systems::daemons::test_commands::{TestLayout, When};
+
+/// One run of a command.
+#[derive(Debug)]
+pub(in crate::run) struct Execution {
+    pub test: TestLayout,
+    pub origin: Origin,
+    pub node: usize,
+    pub client: u32,
+    /// The value of the op in the history.
+    pub value: Value,
+    pub begun_ns: u64,
+    /// The deadline of the execution or, once it is cancelled, of the machine's confirmation, in ns.
+    pub until_ns: u64,
+    /// Why a failure of the execution would prove nothing.
+    pub excuse: Option<String>,
+    /// Why temblor cancelled the execution, unless that counts as a failure.
+    pub stopped: Option<String>,
+    pub is_cancelled: bool,
+    /// Whether any fault had begun before the execution ended.
+    pub is_disturbed: bool,
+    /// Whether a fault has hit the disk or clock of the execution's machine.
+    pub is_degraded: bool,
+    /// The times of the execution's first and last use of the system, in ns.
+    pub contact_ns: Option<(u64, u64)>,
+    pub junit: Option<Junit>,
+    /// Whether the test has reported a failed assertion through the Antithesis SDK.
+    pub has_failed_assertion: bool,
+    /// Whether the file to which that SDK writes ends in half a line.
+    pub has_torn_assertion: bool,
+    /// Whether the test is a suite, and its cases that have met only the faults that they asked for.
+    pub is_suite: bool,
+    pub asking: BTreeSet<String>,
+}
+
+/// Who asked for an execution.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::run) enum Origin {
+    /// The schedule of the tests, for this copy of a test.
+    Test(TestInstance),
+    /// A script, which waits for the result on this connection.
+    Script { connection: u64 },
+}
+
+/// One copy of a test on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::run) struct TestInstance {
+    /// The index of the test in the system's list of tests.
+    pub test: usize,
+    pub node: usize,
+    pub copy: usize,
+}
+
+impl Execution {
+    /// Whether the execution is load that has met a fault, and so may fail without a violation.
+    pub fn is_load(&self) -> bool {
+        self.test.when == When::During && !self.test.judges && (self.is_disturbed || self.is_suite)
+    }
+
+    /// Whether this is a test during the faults that is meant to finish, and is still within its limit.
+    pub fn ends_by_itself(&self, now_ns: u64) -> bool {
+        self.test.when == When::During && !self.test.until_end && (now_ns - self.begun_ns) / 1_000 < self.test.limit_us
+    }
+}
