@@ -3,17 +3,18 @@
 //! Each layer imports only from those above it:
 //!
 //! ```text
-//! settings    the campaign file, its combinations and its shards
+//! settings    the campaign file, its cells and its shards
 //! records     the folder and the journal
 //! search      the sources of plans for runs that learn from each other
 //! regression  saved failures, and whether they are still there
 //! triage      new failures: their causes and their smallest plans
 //! pool        the threads that make the runs
 //! reports     the summary, in all its forms
-//! session     the sequence of all this
+//! session     one invocation of a campaign, which calls these layers in order
 //! ```
 //!
-//! All reports are computed from `runs.jsonl` and the campaign's outline alone. So to join shards, temblor only has to join their lines.
+//! All reports are computed from `runs.jsonl` and the campaign's outline alone. So to merge shards, temblor only has to
+//! join their journals.
 
 pub mod pool;
 pub(crate) mod records;

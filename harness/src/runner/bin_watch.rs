@@ -1,4 +1,5 @@
-//! Evidence that a real system ran the files of `--bin` and `--upgrade-to`. A script of its description may start another file of the same name.
+//! Checks that a real system ran the files of `--bin` and `--upgrade-to`. A script of its description may start another
+//! file of the same name.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,12 +1,9 @@
-//! Carries out one run, for all commands: executes a *plan* (requests and faults), checks the history, and writes the
-//! run folder, with `plan.json`, `run.json` (the *facts* of the run), `verdict.json` and, for a violation, a report.
+//! Carries out one run, for all commands: executes a plan, checks the history, and writes the run folder, with
+//! `plan.json`, `run.json` (how the run was started, and what was measured), `verdict.json` and, for a violation, a
+//! report.
 //!
-//! The *executor* runs the nodes as processes in real time, or in virtual time: as processes in *lockstep*, or
-//! simulated. A *real* system consists of daemons from a description file. A *machine* is a node's own sandbox, with a
-//! network and perhaps a disk that temblor controls. A plan's *surroundings* are such settings, saved with it.
-//!
-//! A command calls `open` and then `execute`. That completes the specification in `execute_capturing`, and runs and
-//! judges it in `execute_as_is`. `bound_ms` is the time that the system has to settle after its faults.
+//! A command calls [`open`] and then [`execute`]. That completes the specification in `execute_capturing`, and runs and
+//! judges it in `execute_as_is`. `bound_ms` is the time that the system has to settle after the heal.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -199,8 +196,8 @@ fn choose_init_timeout_us(requested_us: u64, plan: &Plan, system: &System) -> u6
     }
 }
 
-/// Executes a run that records crash points (disk calls at which a node could crash), or continues from the files at
-/// one. The folder gets only the history and the logs.
+/// Executes a run that records crash points, or continues from the files at one. The folder gets only the history and
+/// the logs.
 pub(crate) async fn execute_continued(
     spec: &RunSpec<'_>,
     folder: RunFolder,

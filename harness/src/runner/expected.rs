@@ -1,9 +1,8 @@
 //! Separates the violations that a user expects (the `[[expected]]` entries for known bugs) from all others. A run may
 //! have both. Violations that merely follow from an expected crash count as expected too.
 //!
-//! A violation is a property with a *witness*: the ops that prove it (its *steps*), a sentence, and a *shape* that
-//! names the way in which the property broke. An entry can match the property, the shape, the sentence (which is why
-//! witnesses keep their wording) and a line of a log, and can be limited to one *variant* of the system.
+//! An entry can match a violation's property, its shape, the sentence of its witness (which is why witnesses keep their
+//! wording) and a line of a log, and can be limited to one variant of the system.
 //!
 //! A node that crashes breaks the property `survives`, and one that doesn't serve after the faults breaks `recovers`.
 

@@ -1,7 +1,7 @@
 //! Whether a run has met a limit of the host, and whether that can explain all that is wrong with it.
 //!
-//! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill, or a refused
-//! thread, says nothing about the system unless it happens again on an otherwise empty host.
+//! temblor chooses how many runs there are, and offers their nodes to the kernel's OOM killer. So such a kill, or a
+//! refused thread, says nothing about the system unless it happens again on an otherwise empty host.
 
 use std::fmt;
 use std::pin::Pin;

@@ -1,8 +1,8 @@
-//! The hunt: measures how well temblor finds known bugs.
+//! Measures how well temblor finds planted bugs.
 //!
-//! For each planted bug and starting seed, it draws, runs and judges plan after plan, until the bug violates the expected
-//! property or the budget ends. The planner never sees the bug. The correct algorithms run with the same kind of plans; every
-//! violation there is a false alarm.
+//! For each planted bug and starting seed, it draws, runs and judges plan after plan, until the bug violates the
+//! expected property or the budget ends. The planner never sees the bug. The correct algorithms run with the same kind
+//! of plans; every violation there is a false alarm.
 
 pub mod clock;
 
@@ -29,9 +29,9 @@ use crate::runner::sources::generator::varied;
 use crate::runner::trial::TypedTrial;
 use crate::runner::trial::{Failure, Trial, Trials};
 
-/// The smallest number of broadcasts for a run to count ...
+/// The fewest broadcasts for a run to count.
 const BROADCASTS_MIN: u64 = 100;
-/// ... and of senders.
+/// The fewest senders for a run to count.
 const SENDERS_MIN: usize = 3;
 /// One search from one starting seed.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Hunt {
     pub entry: &'static BugEntry,
     /// The number of plans; the last one failed, if one did.
     pub runs: u64,
-    /// How long it took.
+    /// How long the search took.
     pub took: Duration,
     /// The first plan that failed, its failure, and the smallest plan that fails in the same way.
     pub found: Option<HuntResult>,
@@ -51,7 +51,7 @@ pub struct Hunt {
 pub struct HuntResult {
     /// The original plan.
     pub plan: Plan,
-    /// Its failure.
+    /// The failure of the original plan.
     pub failure: Failure,
     /// The shrunk plan; `None` if nobody requested it.
     pub shrunk: Option<Plan>,
@@ -64,7 +64,8 @@ pub struct HuntResult {
 pub struct Quiet {
     /// Runs that count.
     pub runs: u64,
-    /// Runs that don't count: they had too few broadcasts, senders or answers, or a fault class of the plan had no effect.
+    /// Hardly tested runs, which don't count: they had too few broadcasts, senders or answers, or a fault class of the
+    /// plan had no effect.
     pub idle: u64,
     /// Requests.
     pub operations: u64,
@@ -78,13 +79,13 @@ pub struct Quiet {
     pub unknown: Vec<u64>,
 }
 
-/// The plan of a hunt for a seed.
+/// The plan that a search for a planted bug draws for a seed.
 pub fn plan(trials: &Trials<'_>, seed: u64) -> Result<Plan> {
     varied(trials.executor(), trials.system, seed)
 }
 
-/// Runs plans from a starting seed on, until `goes_on` refuses. With `feedback`, half of them are variants of those that reached rare
-/// behaviours. It gets each plan, whether that is the plan of its seed alone, and the result.
+/// Runs plans from a starting seed on, until `goes_on` refuses. With `feedback`, half of them are variants of those
+/// that reached rare behaviours. `goes_on` gets each plan, whether that is the plan of its seed alone, and the result.
 ///
 /// # Errors
 /// A plan can't be drawn or run, or `goes_on` fails.
@@ -104,9 +105,11 @@ pub(crate) fn explore_typed(
     feedback: bool,
     goes_on: &mut dyn FnMut(&Plan, bool, TypedTrial) -> Result<bool>,
 ) -> Result<()> {
-    let (system, executor) = (trials.system, trials.executor());
+    let system = trials.system;
+    let executor = trials.executor();
     let planner = Planner { system, executor, wishes: Wishes::default(), original: &|seed| plan(trials, seed) };
-    let (feedback, mut memory) = (feedback && executor != Executor::Processes, Memory::default());
+    let feedback = feedback && executor != Executor::Processes;
+    let mut memory = Memory::default();
     for seed in (0..).map(|nth| start.wrapping_add(nth)) {
         let choice = if feedback { planner.next(&memory, seed)? } else { planner.blind(seed)? };
         let mut sequences = feedback.then(Sequences::default);
@@ -158,8 +161,8 @@ pub fn reduce(trials: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
     found.shrunk_in = begun.elapsed();
 }
 
-/// The same in lockstep. Smaller plans run in `sim`, where the same nodes do the same a hundred times faster; the result then
-/// runs in lockstep. If it does not fail there in the same way, lockstep tries the plans itself.
+/// Like [`reduce`], in lockstep. Smaller plans run in `sim`, where the same nodes do the same a hundred times faster;
+/// the result then runs in lockstep. If it does not fail there in the same way, lockstep tries the plans itself.
 pub fn reduce_in_lockstep(trials: &Trials<'_>, simulated: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
     let begun = Instant::now();
     let small = smallest(simulated, found.plan.clone(), &found.failure, begun, budget);
@@ -189,10 +192,10 @@ pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
     senders.sort_unstable();
     senders.dedup();
     let drawn = plan.faults.iter().map(|fault| temblor_workloads::faults::class_of(&fault.fault));
-    let all_bit = drawn.into_iter().all(|class| counts.bites.get(class).is_some_and(|bites| *bites > 0));
+    let all_had_effect = drawn.into_iter().all(|class| counts.bites.get(class).is_some_and(|bites| *bites > 0));
     if counts.invoked < BROADCASTS_MIN
         || senders.len() < SENDERS_MIN.min(plan.nodes.len())
-        || !all_bit
+        || !all_had_effect
         || outcome.gap().is_some_and(|gap| !gap.is_empty_run())
     {
         quiet.idle += 1;

@@ -5,12 +5,12 @@ use std::sync::{Mutex, MutexGuard};
 use crate::runner::engine::scheduler;
 use crate::store::record::facts::RunFacts;
 
-/// The number of simultaneous runs that the machine can handle, for programs with threads of their own.
+/// The number of simultaneous runs that the host can handle, for programs with threads of their own.
 #[derive(Debug)]
 pub struct Pace(Mutex<scheduler::Pace>);
 
 impl Pace {
-    /// The maximum, which is also the first value.
+    /// A pace that begins at its maximum.
     pub fn new(most: usize) -> Self {
         Self(Mutex::new(scheduler::Pace::new(most)))
     }
@@ -25,9 +25,9 @@ impl Pace {
         self.lock().range()
     }
 
-    /// Records the end of a run, and whether the harness was late.
+    /// Records the end of a run, and whether the controller was late.
     pub fn heed(&self, late: bool) {
-        self.lock().heed(late);
+        self.lock().record_run(late);
     }
 
     fn lock(&self) -> MutexGuard<'_, scheduler::Pace> {
@@ -40,17 +40,18 @@ pub(crate) fn in_virtual_time() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The same on real processes, where they mostly wait.
+/// The most simultaneous runs on real processes, where they mostly wait.
 pub(crate) fn on_processes() -> usize {
     2 * in_virtual_time()
 }
 
-/// The same before anything is known about a system. One cluster may well need two processors to start.
+/// The most simultaneous runs before anything is known about a system. One cluster may well need two processors to
+/// start.
 pub(crate) fn at_first() -> usize {
     in_virtual_time().div_ceil(2)
 }
 
-/// Whether the harness was late by a tenth of the bound, so that liveness can't be judged.
+/// Whether the controller was late by a tenth of the bound, so that liveness can't be judged.
 pub(crate) fn was_late(facts: &RunFacts, bound_ms: u64) -> bool {
     facts.drain_worst_lateness_us.unwrap_or(0) / 1_000 * 10 >= bound_ms
 }

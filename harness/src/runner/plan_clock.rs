@@ -1,4 +1,5 @@
-//! From the time of a run to the time of its plan. The plan's clock stops before each scene, for as long as the system needs.
+//! Converts the time of a run to the time of its plan. The plan's clock stops before each scene, for as long as the
+//! system needs.
 //!
 //! The history does not record these waits. But it has the id of each fault, and the plan says when that was due.
 
@@ -16,18 +17,21 @@ use temblor_workloads::shrink::Moments;
 pub(crate) struct PlanClock {
     /// Moments of the run with a known time of the plan, both in us and rising. The last one is the heal.
     known: Vec<(u64, u64)>,
-    /// When the scenes begin in the plan, us.
+    /// When the scenes begin in the plan, in us.
     scenes_us: Vec<u64>,
     /// When faults began and broadcasts were requested, by the time of the run.
     happened: Moments,
-    /// The time of the run's last op, us.
+    /// The time of the run's last op, in us.
     end_us: u64,
 }
 
 impl PlanClock {
     /// Reads the history of a run of this plan.
     pub(crate) fn read(plan: &Plan, history: impl Read, main_phase_ns: u64) -> Result<Self, HistoryError> {
-        let (mut reader, mut happened, mut heal_us, mut end_us) = (Reader::new(history), Moments::default(), None, 0);
+        let mut reader = Reader::new(history);
+        let mut happened = Moments::default();
+        let mut heal_us = None;
+        let mut end_us = 0;
         while let Some(op) = reader.next()? {
             end_us = op.time / 1_000;
             match (op.process, op.kind, &op.event) {
@@ -55,7 +59,8 @@ impl PlanClock {
         Ok(Self { known, scenes_us: plan.scenes.iter().map(|scene| scene.at_us).collect(), happened, end_us })
     }
 
-    /// The time of the plan at this time of the run, us. Between scenes without faults it may be too late, but never too early.
+    /// The time of the plan at this time of the run, in us. Between scenes without faults it may be too late, but never
+    /// too early.
     pub(crate) fn plan_us(&self, run_us: u64) -> u64 {
         let after = self.known.partition_point(|(known_us, _)| *known_us <= run_us);
         let Some(&(before_run_us, before_us)) = self.known[..after].last() else { return 0 };
@@ -75,13 +80,13 @@ impl PlanClock {
         Moments { requests: mapped(self, &self.happened.requests), faults: mapped(self, &self.happened.faults) }
     }
 
-    /// How long the clock has stopped before a scene, on average, us.
+    /// How long the clock has stopped before a scene, on average, in us.
     pub(crate) fn mean_wait_us(&self) -> u64 {
         let (Some((begin_us, _)), Some((run_us, plan_us))) = (self.known.first(), self.known.last()) else { return 0 };
         (run_us - begin_us).saturating_sub(*plan_us).checked_div(self.scenes_us.len() as u64).unwrap_or(0)
     }
 
-    /// How long the run took, us.
+    /// How long the run took, in us.
     pub(crate) fn length_us(&self) -> u64 {
         self.end_us
     }

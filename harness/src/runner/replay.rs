@@ -1,12 +1,12 @@
 //! Reads the folder of a finished run, so that commands can repeat or shrink it.
 //!
 //! `plan.json` has the requests and faults, and `run.json` says how the nodes were started. The nodes were a bundled
-//! algorithm, the user's own (*foreign*) program, or daemons from a *description* file. A run may come from a stranger,
-//! so its programs must be *admitted* first: the user has started them before, or consents now. A [`Launch`] is the
-//! command that starts a node, with a second version if the run upgrades its nodes.
+//! algorithm, the user's own program, or a real system. A run may come from a stranger, so its programs only start if
+//! the user has started them before, or consents now. A [`Launch`] is the command that starts a node, with a second
+//! version if the run upgrades its nodes.
 //!
 //! In a plan, `algorithm` is a bundled name or the path of a description, and `over` is the system's variant or the
-//! algorithm that it runs on. To *shrink* a run is to find a smaller plan that still fails.
+//! algorithm that it runs on.
 
 mod archive;
 pub(crate) mod returns;
@@ -93,7 +93,7 @@ pub struct PastRun {
 enum Files {
     /// The copies in the archive.
     Packed,
-    /// Those at the paths that the run names.
+    /// The files at the paths that the run names.
     Original,
 }
 
@@ -171,7 +171,7 @@ impl PastRun {
 
     /// The folder from which most of the run's paths lead to files, unless that is the current one.
     fn likely_start(&self) -> Result<Option<PathBuf>> {
-        let here = std::env::current_dir()?;
+        let working_dir = std::env::current_dir()?;
         let run = self.origin.canonicalize()?;
         let description = self.description();
         if description.is_none() && self.foreign.is_none() && self.script.is_none() {
@@ -185,16 +185,16 @@ impl PastRun {
         // there the current folder comes before the recorded one.
         let recorded = self.recorded_start();
         let mut folders: Vec<&Path> = Vec::new();
-        if run.starts_with(&here) && !recorded.is_some_and(|folder| run.starts_with(folder)) {
-            folders.push(&here);
+        if run.starts_with(&working_dir) && !recorded.is_some_and(|folder| run.starts_with(folder)) {
+            folders.push(&working_dir);
         }
         folders.extend(recorded);
-        folders.push(&here);
+        folders.push(&working_dir);
         folders.extend(run.ancestors().skip(1));
 
         let best =
             folders.into_iter().min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
-        Ok(best.filter(|folder| *folder != here).map(Path::to_owned))
+        Ok(best.filter(|folder| *folder != working_dir).map(Path::to_owned))
     }
 
     /// The folder in which temblor was started, if this user can enter it.
@@ -391,7 +391,7 @@ impl PastRun {
             return None;
         }
 
-        // The plan must fit the system's features and fault model (its setting).
+        // The plan must fit the system's features and fault model.
         check_against(&plan, &system.setting(plan.nodes.clone())).ok()?;
         Some(plan)
     }

@@ -1,7 +1,7 @@
-//! Turns a run on real processes into a *concrete plan*, which fixes the outcome of every *frame* (a message between
-//! nodes), so that the deterministic executors can repeat the run in virtual time.
+//! Turns a run on real processes into a *concrete plan*, which fixes the outcome of every frame, so that the
+//! deterministic executors can repeat the run in virtual time.
 //!
-//! The history says when each request was sent, and when each process was paused or killed. The *trace* lists every
+//! The history says when each request was sent, and when each process was paused or killed. The trace lists every
 //! frame. One that arrived gets its time of arrival, so every node receives its frames in the same order, and a lost
 //! one is lost again. Each such rule is a [`Bite`], and one fault with all of them replaces the plan's link faults.
 //! Frames that a killed node had not sent are lost too.
@@ -11,7 +11,7 @@
 //! its result.
 //!
 //! `concrete` is the entry point for that. `bitten` and `came_about` read the same files for a run that was already in
-//! virtual time. A request is identified by the number of its message, and the *heal* ends all faults.
+//! virtual time. A request is identified by the number of its message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -34,9 +34,9 @@ const LINE_MAX: u64 = 1 << 20;
 struct Moments {
     /// When each message was requested, in ns.
     requests: BTreeMap<u64, u64>,
-    /// When each fault began, by its id, and when it ended, ns.
+    /// When each fault began, by its id, and when it ended, in ns.
     faults: BTreeMap<u64, (u64, Option<u64>)>,
-    /// When each node was killed, ns.
+    /// When each node was killed, in ns.
     deaths: BTreeMap<String, u64>,
     /// For each node: how many deliveries it reported before its first exit, and the time of the last, in ns.
     deliveries: BTreeMap<String, (u64, u64)>,

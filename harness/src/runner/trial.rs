@@ -1,6 +1,7 @@
 //! Trials: run plans in virtual time, judge them, and keep no files.
 //!
-//! Searches (a hunt, a shrink) run thousands of plans. The result is a plan, which any executor can run again with all files.
+//! A search for a planted bug, and shrinking, run thousands of plans. The result is a plan, which any executor can run
+//! again with all files.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, Seek};
@@ -57,7 +58,7 @@ enum TrialExecutor<'a> {
 pub struct Trial {
     /// The result of the run.
     pub facts: VirtualReport,
-    /// Its verdict.
+    /// The run's verdict.
     pub verdict: Verdict,
     /// When the main phase began, in ns; 0 in virtual time.
     pub main_phase_ns: u64,
@@ -90,7 +91,7 @@ impl<'a> Trials<'a> {
     /// Trials of a subject in virtual time; the files of its nodes go to `folder`.
     ///
     /// # Errors
-    /// An executor in real time.
+    /// The executor runs in real time.
     pub fn new(subject: Subject<'a>, executor: Executor, folder: &'a Path) -> Result<Self> {
         let Subject { system, launch } = subject;
         system.runs_on(executor)?;
@@ -125,13 +126,13 @@ impl<'a> Trials<'a> {
         }
     }
 
-    /// The same, with this much time for a node to answer `init`.
+    /// Gives a node this much time to answer `init`.
     #[must_use]
     pub fn with_init_timeout(self, init_timeout_us: u64) -> Self {
         Self { init_timeout_us, ..self }
     }
 
-    /// The same, judged by these options.
+    /// Judges the histories by these options.
     #[must_use]
     pub fn judged_by(self, options: Options) -> Self {
         Self { options, ..self }
@@ -275,7 +276,7 @@ pub fn first_failure(verdict: &Verdict) -> Option<Failure> {
     Some(Failure { property: property.property.clone(), shape: witness.shape.clone() })
 }
 
-/// What the first violation speaks of, in this history.
+/// The keys, numbers and time that the first violation in this history mentions.
 pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -> Option<Mentioned> {
     let (_, witness) = violations(verdict).into_iter().next()?;
     let steps: BTreeSet<usize> = witness.steps.iter().map(|step| step.index as usize).collect();
@@ -303,7 +304,7 @@ pub struct SameFailure<'a> {
     keep: Box<dyn FnMut(&Plan) + 'a>,
     /// The number of plans so far.
     pub tried: u64,
-    /// What the latest violation speaks of; only on real processes.
+    /// What the latest violation mentions; only on real processes.
     pub mentioned: Option<Mentioned>,
     /// What ended a run on real processes, such as Ctrl-C; it ends the search.
     pub ended: Option<anyhow::Error>,

@@ -1,4 +1,4 @@
-//! The attempts at one plan of a campaign, and the class of each.
+//! Runs one plan of a campaign, repeats it as the scheduler decides, and classifies each attempt.
 
 use std::time::Instant;
 
@@ -7,7 +7,7 @@ use temblor_workloads::plan::Plan;
 
 use super::WorkerPool;
 use crate::campaign::records::draft::Draft;
-use crate::campaign::search::{Chosen, harm_ns};
+use crate::campaign::search::{PlannedRun, harm_ns};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
@@ -18,8 +18,8 @@ use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
 use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::pool::{Place, Repeated};
-use crate::runner::engine::scheduler::{Attempt, FULL, Next, Request, final_class};
+use crate::runner::engine::pool::{Repeated, Slot};
+use crate::runner::engine::scheduler::{Attempt, FULL_PERCENT, Next, Request, final_class};
 use crate::runner::engine::settings::{attempt_with, broken_attempt};
 use crate::runner::engine::undecided::BUSY_HOST;
 use crate::runner::expected::sort;
@@ -31,80 +31,85 @@ use crate::store::record::RunRecord;
 use crate::systems::Subject;
 
 /// The result of an attempt.
-pub(super) struct Made {
+pub(super) struct AttemptResult {
+    /// The run's line for the journal, and its class.
     pub draft: Draft,
+    /// The run's files; `None` if it ran in memory, or could not be executed.
     pub files: Option<RunRecord>,
-    /// What it has shown to a search, if the system has started.
+    /// The behaviours and steps that a search learns from, if the system has started.
     pub observed: Option<Observed>,
-    /// What it waited for, if it was cut short.
+    /// What the attempt was waiting for, if it was cut short.
     pub awaited: Option<Awaited>,
     /// The class of the latest earlier attempt that had no verdict.
-    pub earlier_undecided: Option<Class>,
+    pub earlier_without_verdict: Option<Class>,
     pub next: Next,
 }
 
-impl Made {
+impl AttemptResult {
     fn new(draft: Draft) -> Self {
-        Self { draft, files: None, observed: None, awaited: None, earlier_undecided: None, next: Next::Keep }
+        Self { draft, files: None, observed: None, awaited: None, earlier_without_verdict: None, next: Next::Keep }
     }
 }
 
 impl WorkerPool<'_> {
-    /// Runs a plan until an attempt counts; `None` if the campaign ended before any violation. A search has `chosen` the plan.
+    /// Runs a plan until an attempt counts; `None` if the campaign ended before any violation. `planned` is set if the
+    /// plan comes from a search.
     pub(super) fn attempts(
         &self,
         k: u64,
         plan: &Plan,
-        chosen: Option<&Chosen>,
+        planned: Option<&PlannedRun>,
         request: Request,
-        place: &Place,
-    ) -> Result<Option<Made>> {
+        slot: &Slot,
+    ) -> Result<Option<AttemptResult>> {
         let cell = &self.context.definition.cells[self.rotation.cell(k)];
         let request = Request { starts_processes: cell.executor == Executor::Processes, ..request };
         let mut is_disk_full = false;
-        let Repeated { attempts, earlier, last: mut made, next } = place.attempts(request, |stop| {
+        let Repeated { attempts, earlier, last: mut result, next } = slot.attempts(request, |stop| {
             let begun = Instant::now();
-            self.board().running.entry(k).and_modify(|running| running.begun = begun);
-            let (attempt, mut made) = self.attempt(k, plan, chosen, stop, place).unwrap_or_else(|error| {
+            self.state().running.entry(k).and_modify(|running| running.begun = begun);
+            let (attempt, mut result) = self.attempt(k, plan, planned, stop, slot).unwrap_or_else(|error| {
                 // Another attempt would only fill the disk again.
                 is_disk_full = error.is::<DiskFull>();
                 let why = if is_disk_full { error.to_string() } else { self.keep_failed(k, &error) };
                 (
                     Attempt { is_final: is_disk_full, ..broken_attempt(&error) },
-                    Made::new(Draft::broken(k, cell, plan, why)),
+                    AttemptResult::new(Draft::broken(k, cell, plan, why)),
                 )
             });
-            made.draft.line.took_ms = begun.elapsed().as_millis() as u64;
-            made.draft.line.at_ms = self.begun.elapsed().as_millis() as u64;
-            (attempt, made)
+            result.draft.line.took_ms = begun.elapsed().as_millis() as u64;
+            result.draft.line.at_ms = self.begun.elapsed().as_millis() as u64;
+            (attempt, result)
         });
 
         self.end_if(is_disk_full);
-        if self.is_over() && !made.draft.is_violation() {
+        if self.is_over() && !result.draft.is_violation() {
             self.context.folder.remove_run(k)?;
             if is_disk_full {
-                self.record_result(made.draft.into_line())?;
+                self.record_result(result.draft.into_line())?;
             }
             return Ok(None);
         }
 
-        for (Made { mut draft, .. }, attempt) in earlier.into_iter().zip(&attempts).rev() {
+        for (AttemptResult { mut draft, .. }, attempt) in earlier.into_iter().zip(&attempts).rev() {
             if attempt.is_excused_by_limit() {
                 if let Some(limit) = attempt.limit {
                     let why = format!("{}, perhaps for lack of {limit}, and was not repeated in time", draft.class.why);
-                    made.earlier_undecided.get_or_insert(Class::new(RunOutcome::Undecided(Doubt::Unchecked), why));
+                    result
+                        .earlier_without_verdict
+                        .get_or_insert(Class::new(RunOutcome::Undecided(Doubt::Unchecked), why));
                 }
                 draft.class =
                     Class::new(RunOutcome::Undecided(Doubt::Harness), "it was too close to a limit of the host");
             } else if attempt.is_crowded_start {
                 draft.class.why += &format!("; {BUSY_HOST}");
             } else if draft.class.undecided().is_some() {
-                made.earlier_undecided.get_or_insert(draft.class.clone());
+                result.earlier_without_verdict.get_or_insert(draft.class.clone());
             }
-            made.draft.line.replace_attempt(&draft.into_line());
+            result.draft.line.replace_attempt(&draft.into_line());
         }
-        made.draft.class = final_class(&request.policy, &attempts, made.draft.class);
-        Ok(Some(Made { next, ..made }))
+        result.draft.class = final_class(&request.policy, &attempts, result.draft.class);
+        Ok(Some(AttemptResult { next, ..result }))
     }
 
     /// Makes a run once.
@@ -112,36 +117,39 @@ impl WorkerPool<'_> {
         &self,
         k: u64,
         plan: &Plan,
-        chosen: Option<&Chosen>,
+        planned: Option<&PlannedRun>,
         stop: &Interrupts,
-        place: &Place,
-    ) -> Result<(Attempt, Made)> {
+        slot: &Slot,
+    ) -> Result<(Attempt, AttemptResult)> {
         self.context.folder.remove_run(k)?;
         let cell = &self.context.definition.cells[self.rotation.cell(k)];
-        let in_memory = self.run_in_memory(k, cell, plan, place)?;
-        let (mut attempt, mut made) = match in_memory {
-            Some(made) => (Attempt::new(made.draft.class.outcome.clone()), made),
-            // That is over in a moment, and may have shown a violation in memory already.
-            None if cell.executor == Executor::Sim => self.run_with_files(k, cell, plan, chosen, &place.interrupts)?,
-            None => self.run_with_files(k, cell, plan, chosen, stop)?,
+        let in_memory = self.run_in_memory(k, cell, plan, slot)?;
+        let (mut attempt, mut result) = match in_memory {
+            Some(result) => (Attempt::new(result.draft.class.outcome.clone()), result),
+            // A simulated run is not stopped: it ends in a moment, and may have shown a violation in memory already.
+            None if cell.executor == Executor::Sim => self.run_with_files(k, cell, plan, planned, &slot.interrupts)?,
+            None => self.run_with_files(k, cell, plan, planned, stop)?,
         };
 
-        if let Some(chosen) = chosen {
-            made.draft.class = class_in_search(&made, chosen, attempt.is_final);
+        if let Some(planned) = planned {
+            result.draft.class = class_in_search(&result, planned, attempt.is_final);
         }
-        attempt.outcome = made.draft.class.outcome.clone();
+        attempt.outcome = result.draft.class.outcome.clone();
         attempt.is_final = match attempt.outcome {
             // In virtual time, a plan always gives the same history.
             RunOutcome::Untested { gap: Gap::PlantedBug, .. } => cell.executor != Executor::Processes,
             RunOutcome::Undecided(_) => attempt.is_final || cell.executor != Executor::Processes,
             // Reports list the exits that a fault has excused, and the worklist the items that were tried.
-            _ => made.draft.line.excused_exits().next().is_some() || chosen.is_some_and(|of| of.items.is_some()),
+            _ => {
+                result.draft.line.excused_exits().next().is_some()
+                    || planned.is_some_and(|planned| planned.items.is_some())
+            }
         };
-        Ok((attempt, made))
+        Ok((attempt, result))
     }
 
     /// Makes a run in `sim` without any files; `None` if it needs them.
-    fn run_in_memory(&self, k: u64, cell: &Cell, plan: &Plan, place: &Place) -> Result<Option<Made>> {
+    fn run_in_memory(&self, k: u64, cell: &Cell, plan: &Plan, slot: &Slot) -> Result<Option<AttemptResult>> {
         if cell.executor != Executor::Sim || self.context.definition.keep == Keep::All {
             return Ok(None);
         }
@@ -153,10 +161,13 @@ impl WorkerPool<'_> {
         let mut draft = Draft::in_memory(k, cell, plan, &judged, &facts, self.context.folder.path());
         let is_plain =
             cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Held | RunOutcome::Untested { .. });
-        if !is_plain && !self.skip_repeat(cell, &mut draft.line, place) {
+        if !is_plain && !self.skip_repeat(cell, &mut draft.line, slot) {
             return Ok(None);
         }
-        Ok(Some(Made { observed: sequences.map(|sequences| sequences.observed(0)), ..Made::new(draft) }))
+        Ok(Some(AttemptResult {
+            observed: sequences.map(|sequences| sequences.observed(0)),
+            ..AttemptResult::new(draft)
+        }))
     }
 
     fn run_with_files(
@@ -164,12 +175,12 @@ impl WorkerPool<'_> {
         k: u64,
         cell: &Cell,
         plan: &Plan,
-        chosen: Option<&Chosen>,
+        planned: Option<&PlannedRun>,
         stop: &Interrupts,
-    ) -> Result<(Attempt, Made)> {
+    ) -> Result<(Attempt, AttemptResult)> {
         self.context.folder.make_scratch()?;
         let mut load = Load::begin();
-        let mut capture = chosen.map(|chosen| chosen.capture.borrow_mut());
+        let mut capture = planned.map(|planned| planned.capture.borrow_mut());
         let capture = capture.as_mut().and_then(|capture| capture.as_mut());
         let mut run = cell.settings().runner()?.capture_at(plan, &self.context.folder.running(k), stop, capture)?;
         let record = &run.record;
@@ -179,38 +190,43 @@ impl WorkerPool<'_> {
         }
 
         let mut attempt = attempt_with(draft.class.outcome.clone(), &run, &cell.system, plan);
-        let is_undecided = matches!(attempt.outcome, RunOutcome::Undecided(_));
-        // A search fills the machine on purpose. That is only too much if it costs verdicts.
-        attempt.is_late &= chosen.is_none() || is_undecided;
+        let lacks_verdict = matches!(attempt.outcome, RunOutcome::Undecided(_));
+        // A search fills the host on purpose. That is only too much if it costs verdicts.
+        attempt.is_late &= planned.is_none() || lacks_verdict;
         let may_lack_cpu = attempt.outcome == RunOutcome::Undecided(Doubt::NeverStarted) && !attempt.is_final;
-        if may_lack_cpu && load.since_last_look() >= FULL {
+        if may_lack_cpu && load.since_last_look() >= FULL_PERCENT {
             attempt.was_host_busy = true;
             draft.line.reached.get_or_insert_default().was_host_busy = true;
         }
 
         let has_started = !RunOutcome::of(&record.judged).never_started();
-        let mut observed = (chosen.is_some() && has_started).then(|| observed_in(&run, &plan.nodes));
+        let mut observed = (planned.is_some() && has_started).then(|| observed_in(&run, &plan.nodes));
         if let Some(observed) = observed.as_mut().filter(|_| draft.is_violation() && plan.episodes().len() > 1) {
             let unexpected = sort(&cell.system.expected_failures(), &record.judged, record.path()).others;
             observed.harm_ns = harm_ns(&History::open(record.path())?, record.verdict(), unexpected);
         }
         let awaited = (run.is_aborted && stop.count() > 0).then(|| {
-            let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
-            said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
+            let reported = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
+            reported.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok((attempt, Made { files: Some(run.record), observed, awaited, ..Made::new(draft) }))
+        Ok((attempt, AttemptResult { files: Some(run.record), observed, awaited, ..AttemptResult::new(draft) }))
     }
 }
 
 /// The class of an attempt, given what the search meant its plan for.
-fn class_in_search(Made { draft, observed, awaited, .. }: &Made, chosen: &Chosen, is_final: bool) -> Class {
-    // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the system can serve.
-    let is_unfair = observed.as_ref().is_some_and(|observed| observed.is_unstarted || chosen.saturates && !is_final);
+fn class_in_search(
+    AttemptResult { draft, observed, awaited, .. }: &AttemptResult,
+    planned: &PlannedRun,
+    is_final: bool,
+) -> Class {
+    // These prove nothing, and the next plan may: a start that faults kept from ending, and more requests than the
+    // system can serve.
+    let is_unfair = observed.as_ref().is_some_and(|observed| observed.is_unstarted || planned.saturates && !is_final);
     match draft.class.outcome {
         RunOutcome::Undecided(_) if is_unfair && awaited.is_none() => {
             Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
         }
-        RunOutcome::Held if chosen.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
+        RunOutcome::Held if planned.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
             Class::new(RunOutcome::untested(Gap::Recording), "a recording without faults")
         }
         _ => draft.class.clone(),

@@ -1,8 +1,8 @@
-//! The canary: a campaign must first find a planted bug; otherwise its green result means nothing.
+//! The canary: a campaign must first find a planted bug; otherwise its OK means nothing.
 //!
-//! For each executor of the campaign, temblor runs the demonstration of a planted bug in one of the campaign's algorithms, or
-//! in `fifo` if none of them has one. On real processes, bugs of consensus can't be canaries, because the clock decides which
-//! node leads.
+//! For each executor of the campaign, temblor runs the demonstration of a planted bug in one of the campaign's
+//! algorithms, or in `fifo` if none of them has one. On real processes, bugs of consensus can't be canaries, because
+//! the clock decides which node leads.
 
 use anyhow::Result;
 use temblor_node::bugs::{BUGS, BugEntry};
@@ -15,8 +15,8 @@ use crate::runner::hunt::violates;
 use crate::runner::trial::Trials;
 use crate::systems::{Subject, System};
 
-/// For campaigns whose algorithms have no bug that always shows.
-const ELSEWHERE: &str = "skips-gap";
+/// The planted bug for campaigns whose algorithms have none that always shows.
+const FALLBACK_BUG: &str = "skips-gap";
 /// The number of attempts on real processes, where a demonstration may fail.
 const ATTEMPTS: usize = 3;
 
@@ -30,15 +30,15 @@ pub fn canaries(context: &CampaignContext<'_>) -> Vec<(Executor, &'static BugEnt
 fn bug(context: &CampaignContext<'_>, executor: Executor) -> &'static BugEntry {
     let fits = |entry: &&BugEntry| executor != Executor::Processes || !entry.is_of_consensus();
     let of = |algorithm: &str| BUGS.iter().filter(|entry| entry.algorithm == algorithm).find(fits);
-    let cells = context.definition.cells.iter().filter(|cell| cell.executor == executor && cell.foreign.is_none());
+    let cells = context.definition.cells.iter().filter(|cell| cell.executor == executor && !cell.has_user_program());
     let own = cells.map(|cell| cell.system.setting(Vec::new()).algorithm).find_map(|algorithm| of(&algorithm));
-    own.or_else(|| temblor_node::bugs::find(ELSEWHERE)).expect("the bug stands in the table")
+    own.or_else(|| temblor_node::bugs::find(FALLBACK_BUG)).expect("the bug stands in the table")
 }
 
-/// Looks for a bug.
+/// Runs the demonstration of a planted bug, and returns whether the checker found it.
 ///
 /// # Errors
-/// Its demonstration can't be run.
+/// The demonstration can't be run.
 pub fn look(context: &CampaignContext<'_>, executor: Executor, entry: &'static BugEntry) -> Result<CanaryLine> {
     let args = SystemArgs { algorithm: entry.algorithm.to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&args, Some(entry.name))?;

@@ -5,8 +5,7 @@
 //! journal records each removal before it happens, so a campaign that was killed can complete it when it is resumed.
 //!
 //! `Quota::open` replays the journal when a campaign starts or resumes. The worker pool then calls `observe` and
-//! `enforce` after each new line. A run's *mark* is its result in one word: `Held` is a pass, `Idle` tested hardly
-//! anything, `Undecided` has no verdict, and `Failed` means that the run itself broke down, unlike a `Violation`.
+//! `enforce` after each new line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -35,14 +34,14 @@ use crate::testbed::launcher::Workspace;
 pub(crate) struct Quota {
     folder: CampaignFolder,
     bound_bytes: u64,
-    kept: BTreeMap<u64, Kept>,
+    kept: BTreeMap<u64, KeptRun>,
 }
 
 /// A run that has a folder.
 #[derive(Debug)]
-struct Kept {
+struct KeptRun {
     run: RunLine,
-    /// The results of examining (replaying and shrinking) the run's failures, oldest first.
+    /// The triages of the run's failures, oldest first.
     triages: Vec<TriageLine>,
     /// The size of the folder.
     bytes: u64,
@@ -58,7 +57,7 @@ struct Removal {
 }
 
 impl Quota {
-    /// Measures the runs in these lines of the journal, and completes the removals of a killed session.
+    /// Measures the runs in these lines of the journal, and completes the removals of a killed invocation.
     pub(crate) fn open(folder: &CampaignFolder, lines: &[Line]) -> Result<Self> {
         // The file is only parsed, not checked, because `temblor merge` may lack the programs that it names.
         let text = read_within(folder.path(), "campaign.toml").context("failed to read campaign.toml")?;
@@ -78,7 +77,7 @@ impl Quota {
     pub(crate) fn observe(&mut self, line: &Line) {
         let k = match line {
             Line::Run(run) if run.folder.is_some() => {
-                self.kept.insert(run.k, Kept { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 });
+                self.kept.insert(run.k, KeptRun { run: (**run).clone(), triages: Vec::new(), bytes: 0, data_bytes: 0 });
                 run.k
             }
             Line::Triage(triage) => {
@@ -122,8 +121,8 @@ impl Quota {
     /// Everything that may be removed, the least valuable first.
     fn removal_order(&self) -> Vec<Removal> {
         let protected = self.protected_runs();
-        let mut runs: Vec<&Kept> = self.kept.values().rev().collect();
-        // A run stays until each of its failures has been examined.
+        let mut runs: Vec<&KeptRun> = self.kept.values().rev().collect();
+        // A run stays until each of its failures has had its triage.
         runs.retain(|kept| kept.triages.len() >= kept.run.causes().len());
         // Marks are ordered from a pass to a violation. Among equals, the latest run goes first.
         runs.sort_cold_by_key(|kept| (protected.contains(&kept.run.k), kept.run.mark));
@@ -161,8 +160,8 @@ impl Quota {
     fn first_of_each_kind(&self) -> BTreeSet<u64> {
         let mut kinds = BTreeSet::new();
         let mut first = BTreeSet::new();
-        for Kept { run, triages, .. } in self.kept.values() {
-            if matches!(run.mark, RunMark::Held | RunMark::Idle) {
+        for KeptRun { run, triages, .. } in self.kept.values() {
+            if matches!(run.mark, RunMark::Ok | RunMark::HardlyTested) {
                 continue;
             }
 

@@ -1,4 +1,4 @@
-//! A campaign as the source of a pool's jobs.
+//! Offers the runs and follow-ups of a campaign to the scheduler's pool, as jobs.
 
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use crate::runner::engine::pool::{Job, Pool, Source};
 /// How often the memory of finished runs goes back to the kernel. That briefly blocks the allocations of other runs.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(20);
 
+/// The [`Source`] of a campaign's jobs.
 struct Dispatch<'a> {
     campaign: &'a WorkerPool<'a>,
     pool: &'a Pool,
@@ -42,11 +43,11 @@ impl<'a> Source<'a> for Dispatch<'a> {
     fn next(&mut self, free: usize) -> Option<Job<'a, Result<()>>> {
         let campaign = self.campaign;
         if let Some(allowance) = campaign.begin_follow_up(self.pool.width(), free) {
-            let job = Job::new(follow_ups::job(allowance.stage), move |place| campaign.follow_up(allowance, place));
-            return Some(job.with_places(allowance.width));
+            let job = Job::new(follow_ups::job_id(allowance.stage), move |slot| campaign.follow_up(allowance, slot));
+            return Some(job.with_slots(allowance.width));
         }
         let (k, is_first) = campaign.begin_run()?;
-        Some(Job::new(k, move |place| campaign.make(k, is_first, place)))
+        Some(Job::new(k, move |slot| campaign.make_run(k, is_first, slot)))
     }
 
     fn wants(&self, k: u64) -> bool {
@@ -55,7 +56,7 @@ impl<'a> Source<'a> for Dispatch<'a> {
 
     fn finished(&mut self, k: u64, result: Result<()>) {
         self.campaign.end_if(result.is_err());
-        self.campaign.board().running.remove(&k);
+        self.campaign.state().running.remove(&k);
         self.error = self.error.take().or(result.err());
         if self.last_release.elapsed() >= RELEASE_INTERVAL {
             release_free_pages();
@@ -63,7 +64,7 @@ impl<'a> Source<'a> for Dispatch<'a> {
         }
     }
 
-    fn look(&mut self) {
+    fn poll(&mut self) {
         if let Some(load) = self.load.as_mut().filter(|_| self.last_measurement.elapsed() >= STATUS_INTERVAL) {
             self.last_measurement = Instant::now();
             self.pool.report_load(load.look(), self.campaign.awaits_starts());

@@ -1,4 +1,5 @@
-//! The runs of a combination that is explored. Each is a part of one exploration, with the counts of many states.
+//! Makes the runs of a cell that explores crash states. Each line of the journal is one [`Batch`] of the exploration,
+//! with the counts of many states.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -17,71 +18,69 @@ use crate::campaign::settings::cells::Cell;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::pool::Place;
-use crate::runner::sources::explore::{Explorer, FailureGroup, Kept, KeptFor, Part};
+use crate::runner::engine::pool::Slot;
+use crate::runner::sources::explore::{Batch, Explorer, FailureGroup, KeptFor, KeptRun};
 
-/// A part ends after this time, or after so many states, so that other combinations get their turns.
-const PART_TIME: Duration = Duration::from_secs(10);
-const PART_STATES: u64 = 2_000;
+/// A batch ends after this time, or after this many states, so that other cells get their turns.
+const BATCH_TIME: Duration = Duration::from_secs(10);
+const BATCH_STATES: u64 = 2_000;
 
 impl<'a> WorkerPool<'a> {
-    /// The same with an explorer for each combination that is explored.
+    /// Adds an explorer for each cell that explores crash states.
     ///
     /// # Errors
     /// This host can't serve disks.
     pub(crate) fn exploring(mut self) -> Result<Self> {
-        let (context, done) = (self.context, self.board().earlier_runs);
+        let context = self.context;
+        let earlier_runs = self.state().earlier_runs;
         for (at, cell) in context.definition.cells.iter().enumerate() {
-            // Other shards and later sessions make other recordings.
+            // Other shards and later invocations make other recordings.
             let first = (0..).find(|k| context.shard.has(*k)).expect("each shard has runs");
-            let seed = mix(context.seed, &[at as u64, first, done]);
-            if let Some(store) = cell.store() {
+            let seed = mix(context.seed, &[at as u64, first, earlier_runs]);
+            if let Some(store) = cell.explored_store() {
                 self.explorers.insert(at, Explorer::new(store, seed, context.scratch()?)?);
             }
         }
         Ok(self)
     }
 
-    /// Whether no combination has anything left to explore.
+    /// Whether no cell has anything left to explore.
     pub(super) fn has_explored_all(&self) -> bool {
         self.explorers.len() == self.context.definition.cells.len() && self.explorers.values().all(Explorer::is_done)
     }
 
-    /// Makes run `k`; `None` if it got to do nothing.
-    pub(super) fn explore(
-        &self,
-        explorer: &Explorer<'_>,
-        k: u64,
-        cell: &Cell,
-        place: &Place,
-    ) -> Result<Option<RunLine>> {
-        let (begun, folder) = (Instant::now(), CampaignFolder::run(k));
+    /// Explores one batch as run `k`; `None` if the batch is empty.
+    pub(super) fn explore(&self, explorer: &Explorer<'_>, k: u64, cell: &Cell, slot: &Slot) -> Result<Option<RunLine>> {
+        let begun = Instant::now();
+        let folder = CampaignFolder::run(k);
         self.context.folder.remove(&folder)?;
-        let is_enough = |part: &Part| {
-            let is_whole =
-                part.counts.reopened >= PART_STATES || part.counts.reopened > 0 && begun.elapsed() >= PART_TIME;
-            is_whole || self.is_over() || self.left_to_search().is_zero()
+        let is_enough = |batch: &Batch| {
+            let is_full =
+                batch.counts.reopened >= BATCH_STATES || batch.counts.reopened > 0 && begun.elapsed() >= BATCH_TIME;
+            is_full || self.is_over() || self.left_to_search().is_zero()
         };
-        let part = match explorer.work(&self.context.folder.below(&folder), place, is_enough) {
-            Ok(part) if part.counts == Default::default() && part.kept.is_none() => return Ok(None),
-            part => part,
+        let batch = match explorer.work(&self.context.folder.below(&folder), slot, is_enough) {
+            Ok(batch) if batch.counts == Default::default() && batch.kept.is_none() => return Ok(None),
+            batch => batch,
         };
+
         let plan = Plan { nodes: cell.system.node_names(1), workload: cell.workloads[0].to_owned(), ..Plan::default() };
-        let mut line = match part {
-            Ok(part) => line(k, cell, &plan, part),
+        let mut line = match batch {
+            Ok(batch) => batch_line(k, cell, &plan, batch),
             Err(error) => RunLine::failed(k, cell, &plan, &format!("{error:#}")),
         };
-        (line.took_ms, line.at_ms) = (begun.elapsed().as_millis() as u64, self.begun.elapsed().as_millis() as u64);
+        line.took_ms = begun.elapsed().as_millis() as u64;
+        line.at_ms = self.begun.elapsed().as_millis() as u64;
         Ok(Some(line))
     }
 }
 
-/// The journal line for a part of an exploration. `plan` stands in if the part has kept no run.
-fn line(
+/// The journal line for a batch. `plan` is a placeholder for a batch that has kept no run.
+fn batch_line(
     k: u64,
     cell: &Cell,
     plan: &Plan,
-    Part { counts, exercised, expected, mut excused_exits, kept }: Part,
+    Batch { counts, exercised, expected, mut excused_exits, kept }: Batch,
 ) -> RunLine {
     let mut line = RunLine::failed(k, cell, kept.as_ref().map_or(plan, |kept| &kept.plan), "");
     let mut all_expected: BTreeMap<_, _> =
@@ -96,6 +95,7 @@ fn line(
     // Survival alone proves nothing about the data.
     let has_checked_data =
         exercised.iter().any(|(name, count)| !["survives", "recovers"].contains(&name.as_str()) && *count > 0);
+
     line.exercised = exercised;
     line.bites = [("io".to_owned(), counts.reopened)].into();
     if let Some(kept) = &kept {
@@ -115,13 +115,14 @@ fn line(
         fail_unexercised: cell.system.fails_unexercised,
         ..Reached::default()
     });
+
     let untested = |why| Class::new(RunOutcome::untested(Gap::Everything), why);
     let class = match kept {
-        Some(Kept { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
+        Some(KeptRun { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
             line.ops = verdict.counts.ops;
             Class::new(RunOutcome::Undecided(if doubt == Doubt::NeverStarted { doubt } else { Doubt::Unchecked }), why)
         }
-        Some(Kept { verdict, reason: KeptFor::Failure(group), .. }) => {
+        Some(KeptRun { verdict, reason: KeptFor::Failure(group), .. }) => {
             line.ops = verdict.counts.ops;
             let class = Class::new(RunOutcome::Failed, &group.name);
             add_failure(&mut line, group);
@@ -134,7 +135,7 @@ fn line(
     Draft::of_line(line, class).into_line()
 }
 
-/// Gives a line the failure of the run that its part has kept.
+/// Adds the failure of a batch's kept run to its line.
 fn add_failure(line: &mut RunLine, group: FailureGroup) {
     let reached = line.reached.get_or_insert_default();
     reached.causes.extend(group.violation.clone());

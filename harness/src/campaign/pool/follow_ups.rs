@@ -1,51 +1,57 @@
-//! Replays and shrinks new failures beside the other runs, so that a campaign that is killed leaves something to read.
+//! Schedules the *follow-ups* of new failures: their replays and their shrinking. These run beside the other runs, so
+//! that a campaign that is killed leaves something to read.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::{Board, Running, WorkerPool};
+use super::{PoolState, Running, WorkerPool};
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::regression::regressions::Regression;
 use crate::campaign::regression::rerun::TRIES_MAX;
 use crate::campaign::triage::causes::outliers;
 use crate::campaign::triage::follow_up::{Stage, follow_up};
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 
-/// Replays, isolation and shrinking each get this part of a campaign. The first two also count against the part for shrinking.
-const PART: u32 = 4;
-/// Until a search has tried each fault at each step, they get only this part, but at least this time. A system with many failures
-/// would otherwise leave little time to find the others.
-const EARLY_PART: u32 = 10;
+/// Replays, isolation and shrinking each get the campaign's time divided by this. The first two also count against the
+/// time for shrinking.
+const TIME_DIVISOR: u32 = 4;
+/// Until a search has tried each fault at each step, a stage gets only the campaign's time divided by this, but at
+/// least `EARLY_TIME_MIN`. A system with many failures would otherwise leave little time to find the others.
+const EARLY_DIVISOR: u32 = 10;
 const EARLY_TIME_MIN: Duration = Duration::from_secs(60);
-/// Anomalies get this part for shrinking, even if earlier crashes have used up the time.
-const ANOMALY_PART: u32 = 8;
-/// Shrinking on real processes usually takes as long as so many runs in a row. The next failure waits for at most the second number.
-const SHRINKING: u32 = 12;
+/// Failures with wrong or lost data get the campaign's time divided by this for shrinking, even if earlier crashes have
+/// used up the usual share.
+const ANOMALY_DIVISOR: u32 = 8;
+/// Shrinking on real processes usually takes as long as this many runs in a row.
+const SHRINKING_RUNS: u32 = 12;
+/// One follow-up takes at most as long as this many runs, because the next failure waits for it.
 const RUNS_MAX: u32 = 60;
 
-/// Takes the place of a run's number. Replays have their own job, so a new failure is replayed while another is being shrunk.
-pub(super) fn job(stage: Stage) -> u64 {
+/// The id of a stage's job, which differs from the number of any run. Replays have their own job, so a new failure is
+/// replayed while another is being shrunk.
+pub(super) fn job_id(stage: Stage) -> u64 {
     match stage {
         Stage::Replay => u64::MAX,
         Stage::Isolate | Stage::ShrinkAnomalies | Stage::ShrinkOutages => u64::MAX - 1,
     }
 }
 
-pub(super) fn is_job(k: u64) -> bool {
-    Stage::ALL.map(job).contains(&k)
+pub(super) fn is_job_id(k: u64) -> bool {
+    Stage::ALL.map(job_id).contains(&k)
 }
 
+/// The follow-ups that are due, and the time that they have used.
 #[derive(Default)]
 pub(super) struct FollowUps {
-    /// The failures that have asked for one.
+    /// The failures for which a follow-up was requested.
     requested: BTreeSet<String>,
     /// The stages that some failure is waiting for.
     due: BTreeSet<Stage>,
     /// Whether a worklist has yet to try each fault at each step.
     is_early: bool,
-    /// Their time so far, as if each had had the whole machine.
+    /// The time that each stage has used, scaled as if it had had the whole host.
     replaying: Duration,
     isolating: Duration,
     shrinking_anomalies: Duration,
@@ -56,6 +62,7 @@ pub(super) struct FollowUps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Allowance {
     pub stage: Stage,
+    /// The number of slots.
     pub width: usize,
     /// The number of all runs at once.
     pace: usize,
@@ -63,7 +70,7 @@ pub(super) struct Allowance {
 }
 
 impl FollowUps {
-    /// Those of a session. An earlier one may have left some unfinished.
+    /// The follow-ups at the start of an invocation. An earlier one may have left some unfinished.
     pub fn after(entries: &Entries) -> Self {
         Self { due: BTreeSet::from_iter(entries.triages().next().map(|_| Stage::Replay)), ..Self::default() }
     }
@@ -79,7 +86,8 @@ impl FollowUps {
         self.requested.contains(failure)
     }
 
-    /// Notes whether a worklist has yet to try each fault at each step. Once none has, the failures that lacked time get more.
+    /// Notes whether a worklist has yet to try each fault at each step. Once none has, the failures that lacked time
+    /// get more.
     pub fn set_early(&mut self, is_early: bool) {
         if self.is_early && !is_early && !self.requested.is_empty() {
             self.due.insert(Stage::Replay);
@@ -88,11 +96,16 @@ impl FollowUps {
     }
 
     /// The time for one stage in a campaign of this length.
-    fn part(&self, time: Duration) -> Duration {
-        if self.is_early { (time / EARLY_PART).max(EARLY_TIME_MIN).min(time / PART) } else { time / PART }
+    fn stage_time(&self, time: Duration) -> Duration {
+        if self.is_early {
+            (time / EARLY_DIVISOR).max(EARLY_TIME_MIN).min(time / TIME_DIVISOR)
+        } else {
+            time / TIME_DIVISOR
+        }
     }
 
-    /// The allowance in a campaign with this much time in all and left, whose longest run took so long, if so many places are free.
+    /// What a stage may use. `time` is the campaign's total and remaining time, `longest` the time of its longest run,
+    /// and `free` the number of free slots.
     fn allowance(
         &self,
         stage: Stage,
@@ -103,16 +116,16 @@ impl FollowUps {
     ) -> Allowance {
         let half = pace.div_ceil(2);
         let Some((time, left)) = time else { return Allowance { stage, width: half, pace, time: None } };
-        let for_replays = self.part(time).saturating_sub(self.replaying);
+        let for_replays = self.stage_time(time).saturating_sub(self.replaying);
         let for_shrinking =
             for_replays.saturating_sub(self.isolating + self.shrinking_anomalies + self.shrinking_outages);
-        let for_anomalies = (time / ANOMALY_PART).saturating_sub(self.shrinking_anomalies);
+        let for_anomalies = (time / ANOMALY_DIVISOR).saturating_sub(self.shrinking_anomalies);
         let (share, usual_runs) = match stage {
             // A longer wait can take as long as shrinking.
-            Stage::Replay => (for_replays, TRIES_MAX + SHRINKING),
-            Stage::Isolate => (self.part(time).saturating_sub(self.isolating), SHRINKING),
-            Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING),
-            Stage::ShrinkOutages => (for_shrinking, SHRINKING),
+            Stage::Replay => (for_replays, TRIES_MAX + SHRINKING_RUNS),
+            Stage::Isolate => (self.stage_time(time).saturating_sub(self.isolating), SHRINKING_RUNS),
+            Stage::ShrinkAnomalies => (for_shrinking.max(for_anomalies), SHRINKING_RUNS),
+            Stage::ShrinkOutages => (for_shrinking, SHRINKING_RUNS),
         };
         let at_half = share.saturating_mul(pace as u32) / half as u32;
         let (width, share) = if left < at_half { (free.max(half), left) } else { (half, at_half) };
@@ -122,7 +135,7 @@ impl FollowUps {
     }
 }
 
-impl Board {
+impl PoolState {
     /// Asks for the isolation of each run that lacks a fault which its failure needs.
     pub(super) fn request_outliers(&mut self) {
         for outlier in outliers(self.journal.entries()) {
@@ -132,54 +145,56 @@ impl Board {
         }
     }
 
-    /// The stage that needs only places to begin. Each failure is replayed and isolated before any more are shrunk.
+    /// The next stage that can begin once it has slots. Each failure is replayed and isolated before any more are
+    /// shrunk.
     fn next_stage(&self) -> Option<Stage> {
-        let is_running = |stage: Stage| self.running.contains_key(&job(stage));
+        let is_running = |stage: Stage| self.running.contains_key(&job_id(stage));
         self.follow_ups.due.first().copied().filter(|stage| !is_running(*stage) && !is_running(Stage::Replay))
     }
 }
 
 impl WorkerPool<'_> {
-    /// Chooses a follow-up, if one is due, at this pace and with so many free places. It comes before any new run.
+    /// Chooses a follow-up, if one is due, at this pace and with this many free slots. It comes before any new run.
     pub(super) fn begin_follow_up(&self, pace: usize, free: usize) -> Option<Allowance> {
         if self.is_over() {
             return None;
         }
-        let mut board = self.board();
+        let mut state = self.state();
         let time = self.time.map(|(time, _)| time).zip(self.left());
-        let shrinking = board.running.get(&job(Stage::ShrinkOutages)).map_or(0, |running| running.places);
-        while let Some(stage) = board.next_stage() {
-            board.follow_ups.due.remove(&stage);
-            let mut allowance = board.follow_ups.allowance(stage, time, board.longest, pace, free);
+        let shrinking = state.running.get(&job_id(Stage::ShrinkOutages)).map_or(0, |running| running.slots);
+        while let Some(stage) = state.next_stage() {
+            state.follow_ups.due.remove(&stage);
+            let mut allowance = state.follow_ups.allowance(stage, time, state.longest, pace, free);
             allowance.width = allowance.width.min(pace.saturating_sub(shrinking)).max(1);
             if allowance.time != Some(Duration::ZERO) {
-                board.running.insert(job(stage), Running::new(allowance.width));
+                state.running.insert(job_id(stage), Running::new(allowance.width));
                 return Some(allowance);
             }
         }
         None
     }
 
-    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance, place: &Place) -> Result<()> {
-        let (begun, entries) = (Instant::now(), self.board().journal.entries().clone());
+    pub(super) fn follow_up(&self, Allowance { stage, width, pace, time }: Allowance, slot: &Slot) -> Result<()> {
+        let begun = Instant::now();
+        let entries = self.state().journal.entries().clone();
         let save = |regression: Option<&Regression>, entry: &Entry| {
-            let _turn = self.lock_regressions();
+            let _lock = self.lock_regressions();
             regression.map(|regression| regression.write(&self.context.definition.regressions)).transpose()?;
-            self.board().append(entry)
+            self.state().append(entry)
         };
-        let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), &place.pool);
+        let result = follow_up(self.context, stage, &entries, &save, time.map(|time| begun + time), &slot.pool);
         let spent = begun.elapsed() * width as u32 / pace as u32;
-        let mut board = self.board();
+        let mut state = self.state();
         match stage {
             Stage::Replay => {
-                board.follow_ups.replaying += spent;
-                board.follow_ups.due.extend([Stage::Isolate, Stage::ShrinkAnomalies, Stage::ShrinkOutages]);
+                state.follow_ups.replaying += spent;
+                state.follow_ups.due.extend([Stage::Isolate, Stage::ShrinkAnomalies, Stage::ShrinkOutages]);
             }
-            Stage::Isolate => board.follow_ups.isolating += spent,
-            Stage::ShrinkAnomalies => board.follow_ups.shrinking_anomalies += spent,
-            Stage::ShrinkOutages => board.follow_ups.shrinking_outages += spent,
+            Stage::Isolate => state.follow_ups.isolating += spent,
+            Stage::ShrinkAnomalies => state.follow_ups.shrinking_anomalies += spent,
+            Stage::ShrinkOutages => state.follow_ups.shrinking_outages += spent,
         }
-        board.request_outliers();
+        state.request_outliers();
         result
     }
 }

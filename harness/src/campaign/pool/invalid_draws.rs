@@ -11,7 +11,7 @@ use super::WorkerPool;
 use crate::campaign::search::InvalidDraw;
 use crate::campaign::settings::cells::Cell;
 use crate::runner::engine::outcome::reason;
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 use crate::runner::engine::scheduler::{Policy, Request};
 use crate::store::crashes::errors_at_exits;
 use crate::systems::daemons::Choices;
@@ -19,7 +19,7 @@ use crate::systems::daemons::Choices;
 /// The length of a run that only starts the system, in us.
 const LENGTH_US: u64 = 1_000;
 
-/// What became of such a run.
+/// The result of a run that only starts the system.
 enum Start {
     Succeeded,
     /// The nodes or their set-up failed, with this error.
@@ -28,8 +28,9 @@ enum Start {
 }
 
 impl WorkerPool<'_> {
-    /// The smallest part of a plan's draw with which the system fails to start again, if it starts with the defaults.
-    pub(super) fn invalid_draw(&self, cell: &Cell, plan: &Plan, place: &Place) -> Result<Option<InvalidDraw>> {
+    /// The fewest of a plan's drawn variants with which the system fails to start again; `None` unless it starts with
+    /// the defaults.
+    pub(super) fn invalid_draw(&self, cell: &Cell, plan: &Plan, slot: &Slot) -> Result<Option<InvalidDraw>> {
         let Some(real) = cell.system.real() else { return Ok(None) };
         let pinned = &real.description.selection.choices;
         let mut drawn = Selection::parse(plan.over.as_deref()).choices;
@@ -38,7 +39,7 @@ impl WorkerPool<'_> {
             return Ok(None);
         }
         let start = |drawn: &Choices| {
-            self.start_with(cell, plan, drawn.clone().into_iter().chain(pinned.clone()).collect(), place)
+            self.start_with(cell, plan, drawn.clone().into_iter().chain(pinned.clone()).collect(), slot)
         };
         let Start::Failed(mut error) = start(&drawn)? else { return Ok(None) };
         let Start::Succeeded = start(&Choices::new())? else { return Ok(None) };
@@ -56,7 +57,7 @@ impl WorkerPool<'_> {
     }
 
     /// Starts the system with these choices, without requests and faults.
-    fn start_with(&self, cell: &Cell, failed: &Plan, choices: Choices, place: &Place) -> Result<Start> {
+    fn start_with(&self, cell: &Cell, failed: &Plan, choices: Choices, slot: &Slot) -> Result<Start> {
         let Ok(cell) = cell.with_choices(choices) else { return Ok(Start::Unknown) };
         if self.is_over() || self.left().is_some_and(|left| left.is_zero()) {
             return Ok(Start::Unknown);
@@ -76,7 +77,7 @@ impl WorkerPool<'_> {
         let scratch = self.context.scratch()?;
         let runner = cell.settings().runner()?;
         let request = Request { grace: Some(Duration::ZERO), ..Request::new(Policy::ONCE) };
-        let finished = place.run_with(request, |stop| runner.run(&plan, scratch.path(), stop));
+        let finished = slot.run_with(request, |stop| runner.run(&plan, scratch.path(), stop));
         let Some(run) = finished.execution.ok().filter(|_| !finished.is_stopped) else { return Ok(Start::Unknown) };
         let verdict = run.record.verdict();
         let is_of_start = |reason: &Reason| matches!(reason, Reason::NeverStarted { .. } | Reason::WrongSetUp { .. });

@@ -1,34 +1,39 @@
-//! Which runs of a campaign keep their files.
+//! Decides which runs of a campaign keep their files, and moves or deletes those files.
 
 use anyhow::Result;
 
-use super::attempts::Made;
+use super::attempts::AttemptResult;
 use super::{WorkerPool, is_kept};
-use crate::campaign::records::expected_causes::CAUSES_MAX;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::RunLine;
 use crate::config::options::{Executor, Keep};
 use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
-use crate::runner::engine::pool::Place;
-use crate::store::excused_exits::KEPT_EXITS_MAX;
+use crate::runner::engine::pool::Slot;
 use crate::store::folder::move_run;
 use crate::store::history::History;
 use crate::store::record::RunRecord;
 
 impl WorkerPool<'_> {
     /// Keeps or removes the files of a run, and returns its line.
-    pub(super) fn settle_files(&self, Made { draft, files, .. }: Made, place: &Place) -> Result<RunLine> {
+    pub(super) fn keep_or_remove_files(
+        &self,
+        AttemptResult { draft, files, .. }: AttemptResult,
+        slot: &Slot,
+    ) -> Result<RunLine> {
         let mut line = draft.into_line();
         let Some(files) = files else { return Ok(line) };
         let cell = &self.context.definition.cells[self.rotation.cell(line.k)];
 
         // In `sim`, a repeat was recognised before it got any files.
-        let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line, place);
-        let is_wanted = is_kept(line.mark) && !is_repeat && !self.repeats_expected(&line);
+        let is_repeat = cell.executor != Executor::Sim && self.skip_repeat(cell, &mut line, slot);
+        let mut is_wanted = is_kept(line.mark) && !is_repeat;
+        if is_wanted && line.is_expected() {
+            is_wanted = self.state().kept_examples.add_expected(&line);
+        }
         // A run that is only counted has no line that could name its folder.
-        let keeps_all = self.context.definition.keep == Keep::All && !self.board().journal.is_full();
-        if is_wanted || keeps_all || self.has_new_exit(&line) {
+        let keeps_all = self.context.definition.keep == Keep::All && !self.state().journal.is_full();
+        if is_wanted || keeps_all || self.state().kept_examples.lacks_exit_of(&line) {
             line.folder = Some(CampaignFolder::run(line.k));
             // The verdict stands without these files.
             self.keep(line.k, &files).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
@@ -53,7 +58,8 @@ impl WorkerPool<'_> {
         Ok(())
     }
 
-    /// Moves the files of a run that ended with an error into the campaign's folder. Returns the error with their new path.
+    /// Moves the files of a run that ended with an error into the campaign's folder. Returns the error with their new
+    /// path.
     pub(super) fn keep_failed(&self, k: u64, error: &anyhow::Error) -> String {
         let from = self.context.folder.running(k);
         let to = self.context.folder.below(&CampaignFolder::run(k));
@@ -62,28 +68,5 @@ impl WorkerPool<'_> {
             return why;
         }
         why.replace(&*from.to_string_lossy(), &to.to_string_lossy())
-    }
-
-    /// Whether a run has only expected failures, and a run is kept already for each of their entries and causes.
-    fn repeats_expected(&self, line: &RunLine) -> bool {
-        if !line.is_expected() {
-            return false;
-        }
-        let met = line.reached.iter().flat_map(|reached| &reached.expected).filter(|(_, count)| **count > 0);
-        let mut board = self.board();
-        let mut is_new = false;
-        for (label, _) in met {
-            is_new |= board.examples.insert(label.clone());
-        }
-        for key in line.expected_causes() {
-            is_new |= board.kept_causes.len() < CAUSES_MAX && board.kept_causes.insert(key.clone());
-        }
-        !is_new
-    }
-
-    /// Whether a run has an excused exit of which no run is kept yet.
-    fn has_new_exit(&self, line: &RunLine) -> bool {
-        let board = self.board();
-        line.excused_exits().any(|key| !board.kept_exits.contains(&key)) && board.kept_exits.len() < KEPT_EXITS_MAX
     }
 }

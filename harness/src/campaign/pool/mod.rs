@@ -1,17 +1,12 @@
 //! The worker pool: chooses the runs of a campaign and makes them, until the budget ends or the user interrupts.
 //!
-//! Runs are numbered (`k`), and rotate over the campaign's *cells*: its combinations of system, faults, size and
-//! executor, which are referred to by their position (`at`). A cell gets its plans from plain seeds, from a *search*
-//! that learns from earlier runs, or from an *exploration* of a store's crash states. A *shard* is the share of the
-//! runs that one machine makes. A resumed campaign is a new *session*, which skips the runs in the journal.
+//! Runs are numbered (`k`), and rotate over the campaign's cells, which are referred to by their position (`at`). A
+//! cell gets its plans from plain seeds, from a search or from an exploration. A resumed campaign skips the runs in its
+//! journal.
 //!
-//! `work` hands the campaign to `dispatch::run`, which offers the scheduler a job for each run that `begin_run` chooses.
-//! The job is `make`. It continues in the submodules: `explore`, `search` or `attempts` runs the plan, `record_result`
-//! writes the journal, and `look_into_run` examines a failure.
-//!
-//! A *real system* is an external one such as etcd, defined by a TOML file, its *description*. A run's *mark* is its
-//! result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no verdict, and `Failed` means
-//! that the run itself broke down, unlike a `Violation`.
+//! `work` hands the campaign to `dispatch::run`, which offers the scheduler a job for each run that `begin_run`
+//! chooses. The job is `make_run`. It continues in the submodules: `explore`, `search` or `attempts` runs the plan,
+//! `record_result` writes the journal, and `triage_run` triages a failure.
 
 mod attempts;
 pub mod canary;
@@ -21,7 +16,9 @@ mod exploring;
 mod failures;
 mod follow_ups;
 mod invalid_draws;
+mod kept_examples;
 mod kept_runs;
+mod ordered_starts;
 mod pacing;
 mod repeats;
 mod results;
@@ -36,6 +33,8 @@ use anyhow::Result;
 
 use self::disk_quota::Quota;
 use self::follow_ups::FollowUps;
+use self::kept_examples::KeptExamples;
+use self::ordered_starts::OrderedStarts;
 use self::repeats::Repeats;
 pub use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entry::{Entries, total};
@@ -54,11 +53,9 @@ use crate::campaign::settings::schedule;
 use crate::campaign::triage::Earlier;
 use crate::config::options::Executor;
 use crate::executor::processes::provide_descriptors;
-use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::engine::pool::{self, Place, Pool, RUN_BYTES_MIN};
+use crate::runner::engine::pool::{self, Pool, RUN_BYTES_MIN, Slot};
 use crate::runner::engine::scheduler::{Next, Pace, Policy, Request};
-use crate::runner::engine::starts::Starts;
-use crate::runner::sources::explore::{Explored, Explorer};
+use crate::runner::sources::explore::{ExplorationCounts, Explorer};
 use searching::CellProgress;
 
 /// The interval at which a search shows its status and looks at the processors.
@@ -67,7 +64,7 @@ const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const SPARES: usize = 4;
 /// The number of consecutive runs that may fail to start before the campaign ends.
 const FAILURES_MAX: u32 = 3;
-/// The bytes that a real system's cluster is taken to need until one run has ended.
+/// The bytes that a real system's cluster is assumed to need until one run has ended.
 const CLUSTER_BYTES: u64 = 500_000_000;
 
 /// Distributes the runs among the threads.
@@ -75,10 +72,12 @@ pub struct WorkerPool<'a> {
     context: &'a CampaignContext<'a>,
     /// Maps the number of a run to its cell.
     rotation: Rotation,
-    /// The most runs at once, the usual number, and the number at first.
-    most: usize,
-    usual: usize,
-    first: usize,
+    /// The most runs at once.
+    width_max: usize,
+    /// The number of runs at once that is only exceeded while processors are idle.
+    usual_width: usize,
+    /// The number of runs at once in the beginning.
+    first_width: usize,
     begun: Instant,
     /// The time budget for the runs, and its deadline.
     time: Option<(Duration, Instant)>,
@@ -89,30 +88,25 @@ pub struct WorkerPool<'a> {
     explorers: BTreeMap<usize, Explorer<'a>>,
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
-    board: Mutex<Board>,
-    /// Held while a thread changes the regressions, and always taken before the board.
+    state: Mutex<PoolState>,
+    /// Held while a thread changes the regressions, and always taken before `state`.
     regressions: Mutex<()>,
 }
 
-/// The journal, and the counts of what the runs have shown.
-struct Board {
+/// The state that the threads share: the journal, and the counts of what the runs have shown.
+struct PoolState {
     journal: Journal,
     quota: Option<Quota>,
-    /// The runs of earlier sessions, and their number.
+    /// The runs of earlier invocations, and their number.
     done: RunNumbers,
     earlier_runs: u64,
     /// The lowest number that the next run may have.
     next: u64,
-    /// The runs that this session has finished, and those of them with a violation.
+    /// The runs that this invocation has finished, and those of them with a violation.
     finished: u64,
     violations: u64,
     failed_in_a_row: u32,
-    /// How often the system started or failed to, in the runs numbered below `counted`. Runs are added in the order of
-    /// their numbers, as in the campaign's summary.
-    starts: Starts,
-    counted: u64,
-    /// The outcomes that wait for an earlier run to end before they are added to `starts`.
-    uncounted: BTreeMap<u64, RunOutcome>,
+    starts: OrderedStarts,
     last_progress: Instant,
     /// How long the longest run took.
     longest: Duration,
@@ -124,31 +118,28 @@ struct Board {
     /// The runs and follow-ups that are under way, by their ids as jobs.
     running: BTreeMap<u64, Running>,
     /// The progress of each cell.
-    tallies: Vec<CellProgress>,
-    /// The labels of the expected failures of which a run is kept, and the keys of their causes.
-    examples: BTreeSet<String>,
-    kept_causes: BTreeSet<String>,
-    /// The keys of the process exits that a fault excused, and of which a run is kept.
-    kept_exits: BTreeSet<String>,
+    cell_progress: Vec<CellProgress>,
+    kept_examples: KeptExamples,
 }
 
+/// A run or a follow-up that is under way.
 struct Running {
-    /// When it or its latest attempt began.
+    /// When the job or its latest attempt began.
     begun: Instant,
-    places: usize,
+    slots: usize,
     /// For the first run of a search's system, the time that it probably takes.
     first_expected: Option<Duration>,
 }
 
 impl Running {
-    fn new(places: usize) -> Self {
-        Self { begun: Instant::now(), places, first_expected: None }
+    fn new(slots: usize) -> Self {
+        Self { begun: Instant::now(), slots, first_expected: None }
     }
 }
 
-impl Board {
-    /// The state at the start of a session, after the runs in `entries`.
-    fn new(journal: Journal, entries: &Entries, tallies: Vec<CellProgress>, begun: Instant) -> Self {
+impl PoolState {
+    /// The state at the start of an invocation, after the runs in `entries`.
+    fn new(journal: Journal, entries: &Entries, cell_progress: Vec<CellProgress>, begun: Instant) -> Self {
         let mut status = Status::new();
         let earlier = entries.runs();
         for runs in &earlier {
@@ -159,11 +150,9 @@ impl Board {
 
         Self {
             running: BTreeMap::new(),
-            tallies,
+            cell_progress,
             status,
-            examples: BTreeSet::new(),
-            kept_causes: BTreeSet::new(),
-            kept_exits: BTreeSet::new(),
+            kept_examples: KeptExamples::default(),
             journal,
             quota: None,
             done: entries.counts().finished.clone(),
@@ -172,9 +161,7 @@ impl Board {
             finished: 0,
             violations: 0,
             failed_in_a_row: 0,
-            starts: Starts::default(),
-            counted: 0,
-            uncounted: BTreeMap::new(),
+            starts: OrderedStarts::default(),
             last_progress: begun,
             longest: Duration::from_millis(longest_ms),
             follow_ups: FollowUps::after(entries),
@@ -183,25 +170,25 @@ impl Board {
     }
 }
 
-/// The progress of each cell at the start of a session, after the runs in `done`.
+/// The progress of each cell at the start of an invocation, after the runs in `done`.
 fn initial_progress(context: &CampaignContext<'_>, rotation: &Rotation, done: &RunNumbers) -> Vec<CellProgress> {
     let cells = &context.definition.cells;
-    let mut tallies = vec![CellProgress::default(); cells.len()];
+    let mut cell_progress = vec![CellProgress::default(); cells.len()];
 
     // In a search, the cells that differ only in their workloads form a group, and take turns.
-    for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
-        tally.group = context.definition.workloads_beside(at);
+    for (at, progress) in cell_progress.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
+        progress.group = context.definition.workload_siblings(at);
         // Shards take the later workloads in different orders, since each may have the time for only a few.
-        let later = &mut tally.group[1..];
+        let later = &mut progress.group[1..];
         later.rotate_left((context.shard.number as usize - 1) % later.len().max(1));
     }
 
     // Mark the cells that already have a run. `done` stores ranges of runs, and the cells take turns, so the first
     // `cells.len()` runs of each range are enough.
     for k in done.within(0..u64::MAX, cells.len()) {
-        tallies[rotation.cell(k)].has_verdict = true;
+        cell_progress[rotation.cell(k)].has_tested = true;
     }
-    tallies
+    cell_progress
 }
 
 /// The end of a pool's work.
@@ -235,27 +222,27 @@ impl<'a> WorkerPool<'a> {
         let begun = Instant::now();
         let earlier = entries.regressions().map(|(line, _)| (line.name.clone(), line.today)).collect();
         let rotation = Rotation::new(context.definition, context.shard);
-        let tallies = initial_progress(context, &rotation, &entries.counts().finished);
+        let cell_progress = initial_progress(context, &rotation, &entries.counts().finished);
         Self {
             context,
             rotation,
-            most: width,
-            usual: width,
-            first: width,
+            width_max: width,
+            usual_width: width,
+            first_width: width,
             begun,
             time,
             earlier,
             searcher: None,
             explorers: BTreeMap::new(),
             over: AtomicBool::new(false),
-            board: Mutex::new(Board::new(journal, entries, tallies, begun)),
+            state: Mutex::new(PoolState::new(journal, entries, cell_progress, begun)),
             regressions: Mutex::new(()),
         }
     }
 
     /// Sets a bound on the files that the pool keeps.
     pub(crate) fn within(self, quota: Quota) -> Self {
-        self.board().quota = Some(quota);
+        self.state().quota = Some(quota);
         self
     }
 
@@ -264,9 +251,10 @@ impl<'a> WorkerPool<'a> {
         Self { searcher, ..self }
     }
 
-    /// Lets the pool begin with `first` runs at once. It goes beyond the `usual` number only while processors are idle.
-    pub(crate) fn paced(self, first: usize, usual: usize) -> Self {
-        Self { first, usual, ..self }
+    /// Lets the pool begin with `first_width` runs at once. It goes beyond `usual_width` only while processors are
+    /// idle.
+    pub(crate) fn paced(self, first_width: usize, usual_width: usize) -> Self {
+        Self { first_width, usual_width, ..self }
     }
 
     /// Makes the runs.
@@ -274,16 +262,16 @@ impl<'a> WorkerPool<'a> {
     /// # Errors
     /// The journal can't be written, or one run after the other can't be made.
     pub fn work(self, width: usize) -> Result<PoolResult> {
-        let most = self.most.min(width).max(1);
+        let width_max = self.width_max.min(width).max(1);
         let pool = Pool::new(pool::Settings {
-            pace: Pace::growing(self.first.clamp(1, most), self.usual.clamp(1, most), most),
-            spares: self.spares(most),
+            pace: Pace::growing(self.first_width.clamp(1, width_max), self.usual_width.clamp(1, width_max), width_max),
+            spares: self.spares(width_max),
             deadline: self.time.map(|(_, until)| until),
             run_bytes: run_bytes(self.context.definition),
         });
         dispatch::run(&self, &pool)?;
         let at_once = pool.pace().range();
-        let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
+        let PoolState { journal, .. } = self.state.into_inner().expect("a panic ends the process");
         Ok(PoolResult { at_once, journal })
     }
 
@@ -312,14 +300,14 @@ impl<'a> WorkerPool<'a> {
             return;
         }
 
-        let mut explored: Option<Explored> = None;
+        let mut explored: Option<ExplorationCounts> = None;
         for explorer in self.explorers.values() {
             explored.get_or_insert_default().add(&explorer.total());
         }
-        self.board().status.show(self.left(), explored.as_ref());
+        self.state().status.show(self.left(), explored.as_ref());
     }
 
-    /// The time that is left, if the budget is one.
+    /// The time that is left; `None` if the budget is a number of runs.
     fn left(&self) -> Option<Duration> {
         self.time.map(|(_, until)| until.saturating_duration_since(Instant::now()))
     }
@@ -340,41 +328,41 @@ impl<'a> WorkerPool<'a> {
             return None;
         }
 
-        let mut board = self.board();
-        let k = self.upcoming(&board)?;
+        let mut state = self.state();
+        let k = self.upcoming(&state)?;
         let at = self.rotation.cell(k);
         // A search may have nothing to aim at until a run has recorded the system's steps.
         if self.searcher.is_some_and(|searcher| searcher.awaits_recording(at)) {
             return None;
         }
 
-        let is_first = board.is_first(at);
-        board.running.insert(k, Running::new(1));
-        board.next = k + 1;
-        board.tallies[at].begun += 1;
+        let is_first = state.is_first(at);
+        state.running.insert(k, Running::new(1));
+        state.next = k + 1;
+        state.cell_progress[at].begun += 1;
         Some((k, is_first))
     }
 
-    /// The next run for this machine, unless the time is over.
-    fn upcoming(&self, board: &Board) -> Option<u64> {
-        let most = match self.context.definition.budget {
+    /// The next run for this host, unless the time is over.
+    fn upcoming(&self, state: &PoolState) -> Option<u64> {
+        let runs_max = match self.context.definition.budget {
             Budget::Runs(runs) => runs,
             Budget::Time(_) => u64::MAX,
         };
         // With a time budget, a cell in a group of workloads waits for its turn. The group's first gets every other
         // one.
-        let candidates = (board.next..most)
-            .filter(|k| self.context.shard.has(*k) && !board.done.contains(*k))
-            .filter(|k| self.time.is_none() || searching::has_turn(&board.tallies, self.rotation.cell(*k)));
+        let candidates = (state.next..runs_max)
+            .filter(|k| self.context.shard.has(*k) && !state.done.contains(*k))
+            .filter(|k| self.time.is_none() || searching::has_turn(&state.cell_progress, self.rotation.cell(*k)));
 
         // In a search, the runs of one cell may fit into the remaining time when those of another don't.
         let lookahead = if self.searcher.is_some() { self.context.definition.cells.len() } else { 1 };
-        candidates.take(lookahead).find(|k| self.has_time(*k, board))
+        candidates.take(lookahead).find(|k| self.has_time(*k, state))
     }
 
     /// Whether there is time for run `k`. Each cell gets one run, even if that doubles the campaign's time. Later runs
     /// must be likely to end in time.
-    fn has_time(&self, k: u64, board: &Board) -> bool {
+    fn has_time(&self, k: u64, state: &PoolState) -> bool {
         if self.has_explored_all() {
             return false;
         }
@@ -383,24 +371,24 @@ impl<'a> WorkerPool<'a> {
         let cell = &self.context.definition.cells[at];
 
         if let Some(searcher) = self.searcher_for(cell) {
-            let is_first_of_system = board.is_first(at);
-            // In a search, that one run is per system, and the session's first run begins however late it is.
-            if is_first_of_system && (board.next == 0 || self.begun.elapsed() < time * 2) {
+            let is_first_of_system = state.is_first(at);
+            // In a search, that one run is per system, and the invocation's first run begins however late it is.
+            if is_first_of_system && (state.next == 0 || self.begun.elapsed() < time * 2) {
                 return true;
             }
-            // A suspected failure is owed a full run, even a little after the deadline.
+            // A recovery that has failed in screening gets a full run, even a little after the deadline.
             return searcher.has_time(at, cell, self.left_to_search())
                 || self.may_overrun() && searcher.owes_run(at, cell);
         }
 
-        let is_first_round = k < board.tallies.len() as u64;
+        let is_first_round = k < state.cell_progress.len() as u64;
         if is_first_round {
             return self.begun.elapsed() < time * 2;
         }
         if cell.system.explore.is_some() {
             return !self.left_to_search().is_zero();
         }
-        Instant::now() + board.longest < until
+        Instant::now() + state.longest < until
     }
 
     /// The searcher, if this cell is searched.
@@ -408,16 +396,16 @@ impl<'a> WorkerPool<'a> {
         if cell.system.search.is_some() { self.searcher } else { None }
     }
 
-    /// Makes a run, records the result, and examines its failure.
-    fn make(&self, k: u64, is_first: bool, place: &Place) -> Result<()> {
+    /// Makes a run, records the result, and triages its failure.
+    fn make_run(&self, k: u64, is_first: bool, slot: &Slot) -> Result<()> {
         let at = self.rotation.cell(k);
         let cell = &self.context.definition.cells[at];
         let searcher = self.searcher_for(cell);
 
         let line = match (self.explorers.get(&at), searcher) {
-            (Some(explorer), _) => self.explore(explorer, k, cell, place)?,
-            (None, Some(searcher)) => self.search(searcher, k, is_first, place)?,
-            (None, None) => self.run_from_seed(k, cell, place)?,
+            (Some(explorer), _) => self.explore(explorer, k, cell, slot)?,
+            (None, Some(searcher)) => self.search(searcher, k, is_first, slot)?,
+            (None, None) => self.run_from_seed(k, cell, slot)?,
         };
         let Some(line) = line else { return Ok(()) };
 
@@ -425,10 +413,10 @@ impl<'a> WorkerPool<'a> {
         if line.failure.is_some() && !line.is_repeat() {
             self.record_result(line.clone())?;
             self.end_if(cell.system.fails_fast());
-            // The run is new, so there are no journal lines of an earlier examination to pass.
-            let examine = || self.look_into_run(&line, cell, &[]);
+            // The run is new, so there are no journal lines of an earlier triage to pass.
+            let triage = || self.triage_run(&line, cell, &[]);
             // Only the triage of a real system makes no runs.
-            if cell.system.real().is_some() { examine() } else { place.beside_runs(examine) }?;
+            if cell.system.real().is_some() { triage() } else { slot.beside_runs(triage) }?;
         } else {
             self.record_result(line)?;
         }
@@ -440,21 +428,21 @@ impl<'a> WorkerPool<'a> {
     }
 
     /// Makes run `k` with a random plan. While there is time, a plan that has tested nothing is replaced by another.
-    fn run_from_seed(&self, k: u64, cell: &Cell, place: &Place) -> Result<Option<RunLine>> {
+    fn run_from_seed(&self, k: u64, cell: &Cell, slot: &Slot) -> Result<Option<RunLine>> {
         let cells = self.context.definition.cells.len();
         let mut request = Request::new(Policy::CAMPAIGN);
         match self.time {
             Some((time, _)) if k < cells as u64 => request.overrun = time,
-            _ => request.expected = self.board().longest,
+            _ => request.expected = self.state().longest,
         }
 
         let mut line = None;
         for nth in 0..request.policy.plans {
             // The round selects the workload, so a new plan also moves on to the cell's next workload.
             let plan = cell.plan(schedule::round(k, cells) + nth, schedule::seed(self.context.seed, k, nth))?;
-            let Some(made) = self.attempts(k, &plan, None, request, place)? else { return Ok(None) };
-            let next = made.next;
-            line = Some(self.settle_files(made, place)?);
+            let Some(result) = self.attempts(k, &plan, None, request, slot)? else { return Ok(None) };
+            let next = result.next;
+            line = Some(self.keep_or_remove_files(result, slot)?);
             if next != Next::ReplacePlan {
                 break;
             }
@@ -462,8 +450,8 @@ impl<'a> WorkerPool<'a> {
         Ok(line)
     }
 
-    fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().expect("a panic ends the process")
+    fn state(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().expect("a panic ends the process")
     }
 }
 
@@ -476,7 +464,7 @@ pub fn done(lines: &[Line]) -> BTreeSet<u64> {
     runs.collect()
 }
 
-/// The bytes that a run is taken to need until one has ended; `None` if the campaign starts no processes.
+/// The bytes that a run is assumed to need until one has ended; `None` if the campaign starts no processes.
 pub(crate) fn run_bytes(definition: &Definition) -> Option<u64> {
     let has_processes = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
     // A user who sets `jobs` knows more than a guess.
@@ -484,9 +472,9 @@ pub(crate) fn run_bytes(definition: &Definition) -> Option<u64> {
     has_processes.then_some(if is_unknown { CLUSTER_BYTES } else { RUN_BYTES_MIN })
 }
 
-/// Whether to keep the files of a run: not if it passed (`Held`) or tested nothing (`Idle`).
+/// Whether to keep the files of a run: not if it was OK or hardly tested.
 fn is_kept(mark: RunMark) -> bool {
-    !matches!(mark, RunMark::Held | RunMark::Idle)
+    !matches!(mark, RunMark::Ok | RunMark::HardlyTested)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! How far the runs under way have got with their starts, which the pace and the deadline depend on.
+//! Reads from their histories whether the runs under way have finished starting their nodes. The number of concurrent
+//! runs and the deadline of a first run depend on that.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -10,18 +11,18 @@ use temblor_workloads::workloads::TESTS;
 use super::{WorkerPool, follow_ups};
 use crate::campaign::settings::cells::Cell;
 
-/// The first request is among so many lines of a history.
+/// The first request is among this many lines of a history.
 const START_LINES: usize = 300;
 
 impl WorkerPool<'_> {
-    /// Whether the pace began low, and at least half of the runs are still starting. A cluster that waits for an election is
-    /// idle, but won't stay so.
+    /// Whether the pace began low, and at least half of the runs are still starting. A cluster that waits for an
+    /// election is idle, but won't stay so.
     pub(super) fn awaits_starts(&self) -> bool {
-        if self.first >= self.usual {
+        if self.first_width >= self.usual_width {
             return false;
         }
-        let mut runs = Vec::from_iter(self.board().running.keys().copied());
-        runs.retain(|k| !follow_ups::is_job(*k));
+        let mut runs = Vec::from_iter(self.state().running.keys().copied());
+        runs.retain(|k| !follow_ups::is_job_id(*k));
         !runs.is_empty() && 2 * runs.iter().filter(|k| self.has_load(**k)).count() <= runs.len()
     }
 

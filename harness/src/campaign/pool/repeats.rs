@@ -1,4 +1,5 @@
-//! Bounds the time that a frequent failure takes from a campaign. Some of its runs are still shrunk, since that tells failures apart.
+//! Bounds the time that a frequent failure takes from a campaign. Some of its runs are still shrunk, since that tells
+//! failures apart.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,10 +9,10 @@ use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::config::options::Keep;
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 
-/// A repeat is shrunk only while shrinking has had less than this part of the time.
-const PART: u32 = 5;
+/// A repeated failure is shrunk only while shrinking has taken less than the time so far divided by this.
+const TIME_DIVISOR: u32 = 5;
 
 #[derive(Default)]
 pub(super) struct Repeats {
@@ -26,7 +27,7 @@ impl Repeats {
         self.spent += took;
     }
 
-    /// Whether a failing run is kept and shrunk, after all threads together have worked so long.
+    /// Whether a failing run is kept and shrunk. `worked` is the time of all threads so far.
     fn admit(&mut self, run: &RunLine, worked: Duration) -> bool {
         let known = self.known.len();
         let causes = Vec::from_iter(run.causes().iter().map(Symptom::of_cause));
@@ -34,20 +35,21 @@ impl Repeats {
         // A symptom that has only followed others so far is new as the first one too.
         let all = causes.into_iter().map(|symptom| (symptom, true)).chain(beside.map(|symptom| (symptom, false)));
         self.known.extend(all.map(|(symptom, is_cause)| (run.system.clone(), symptom, is_cause)));
-        self.known.len() > known || self.spent * PART < worked
+        self.known.len() > known || self.spent * TIME_DIVISOR < worked
     }
 }
 
 impl WorkerPool<'_> {
     /// Marks a failing run as a repeat, if it is one and there is no time for it. Returns whether it did.
-    pub(super) fn skip_repeat(&self, cell: &Cell, run: &mut RunLine, place: &Place) -> bool {
-        // With a number of runs as the budget, the result is the same on every machine. A real system's run is examined at once.
+    pub(super) fn skip_repeat(&self, cell: &Cell, run: &mut RunLine, slot: &Slot) -> bool {
+        // With a number of runs as the budget, the result is the same on every host. A real system's run is triaged at
+        // once.
         let is_bounded = self.time.is_some() && cell.system.real().is_none();
         if run.failure.is_none() || !is_bounded || self.context.definition.keep == Keep::All {
             return false;
         }
-        let worked = self.begun.elapsed() * place.pool.pace().now() as u32;
-        if self.board().repeats.admit(run, worked) {
+        let worked = self.begun.elapsed() * slot.pool.pace().now() as u32;
+        if self.state().repeats.admit(run, worked) {
             return false;
         }
         run.reached.get_or_insert_default().unexamined_repeats = 1;

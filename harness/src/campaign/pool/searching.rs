@@ -1,123 +1,130 @@
-//! The runs of a search: which workload has its turn, and what happens when the time is up.
+//! Makes the runs of a search: decides which workload is next, and what happens to a run when the time is up.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use super::attempts::Made;
-use super::{Board, STATUS_INTERVAL, WorkerPool};
+use super::attempts::AttemptResult;
+use super::{PoolState, STATUS_INTERVAL, WorkerPool};
 use crate::campaign::records::record::RunLine;
-use crate::campaign::search::{Chosen, Searcher, Turn};
+use crate::campaign::search::{PlanRequest, PlannedRun, Searcher};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
 use crate::config::options::{Executor, Keep};
 use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 use crate::runner::engine::scheduler::{CLOSING, Next, Policy, Request};
-use crate::runner::engine::settings::patience;
-use crate::runner::sources::screening::{Screener, Site};
+use crate::runner::engine::settings::run_timeout;
+use crate::runner::sources::screening::{Screener, ScreeningContext};
 
-/// The first full run of a suspect may begin until this part of a search's time after its deadline.
-const OVERRUN_PART: u32 = 4;
+/// The first full run for a recovery that failed in screening may begin after the deadline, by up to the search's time
+/// divided by this.
+const OVERRUN_DIVISOR: u32 = 4;
 
-/// The runs of one combination in this session.
+/// The runs of one cell in this invocation.
 #[derive(Clone, Default)]
 pub(super) struct CellProgress {
-    /// The combinations that differ from it only in their workloads, with itself.
+    /// The positions of the cells that differ from this one only in their workloads, including its own.
     pub group: Vec<usize>,
     pub begun: u64,
     /// How many of those runs were on behalf of the whole group, such as recordings.
     pub for_group: u64,
-    /// Whether one has tested something, and how long the shortest one took.
-    pub has_verdict: bool,
+    /// Whether some run has tested enough to count.
+    pub has_tested: bool,
+    /// How long the shortest run took.
     pub shortest: Option<Duration>,
 }
 
-/// Whether the combination at this position is next among the workloads of its system. The first one gets every other turn.
-pub(super) fn has_turn(tallies: &[CellProgress], at: usize) -> bool {
-    let Some((&first, others)) = tallies[at].group.split_first() else { return true };
+/// Whether the cell at this position is next among the workloads of its system. The first one gets every other turn.
+pub(super) fn has_turn(cell_progress: &[CellProgress], at: usize) -> bool {
+    let Some((&first, others)) = cell_progress[at].group.split_first() else { return true };
     if at == first {
         return true;
     }
 
-    // If its recordings used up its turns, all early items would go to the other workloads, which may not even allow chains.
-    // Each of those still gets its first run early.
-    let uncounted = if tallies[at].begun == 0 { 0 } else { tallies[first].for_group };
-    let of_others: u64 = others.iter().map(|other| tallies[*other].begun).sum();
-    of_others + uncounted < tallies[first].begun
-        && others.iter().min_by_key(|other| tallies[**other].begun) == Some(&at)
+    // If its recordings used up its turns, all early items would go to the other workloads, which may not even allow
+    // chains. Each of those still gets its first run early.
+    let uncounted = if cell_progress[at].begun == 0 { 0 } else { cell_progress[first].for_group };
+    let of_others: u64 = others.iter().map(|other| cell_progress[*other].begun).sum();
+    of_others + uncounted < cell_progress[first].begun
+        && others.iter().min_by_key(|other| cell_progress[**other].begun) == Some(&at)
 }
 
-impl Board {
-    /// Whether its next run is the first of its system.
+impl PoolState {
+    /// Whether the next run of the cell at this position is the first of its system.
     pub(super) fn is_first(&self, at: usize) -> bool {
-        let CellProgress { group, begun, has_verdict, .. } = &self.tallies[at];
-        *begun == 0 && !has_verdict && group.first().is_none_or(|first| *first == at)
+        let CellProgress { group, begun, has_tested, .. } = &self.cell_progress[at];
+        *begun == 0 && !has_tested && group.first().is_none_or(|first| *first == at)
     }
 }
 
 impl WorkerPool<'_> {
-    /// Whether the first run of a system has to be cut short. Until the system has a verdict, that run may go on after the
-    /// deadline, for the time that a healthy system needs.
+    /// Whether the first run of a system has to be cut short. Until the system has a verdict, that run may continue
+    /// after the deadline, for the time that a healthy system needs.
     pub(super) fn is_first_run_overdue(&self, k: u64) -> bool {
         if self.left_to_search() > CLOSING {
             return false;
         }
-        let board = self.board();
-        let running = &board.running[&k];
+        let state = self.state();
+        let running = &state.running[&k];
         let Some(expected) = running.first_expected else { return false };
         let at = self.rotation.cell(k);
-        let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
-        if group().any(|tally| tally.has_verdict) {
+        let group = || state.cell_progress[at].group.iter().map(|at| &state.cell_progress[*at]);
+        if group().any(|progress| progress.has_tested) {
             return true;
         }
-        let shortest = group().filter_map(|tally| tally.shortest).min().or_else(|| self.start_of(k));
-        running.begun.elapsed() >= allowance(&self.context.definition.cells[at], expected, shortest)
+        let shortest = group().filter_map(|progress| progress.shortest).min().or_else(|| self.start_of(k));
+        running.begun.elapsed() >= healthy_run_time(&self.context.definition.cells[at], expected, shortest)
     }
 
     pub(super) fn may_overrun(&self) -> bool {
-        self.time.is_some_and(|(time, until)| Instant::now() < until + time / OVERRUN_PART)
+        self.time.is_some_and(|(time, until)| Instant::now() < until + time / OVERRUN_DIVISOR)
     }
 
     /// Makes run `k` of a search. A random plan that has tested nothing is replaced by another one.
-    pub(super) fn search(&self, searcher: &Searcher, k: u64, is_first: bool, place: &Place) -> Result<Option<RunLine>> {
-        let (at, cells) = (self.rotation.cell(k), self.context.definition.cells.len());
+    pub(super) fn search(&self, searcher: &Searcher, k: u64, is_first: bool, slot: &Slot) -> Result<Option<RunLine>> {
+        let at = self.rotation.cell(k);
+        let cells = self.context.definition.cells.len();
         let cell = &self.context.definition.cells[at];
         self.with_screener(
             searcher,
             at,
             Duration::ZERO,
-            place,
-            |screener, site| while (site.goes_on)() && screener.work(site) {},
+            slot,
+            |screener, context| while (context.goes_on)() && screener.work(context) {},
         )?;
 
         let mut last: Option<RunLine> = None;
         for nth in 0..Policy::SEARCH.plans {
-            let (round, seed) = (schedule::round(k, cells) + nth, schedule::seed(self.context.seed, k, nth));
-            let turn = Turn { cell, at, round, seed, left: self.left_to_search(), is_first };
-            let Some(mut chosen) = self.choose(searcher, &turn)? else {
-                thread::sleep(turn.left.min(STATUS_INTERVAL / 2));
+            let round = schedule::round(k, cells) + nth;
+            let seed = schedule::seed(self.context.seed, k, nth);
+            let request = PlanRequest { cell, at, round, seed, left: self.left_to_search(), is_first };
+            let Some(mut planned) = self.choose(searcher, &request)? else {
+                thread::sleep(request.left.min(STATUS_INTERVAL / 2));
                 break;
             };
-            let Some(mut made) = self.run_chosen(searcher, k, &turn, &chosen, place)? else { break };
-            let (observed, next) = (made.observed.take(), made.next);
-            let mut line = self.settle_files(made, place)?;
+            let Some(mut result) = self.run_planned(searcher, k, &request, &planned, slot)? else { break };
+            let observed = result.observed.take();
+            let next = result.next;
+            let mut line = self.keep_or_remove_files(result, slot)?;
 
             // No other plan mends a set-up that has been wrong with each seed of the first run.
             let has_mistake = observed.as_ref().is_some_and(|observed| observed.has_mistake);
-            let is_only_system = self.board().tallies[0].group.len() == cells;
+            let is_only_system = self.state().cell_progress[0].group.len() == cells;
             self.end_if(has_mistake && k == 0 && nth + 1 == Policy::SEARCH.plans && is_only_system);
-            let patience = patience(&cell.system, cell.init_timeout_us, &chosen.choice.plan);
-            let grace = if chosen.is_owed() { patience } else { Duration::ZERO };
-            self.with_screener(searcher, at, grace, place, |screener, site| chosen.check_goal(cell, screener, site))?;
-            searcher.learn(&turn, &chosen, observed, &mut line);
+            let timeout = run_timeout(&cell.system, cell.init_timeout_us, planned.plan());
+            let grace = if planned.is_owed() { timeout } else { Duration::ZERO };
+            self.with_screener(searcher, at, grace, slot, |screener, context| {
+                planned.check_goal(cell, screener, context)
+            })?;
+            searcher.learn(&request, &planned, observed, &mut line);
 
-            if let Some(idle) = last.take() {
-                line.replace_attempt(&idle);
-                let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
-                line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
+            if let Some(replaced) = last.take() {
+                line.replace_attempt(&replaced);
+                let new = replaced.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
+                line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|sum| *sum += new);
             }
             last = Some(line);
             if next != Next::ReplacePlan {
@@ -128,103 +135,113 @@ impl WorkerPool<'_> {
     }
 
     /// The next plan of a search; `None` if none fits the time.
-    fn choose(&self, searcher: &Searcher, turn: &Turn<'_>) -> Result<Option<Chosen>> {
-        let is_in_memory = turn.cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
-        let would_be_cut =
-            turn.left <= CLOSING && !turn.is_first && !is_in_memory && !searcher.owes_run(turn.at, turn.cell);
-        let chosen = if would_be_cut { None } else { searcher.choose(turn)? };
+    fn choose(&self, searcher: &Searcher, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>> {
+        let is_in_memory = request.cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
+        let would_be_cut = request.left <= CLOSING
+            && !request.is_first
+            && !is_in_memory
+            && !searcher.owes_run(request.at, request.cell);
+        let planned = if would_be_cut { None } else { searcher.choose(request)? };
 
         let is_early = searcher.is_at_first_level();
-        let mut board = self.board();
-        board.follow_ups.set_early(is_early);
-        if chosen.as_ref().is_some_and(Chosen::is_for_all_workloads) {
-            board.tallies[turn.at].for_group += 1;
+        let mut state = self.state();
+        state.follow_ups.set_early(is_early);
+        if planned.as_ref().is_some_and(PlannedRun::is_for_all_workloads) {
+            state.cell_progress[request.at].for_group += 1;
         }
-        Ok(chosen)
+        Ok(planned)
     }
 
-    /// Lets the screener of the cell at this position, if it has one, use a place. It gets the `grace` whatever the time.
+    /// Calls `work` with the screener of the cell at this position, if it has one. The screener may work for `grace`
+    /// even if the time is up.
     fn with_screener(
         &self,
         searcher: &Searcher,
         at: usize,
         grace: Duration,
-        place: &Place,
-        work: impl FnOnce(&Screener, &Site<'_>),
+        slot: &Slot,
+        work: impl FnOnce(&Screener, &ScreeningContext<'_>),
     ) -> Result<()> {
         if let Some(screener) = searcher.screener(at) {
             // One slow recovery must not use up a short search.
-            let kept = (self.left_to_search() / 3 * 2).max(CLOSING);
+            let reserved = (self.left_to_search() / 3 * 2).max(CLOSING);
             let begun = Instant::now();
-            let goes_on = || !self.is_over() && (begun.elapsed() < grace || self.left_to_search() > kept);
-            work(&screener, &Site { scratch: &self.context.folder.make_scratch()?, place, goes_on: &goes_on });
+            let goes_on = || !self.is_over() && (begun.elapsed() < grace || self.left_to_search() > reserved);
+            work(
+                &screener,
+                &ScreeningContext { scratch: &self.context.folder.make_scratch()?, slot, goes_on: &goes_on },
+            );
         }
         Ok(())
     }
 
     /// Runs a plan until an attempt counts; `None` if it was cut short.
-    fn run_chosen(
+    fn run_planned(
         &self,
         searcher: &Searcher,
         k: u64,
-        turn: &Turn<'_>,
-        chosen: &Chosen,
-        place: &Place,
-    ) -> Result<Option<Made>> {
-        let (cell, plan) = (turn.cell, &chosen.choice.plan);
-        // A run that was cut before, and the first one of a suspect, get the time for a verdict.
-        let needs_verdict = chosen.was_cut || chosen.is_owed();
-        let first_expected = (turn.is_first && !needs_verdict).then_some(chosen.expected);
-        self.board().running.entry(k).and_modify(|running| running.first_expected = first_expected);
-        let has_grace = needs_verdict || turn.is_first;
-        let grace = if has_grace { patience(&cell.system, cell.init_timeout_us, plan) } else { Duration::ZERO };
-        let request = Request { expected: chosen.expected, grace: Some(grace), ..Request::new(Policy::SEARCH) };
+        request: &PlanRequest<'_>,
+        planned: &PlannedRun,
+        slot: &Slot,
+    ) -> Result<Option<AttemptResult>> {
+        let cell = request.cell;
+        let plan = planned.plan();
+        // A run that was cut short before, and the first run for a recovery that failed in screening, get the time for
+        // a verdict.
+        let needs_verdict = planned.was_cut || planned.is_owed();
+        let first_expected = (request.is_first && !needs_verdict).then_some(planned.expected);
+        self.state().running.entry(k).and_modify(|running| running.first_expected = first_expected);
+        let has_grace = needs_verdict || request.is_first;
+        let grace = if has_grace { run_timeout(&cell.system, cell.init_timeout_us, plan) } else { Duration::ZERO };
+        let run_request = Request { expected: planned.expected, grace: Some(grace), ..Request::new(Policy::SEARCH) };
 
-        let Some(mut made) = self.attempts(k, plan, Some(chosen), request, place)? else {
-            searcher.give_up(turn, chosen, None);
+        let Some(mut result) = self.attempts(k, plan, Some(planned), run_request, slot)? else {
+            searcher.give_up(request, planned, None);
             return Ok(None);
         };
-        if made.draft.is_violation() {
-            return Ok(Some(made));
+        if result.draft.is_violation() {
+            return Ok(Some(result));
         }
-        if let Some(awaited) = made.awaited.take() {
+        if let Some(awaited) = result.awaited.take() {
             let unchecked = |why| Class::new(RunOutcome::Undecided(Doubt::Unchecked), why);
-            if chosen.was_cut {
-                // It has had all its time. Without a result, it would begin every search.
-                made.draft.class = unchecked(format!("it was stopped again while it was waiting for {}", awaited.what));
-                return Ok(Some(Made { next: Next::Keep, ..made }));
+            if planned.was_cut {
+                // The run has had all its time. Without a result, every later search would begin with it.
+                result.draft.class =
+                    unchecked(format!("it was stopped again while it was waiting for {}", awaited.what));
+                return Ok(Some(AttemptResult { next: Next::Keep, ..result }));
             }
 
-            searcher.give_up(turn, chosen, Some(&awaited.what));
-            let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
+            searcher.give_up(request, planned, Some(&awaited.what));
+            let hang = (awaited.is_overdue || request.is_first && self.state().finished == 0)
                 .then(|| unchecked(format!("the search ended while the run was waiting for {}", awaited.what)));
-            match made.earlier_undecided.take().or(hang) {
+            match result.earlier_without_verdict.take().or(hang) {
                 Some(class) => {
-                    made.draft.class = class;
-                    self.record_result(self.settle_files(made, place)?)?;
+                    result.draft.class = class;
+                    self.record_result(self.keep_or_remove_files(result, slot)?)?;
                 }
                 None => self.context.folder.remove_run(k)?,
             }
             return Ok(None);
         }
 
-        let has_failed_start = made.observed.as_ref().is_none_or(|observed| observed.has_mistake);
+        let has_failed_start = result.observed.as_ref().is_none_or(|observed| observed.has_mistake);
         if has_failed_start
-            && made.draft.class.outcome != RunOutcome::Undecided(Doubt::CrashedAtStart)
-            && let Some(draw) = self.invalid_draw(cell, plan, place)?
+            && result.draft.class.outcome != RunOutcome::Undecided(Doubt::CrashedAtStart)
+            && let Some(draw) = self.invalid_draw(cell, plan, slot)?
         {
-            made.draft.class = Class::new(RunOutcome::untested(Gap::Everything), draw.in_words());
-            made.files = None;
-            made.next = if chosen.items.is_some() { Next::Keep } else { Next::ReplacePlan };
+            result.draft.class = Class::new(RunOutcome::untested(Gap::Everything), draw.in_words());
+            result.files = None;
+            result.next = if planned.items.is_some() { Next::Keep } else { Next::ReplacePlan };
             searcher.avoid(draw);
             self.context.folder.remove_run(k)?;
         }
-        Ok(Some(made))
+        Ok(Some(result))
     }
 }
 
-/// How long a healthy system may take for a run of this expected length, if its start, or the shortest other run, took so long.
-fn allowance(cell: &Cell, expected: Duration, shortest: Option<Duration>) -> Duration {
+/// How long a healthy system may take for a run of the `expected` length. `shortest` is the time of its start, or of
+/// the shortest other run.
+fn healthy_run_time(cell: &Cell, expected: Duration, shortest: Option<Duration>) -> Duration {
     let Some(real) = cell.system.real().filter(|real| shortest.is_some() || !real.description.has_tests()) else {
         return Duration::MAX;
     };
@@ -245,9 +262,9 @@ mod tests {
         {
             let first = CellProgress { group: vec![0, 1], begun: runs, for_group: recordings, ..Default::default() };
             let second = CellProgress { begun: of_second, for_group: 0, ..first.clone() };
-            let tallies = [first, second];
-            assert!(has_turn(&tallies, 0));
-            assert_eq!(has_turn(&tallies, 1), expected, "{runs} runs with {recordings} recordings");
+            let cell_progress = [first, second];
+            assert!(has_turn(&cell_progress, 0));
+            assert_eq!(has_turn(&cell_progress, 1), expected, "{runs} runs with {recordings} recordings");
         }
     }
 }

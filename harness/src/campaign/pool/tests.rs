@@ -75,7 +75,7 @@ fn a_resumed_pool_makes_only_the_missing_runs() {
     let all = campaign.work_alone(6);
     assert_eq!(numbers(&all), [0, 1, 2, 3, 4, 5]);
     assert!(first.iter().all(|run| all.contains(run)));
-    assert!(all.iter().all(|run| run.mark == RunMark::Held && run.folder.is_none()));
+    assert!(all.iter().all(|run| run.mark == RunMark::Ok && run.folder.is_none()));
 }
 
 #[test]
@@ -90,8 +90,8 @@ fn an_interrupted_pool_begins_no_run() {
 fn a_run_without_the_events_of_a_property_is_not_undecided() {
     let short = "systems = ['fifo-total']\nfaults = ['kill']\ntime-limit = '300ms'\nrate = 5";
     let runs = Campaign::new(short).work_alone(60);
-    assert!(runs.iter().all(|run| matches!(run.mark, RunMark::Held | RunMark::Idle) && run.folder.is_none()));
-    assert!(runs.iter().filter(|run| run.mark == RunMark::Held).count() > 50);
+    assert!(runs.iter().all(|run| matches!(run.mark, RunMark::Ok | RunMark::HardlyTested) && run.folder.is_none()));
+    assert!(runs.iter().filter(|run| run.mark == RunMark::Ok).count() > 50);
 }
 
 #[test]

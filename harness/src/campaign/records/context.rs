@@ -13,16 +13,16 @@ pub struct CampaignContext<'a> {
     pub definition: &'a Definition,
     /// The seed of all plans.
     pub seed: u64,
-    /// Where its files are.
+    /// The campaign's folder.
     pub folder: &'a CampaignFolder,
-    /// The part of the runs that this machine makes.
+    /// The part of the runs that this host makes.
     pub shard: Shard,
-    /// Whether a person ended it.
+    /// The signals with which the user ends the campaign.
     pub interrupts: Interrupts,
 }
 
 impl CampaignContext<'_> {
-    /// Whether a person ended it.
+    /// Whether the user has interrupted the campaign.
     pub fn is_interrupted(&self) -> bool {
         self.interrupts.count() > 0
     }
@@ -30,7 +30,7 @@ impl CampaignContext<'_> {
     /// A folder for temporary runs.
     ///
     /// # Errors
-    /// It can't be made.
+    /// The folder can't be created.
     pub fn scratch(&self) -> Result<tempfile::TempDir> {
         tempfile::tempdir_in(self.folder.make_scratch()?).context("failed to create a directory for the nodes")
     }

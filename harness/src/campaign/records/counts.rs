@@ -1,4 +1,4 @@
-//! What is known about runs without their lines. `counts.json` has it for the runs that a long journal has no lines for.
+//! The totals of a campaign's runs. `counts.json` stores them for the runs that a long journal has no lines for.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -15,28 +15,30 @@ use crate::host::files::{read_text, replace};
 use crate::host::sort::SortCold;
 use crate::host::text::counted;
 
-/// After so many lines of runs, a journal only counts the runs that no report needs.
+/// After this many lines of runs, a journal only counts the runs that no report needs.
 pub(crate) const LINES_MAX: u64 = 100_000;
 pub(crate) const FILE: &str = "counts.json";
 const FILE_MAX: u64 = 256 << 20;
 /// No campaign makes more runs, and sums of such numbers don't overflow.
 const RUNS_MAX: u64 = 1 << 40;
-/// The most points in the timeline of a session. Beyond that, neighbours are added up.
+/// The most points in the timeline of an invocation. Beyond that, neighbours are added up.
 const POINTS_MAX: usize = 4_096;
 
+/// The sums, plan hashes and times of a set of runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Counts {
     pub groups: RunGroups,
     /// The sum of a hash of each run's number and plan.
     pub plans: u64,
-    /// By the number of sessions that had begun.
-    pub sessions: BTreeMap<usize, Timeline>,
+    /// The timeline of each invocation, by its number.
+    #[serde(rename = "sessions")]
+    pub invocations: BTreeMap<usize, Timeline>,
     /// The finished runs. In the file, those with a line are among them, which keeps the ranges few.
     pub finished: RunNumbers,
 }
 
-/// When the runs of one session ended, in ms since it began.
+/// When the runs of one invocation ended, in ms since it began.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Timeline {
@@ -63,35 +65,35 @@ impl Timeline {
 
 impl Counts {
     /// Adds a run's plan and its time.
-    pub fn observe(&mut self, session: usize, run: &RunLine) {
+    pub fn observe(&mut self, invocation: usize, run: &RunLine) {
         self.plans = self.plans.wrapping_add(mix(run.k, &[of_bytes(run.plan.as_bytes())]));
-        let timeline = self.sessions.entry(session).or_default();
+        let timeline = self.invocations.entry(invocation).or_default();
         timeline.latest_ms = timeline.latest_ms.max(run.at_ms);
         let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
         timeline.new.extend(new.map(|new| (timeline.latest_ms, run.k, new)));
         timeline.thin_out();
     }
 
-    /// Adds others, whose sessions come after so many of its own.
-    pub fn add_all(&mut self, other: &Self, sessions_before: usize) {
+    /// Adds the counts of another journal, whose invocations are numbered after the first `invocations_before`.
+    pub fn add_all(&mut self, other: &Self, invocations_before: usize) {
         self.groups.add_all(&other.groups);
         self.plans = self.plans.wrapping_add(other.plans);
         self.finished.add_all(&other.finished);
-        for (session, Timeline { latest_ms, new }) in &other.sessions {
-            let timeline = self.sessions.entry(sessions_before.saturating_add(*session)).or_default();
+        for (invocation, Timeline { latest_ms, new }) in &other.invocations {
+            let timeline = self.invocations.entry(invocations_before.saturating_add(*invocation)).or_default();
             timeline.latest_ms = timeline.latest_ms.max(*latest_ms);
             timeline.new.extend(new);
             timeline.thin_out();
         }
     }
 
-    /// Takes back the counted run with the same number as this one.
+    /// Removes the counted run that has the same number as this one.
     pub fn remove(&mut self, run: &RunLine) {
         self.groups.remove_one_like(run);
         self.plans = self.plans.wrapping_sub(mix(run.k, &[of_bytes(run.plan.as_bytes())]));
     }
 
-    /// Those beside this journal; none if it has a line for each run.
+    /// Reads the counts beside a journal. They are empty if the journal has a line for each run.
     pub fn read(journal: &Path) -> Result<Self> {
         let path = path_beside(journal);
         let text = match read_text(&path, FILE_MAX) {
@@ -106,7 +108,8 @@ impl Counts {
     }
 
     pub fn write(&self, journal: &Path) -> Result<()> {
-        let (path, text) = (path_beside(journal), serde_json::to_string(self)? + "\n");
+        let path = path_beside(journal);
+        let text = serde_json::to_string(self)? + "\n";
         replace(&path, text.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
     }
 }

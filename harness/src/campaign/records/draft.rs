@@ -1,4 +1,4 @@
-//! A finished run before it is in the journal. Its line gets its mark last, from its class.
+//! Builds the journal's line for a finished run. The line gets its [`RunMark`] last, from the run's [`Class`].
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::identity::Symptom;
 use super::line_state::MarkReason;
 use super::reached::Reached;
 use super::record::{FailureLine, RunLine, has_causes};
-use super::status::{RunMark, is_promised, mark_of};
+use super::status::{RunMark, is_promised};
 use crate::campaign::settings::cells::Cell;
 use crate::report::excused_losses;
 use crate::runner::engine::cause::{causes_in, wording};
@@ -25,8 +25,9 @@ use crate::runner::trial::first_failure;
 use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFacts;
 
+/// A run's line while its class can still change.
 pub(crate) struct Draft {
-    /// All but the mark and its reason.
+    /// The line, without its mark and the reason for that.
     pub line: RunLine,
     pub class: Class,
     /// Whether all that counts is whether the run found a planted bug.
@@ -39,7 +40,7 @@ impl Draft {
         Self { line: RunLine::failed(k, cell, plan, ""), class, has_planted_bug: cell.planted.is_some() }
     }
 
-    /// A part of an exploration, which stands for many runs.
+    /// A batch of an exploration, which stands for many runs.
     pub fn of_line(line: RunLine, class: Class) -> Self {
         Self { line, class, has_planted_bug: false }
     }
@@ -62,7 +63,7 @@ impl Draft {
         draft
     }
 
-    /// The same for a run that has left no files in its `scratch` folder.
+    /// Like [`Draft::of_run`], for a run that has left no files in its `scratch` folder.
     pub fn in_memory(
         k: u64,
         cell: &Cell,
@@ -107,7 +108,7 @@ impl Draft {
         draft
     }
 
-    /// Whether it has a violation, even an expected one.
+    /// Whether the run has a violation, even an expected one.
     pub fn is_violation(&self) -> bool {
         matches!(self.class.outcome, RunOutcome::Failed | RunOutcome::Expected)
     }
@@ -130,11 +131,11 @@ impl Draft {
         }
 
         let is_found = has_planted_bug && outcome == RunOutcome::Held;
-        RunLine { mark: if is_found { RunMark::Found } else { mark_of(&outcome) }, why, ..line }
+        RunLine { mark: if is_found { RunMark::Found } else { RunMark::of_outcome(&outcome) }, why, ..line }
     }
 
-    /// Adds what the run reached, and the caveats of reports: how much of the replicas was compared, whether lost data was excused, and
-    /// whether a property that was never exercised fails the campaign.
+    /// Adds what the run reached, and the caveats of reports: how much of the replicas was compared, whether lost data
+    /// was excused, and whether a property that was never exercised fails the campaign.
     fn add_facts(&mut self, cell: &Cell, verdict: &Verdict, facts: &RunFacts) {
         let line = &mut self.line;
         line.reached = Reached::of_run(facts);

@@ -1,6 +1,7 @@
 //! The lines of a journal together with their typed state.
 //!
-//! The public types of triage and regression lines are closed, so their state travels beside them. In `runs.jsonl` it is the key `state`.
+//! The public types of triage and regression lines can't get new fields, so their state is kept beside them. In
+//! `runs.jsonl` it is the key `state`.
 
 use serde::Serialize;
 use temblor_workloads::chance::{mix, of_bytes};
@@ -27,18 +28,18 @@ enum State {
     Retry(RetryState),
 }
 
-/// The content of a journal, in a size that does not depend on the number of runs that held.
+/// The content of a journal, in a size that does not depend on the number of OK runs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entries {
     lines: Vec<Line>,
-    /// By the position of the line.
+    /// The state of each line, in the same order.
     states: Vec<Option<State>>,
     /// The numbers, plans and times of all runs, and the sums of those that are not among the lines.
     counts: Counts,
     /// The number and the plan's hash of each run, up to the most that have a line.
     plans: Vec<(u64, u64)>,
-    /// How many sessions have begun, and the shard of the last one.
-    sessions: usize,
+    /// How many invocations have begun, and the shard of the last one.
+    invocations: usize,
     shard: Shard,
 }
 
@@ -86,7 +87,7 @@ impl Entries {
     fn keep(&mut self, Entry { line, state }: Entry) {
         match &line {
             Line::Began(began) => {
-                self.sessions += 1;
+                self.invocations += 1;
                 self.shard = Shard::parse(&began.shard, |_| None).unwrap_or_default();
             }
             Line::Run(run) => self.observe(run),
@@ -97,7 +98,7 @@ impl Entries {
     }
 
     fn observe(&mut self, run: &RunLine) {
-        self.counts.observe(self.sessions, run);
+        self.counts.observe(self.invocations, run);
         self.counts.finished.insert(self.shard_of(run.k), run.k);
         if (self.plans.len() as u64) < LINES_MAX {
             self.plans.push((run.k, of_bytes(run.plan.as_bytes())));
@@ -108,9 +109,9 @@ impl Entries {
         if self.shard.has(k) { self.shard } else { Shard::default() }
     }
 
-    /// How many sessions have begun.
-    pub fn sessions(&self) -> usize {
-        self.sessions
+    /// How many invocations have begun.
+    pub fn invocations(&self) -> usize {
+        self.invocations
     }
 
     pub fn counts(&self) -> &Counts {
@@ -126,7 +127,7 @@ impl Entries {
         &self.lines
     }
 
-    /// Each run once, in the order of their numbers. A sum has the place of its first run.
+    /// Each run once, in the order of their numbers. A sum of runs is sorted by its first run.
     pub fn runs(&self) -> Vec<Runs<'_>> {
         let single = self.lines.iter().filter_map(|line| match line {
             Line::Run(line) => Some(Runs { line, count: 1 }),
@@ -166,7 +167,7 @@ impl Entries {
     }
 }
 
-/// For lines that are in memory anyway: all of them are kept.
+/// Keeps every line, since these are in memory anyway.
 impl FromIterator<Entry> for Entries {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
         let mut all = Self::default();

@@ -1,5 +1,5 @@
-//! The distinct failures that entries of `[[expected]]` have matched. A broad entry can match a new bug too, so each cause is
-//! listed with a kept run.
+//! The distinct failures that entries of `[[expected]]` have matched. A broad entry can match a new bug too, so each
+//! cause is listed with a kept run.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,11 +1,11 @@
-//! What reports say about one distinct failure.
+//! The entry for one distinct failure in a campaign's summary.
 
 use serde::{Deserialize, Serialize};
 
 /// Failures with one cause.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FailureSummary {
-    /// What ran.
+    /// The system under test.
     pub system: String,
     /// The names of the scenarios that showed it.
     #[serde(default)]
@@ -28,22 +28,23 @@ pub struct FailureSummary {
     /// Whether no earlier campaign has found it.
     #[serde(default)]
     pub is_new: bool,
-    /// The earlier failure that it may be. Nobody knows, because the old plan of that one held.
+    /// The regression that this failure may be. That is uncertain, because the regression's saved plan has passed.
     #[serde(default)]
     pub back: Option<String>,
-    /// What that one broke, and how: `linearizable (stale)`.
+    /// The property and shape of the regression in `back`: `linearizable (stale)`.
     #[serde(default)]
     pub was: String,
-    /// Whether it is known, but the user's program has changed since: then it may be another bug with the same effect.
+    /// Whether the failure is known, but the user's program has changed since. It may then be another bug with the same
+    /// effect.
     #[serde(default)]
     pub is_changed: bool,
     /// The number of runs with this failure.
     pub count: u64,
-    /// The one whose plan fails most often, and then the first others.
+    /// The numbers of some failed runs: the one whose plan fails most often, and then the earliest others.
     pub runs: Vec<u64>,
-    /// The seed of that one.
+    /// The seed of the first of `runs`.
     pub seed: u64,
-    /// Where it came back in virtual time.
+    /// The executor that reproduced the failure in virtual time.
     pub reproduced: Option<String>,
     /// Why it was not shrunk, and what is known instead.
     #[serde(default)]

@@ -1,5 +1,4 @@
-//! Creates and opens the folder of a *campaign*, a batch of runs that a TOML file defines. The folder has all that is
-//! needed to resume the campaign or to report on it.
+//! Creates and opens the folder of a campaign, which has all that is needed to resume the campaign or to report on it.
 //!
 //! ```text
 //! campaign.toml    a copy of the campaign file
@@ -13,10 +12,6 @@
 //! junit.xml        the result for CI
 //! index.html       the result for a browser
 //! ```
-//!
-//! A *shard* is the share of the runs that one machine makes, and a *session* is one start or resumption of it. The
-//! *outline* names the campaign's *cells*: its combinations of system, faults, size and executor. A *regression* is a
-//! failure that is saved for later campaigns.
 
 use std::cmp::Reverse;
 use std::fs;
@@ -53,14 +48,14 @@ pub struct CampaignFolder {
     path: PathBuf,
 }
 
-/// The command line's settings for all sessions of a campaign on one shard.
+/// The settings from the command line that started a campaign on one shard. They also apply whenever it is resumed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Invocation {
     /// [`FORMAT`].
     pub format: u32,
     /// The version of temblor.
     pub temblor: String,
-    /// The campaign's name and combinations.
+    /// The campaign's name and cells.
     #[serde(flatten)]
     pub outline: Outline,
     /// The folder for relative paths in the campaign file.
@@ -86,7 +81,7 @@ pub struct Invocation {
 struct RecordedInvocation<'a> {
     #[serde(flatten)]
     invocation: &'a Invocation,
-    /// Where the campaign began, so that a later session can tell how it has moved.
+    /// Where the campaign began, so that a later invocation can tell how it has moved.
     #[serde(skip_serializing_if = "Option::is_none")]
     folder: Option<&'a str>,
 }
@@ -113,8 +108,8 @@ impl Invocation {
             )));
         }
 
-        // Early releases recorded neither the cells nor the skipped combinations (`left_out`), so both are derived from
-        // the campaign file. `Purpose::Outline` reads only names, so the user's programs may be absent.
+        // Early releases recorded neither the cells nor the skipped cells (`left_out`), so both are derived from the
+        // campaign file. `Purpose::Outline` reads only names, so the user's programs may be absent.
         if fields.get("cells").is_none() && fields.get("left_out").is_none() {
             let name = fields["name"].as_str().unwrap_or_default();
             let base = Path::new(fields["base"].as_str().unwrap_or_default());
@@ -310,7 +305,7 @@ fn read_json(folder: &Path, name: &str) -> Option<Value> {
     serde_json::from_str(&read_within(folder, name).ok()?).ok()
 }
 
-/// The path from the current folder to the regressions of a campaign; `None` if they are not on this machine.
+/// The path from the current folder to the regressions of a campaign; `None` if they are not on this host.
 pub(crate) fn regressions_of(folder: &Path) -> Option<PathBuf> {
     let invocation = read_json(folder, "invocation.json")?;
     let recorded = PathBuf::from(invocation["regressions"].as_str()?);

@@ -1,12 +1,15 @@
 //! The identity of a failure: when two failures are the same bug.
 //!
-//! One bug often breaks several promises, and does so under several faults. Two failures of a system count as one if the smallest plan
-//! of the first also breaks the promise of the second in the same way, and if the first needs no other kind of trouble. So a bug that
-//! shows after lost messages stays apart from one that shows after crashes.
+//! One bug often breaks several promises, and does so under several faults. Two failures of a system count as one if
+//! the smallest plan of the first also breaks the promise of the second in the same way, and if the first needs no
+//! other kind of fault ([`Trouble`]). So a bug that shows after lost messages stays apart from one that shows after
+//! crashes.
 //!
-//! A failure that was never shrunk has a long run as its only evidence. Then the promises that broke first must be the same.
+//! A failure that was never shrunk has a long run as its only evidence. Then the promises that broke first must be the
+//! same.
 //!
-//! Failures of real systems and of the user's programs differ by their causes. The error of a crash or a test is a part of the shape.
+//! Failures of real systems and of the user's programs differ by their causes. The error of a crash or a test is a part
+//! of the shape.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,12 +28,13 @@ pub(crate) fn with_error(shape: &str, error: Option<&str>) -> String {
     error.map_or(shape.to_owned(), |error| format!("{shape}{ERROR}{error}"))
 }
 
-/// The two parts of that.
+/// Splits the result of [`with_error`] into the shape and the error.
 pub(crate) fn split_error(shape: &str) -> (&str, Option<&str>) {
     shape.split_once(ERROR).map_or((shape, None), |(shape, error)| (shape, Some(error)))
 }
 
-/// Whether two names, such as `etcd (lock)` and `etcd (watch)`, differ at most in their workloads. A bug may show under each.
+/// Whether two names, such as `etcd (lock)` and `etcd (watch)`, differ at most in their workloads. A bug may show under
+/// each.
 pub(crate) fn is_same_system(one: &str, other: &str) -> bool {
     fn rest(name: &str) -> Option<(&str, &str)> {
         let (system, details) = name.strip_suffix(')')?.rsplit_once(" (")?;
@@ -48,15 +52,15 @@ pub(crate) fn without_workload(row: &str, workload: &str) -> String {
 /// What identifies a failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// What ran, with its planted bug or its program.
+    /// The system, with its planted bug or its program.
     pub system: String,
     /// What was violated first.
     pub symptom: Symptom,
     /// Everything that broke along with it.
     pub shows: BTreeSet<Symptom>,
-    /// The kinds of trouble in its plan.
+    /// The kinds of fault in the failure's plan.
     pub needs: BTreeSet<Trouble>,
-    /// Whether its plan was shrunk. Otherwise its run may show several bugs.
+    /// Whether the failure's plan was shrunk. Otherwise its run may show several bugs.
     pub is_small: bool,
 }
 
@@ -69,7 +73,7 @@ pub struct Symptom {
     pub shape: String,
 }
 
-/// A kind of trouble. A bug that shows after one lost message shows after many, whatever loses them.
+/// A broad kind of fault. A bug that shows after one lost message shows after many, whatever loses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Trouble {
@@ -89,15 +93,16 @@ pub struct Tries {
 }
 
 impl Identity {
-    /// Whether a failure whose cause is known is this one.
+    /// Whether `other` is this failure, compared by their causes.
     pub(crate) fn is_cause_of(&self, other: &Identity) -> bool {
-        let (own, its) = (self.symptom.cause(), other.symptom.cause());
+        let own = self.symptom.cause();
+        let theirs = other.symptom.cause();
         is_same_system(&self.system, &other.system)
-            && match (&own.error, &its.error) {
+            && match (&own.error, &theirs.error) {
                 (None, None) if self.is_small || other.is_small => self.explains(other),
                 // Earlier releases kept no errors.
-                (None, Some(_)) => own.is(&Cause { error: None, ..its }),
-                _ => own.is(&its),
+                (None, Some(_)) => own.is(&Cause { error: None, ..theirs }),
+                _ => own.is(&theirs),
             }
     }
 
@@ -106,7 +111,7 @@ impl Identity {
         split_error(&self.symptom.shape).1
     }
 
-    /// Whether a failure is this one, with the same trouble or more.
+    /// Whether `other` is this failure, with the same kinds of fault or more.
     pub fn explains(&self, other: &Identity) -> bool {
         // On real processes, messages are late without any fault.
         let is_late = self.is_small && !other.is_small;
@@ -115,8 +120,8 @@ impl Identity {
         self.system == other.system && self.needs.iter().all(has) && is_alike
     }
 
-    /// Whether a failure that this one explains is probably the same, though nobody has seen this one today: a promise breaks in the same
-    /// way, or the trouble is the same.
+    /// Whether a failure that this one explains is probably the same, though nobody has seen this one today: a promise
+    /// breaks in the same way, or the trouble is the same.
     pub fn resembles(&self, other: &Identity) -> bool {
         let has = |one: &Identity, symptom: &Symptom| {
             let mut own = one.shows.iter().chain([&one.symptom]);
@@ -151,7 +156,7 @@ impl Symptom {
         }
     }
 
-    /// That of a violation.
+    /// The symptom of a violation.
     pub fn of((property, witness): Violation<'_>) -> Self {
         Self { property: property.property.clone(), shape: witness.shape.clone() }
     }

@@ -1,16 +1,15 @@
-//! The journal of a *campaign* (a long series of test runs), `runs.jsonl`. Each result is appended as a line and
-//! synced.
+//! The journal of a campaign, `runs.jsonl`. Each result is appended as a line and synced.
 //!
-//! A *session* is one start or resumption of the campaign. A killed session leaves at most one incomplete line. The
-//! next one removes it and repeats that run. So every run that finished before a crash counts, and none counts twice.
-//! The summary is a function of the lines, so the *shards* of several machines are merged by joining their lines.
+//! A killed campaign leaves at most one incomplete line. The next invocation removes it and repeats that run. So every
+//! run that finished before a crash counts, and none counts twice. The summary is a function of the lines, so shards
+//! are merged by joining their journals.
 //!
-//! A night in virtual time has millions of runs. Beyond 100,000, a *countable* run, which no report needs by itself,
-//! gets no line. It is added to the *counts*, a file beside the journal. That is saved every few seconds, so the last
-//! of those runs are repeated after a kill.
+//! A night in virtual time has millions of runs. Beyond 100,000, a run that no report needs by itself
+//! (`RunLine::is_countable`) gets no line, and is only added to `counts.json`. That file is saved every few seconds, so
+//! the last of those runs are repeated after a kill.
 //!
-//! In memory, a line is an `Entry`: a `Line` and its *state*. Lines about the triage or retry of a failure give their
-//! result as text, and the state has it as data. `migration` derives a missing state. `k` is the number of a run.
+//! Lines about the triage or retry of a failure give their result as text. An `Entry` is a [`Line`] with that result as
+//! data, which `migration` derives if the file lacks it.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read as _, Seek, SeekFrom, Write};
@@ -63,7 +62,7 @@ impl Journal {
     /// Opens the journal at `path`, and returns its lines.
     ///
     /// # Errors
-    /// Another session has locked the file, it can't be written, or a complete line is invalid.
+    /// Another invocation has locked the file, it can't be written, or a complete line is invalid.
     pub fn open(path: &Path) -> Result<(Self, Vec<Line>)> {
         let journal = Self::lock(path)?;
         Ok((journal, read(path)?))
@@ -91,7 +90,7 @@ impl Journal {
             Ok(())
         })?;
         let counts = Counts::read(path)?;
-        // The counts are this journal's own, so their session numbers need no offset.
+        // The counts are this journal's own, so their invocation numbers need no offset.
         entries.counts_mut().add_all(&counts, 0);
 
         let length = file.metadata().with_context(failed)?.len();
@@ -132,7 +131,7 @@ impl Journal {
 
     /// Merges another shard's journal into this one: the lines that `keep` accepts, and its `counts`.
     pub(crate) fn append_journal(&mut self, path: &Path, counts: &Counts, keep: impl Fn(&Line) -> bool) -> Result<()> {
-        let sessions_before = self.entries.sessions();
+        let invocations_before = self.entries.invocations();
         for_each(path, &mut |entry| {
             let is_known = matches!(&entry.line, Line::Run(run) if self.has_counted(run));
             if is_known || !keep(&entry.line) {
@@ -142,10 +141,10 @@ impl Journal {
             self.add(entry, &text, Syncing::Later)
         })?;
 
-        // The sessions of the other journal are numbered after those of this one.
+        // The invocations of the other journal are numbered after those of this one.
         if counts.groups.runs() > 0 {
-            self.entries.counts_mut().add_all(counts, sessions_before);
-            self.counts.add_all(counts, sessions_before);
+            self.entries.counts_mut().add_all(counts, invocations_before);
+            self.counts.add_all(counts, invocations_before);
             self.unsaved_since.get_or_insert_with(Instant::now);
         }
 
@@ -166,7 +165,7 @@ impl Journal {
                 return self.save_counts_if_due();
             }
             Line::Run(_) => self.lines_left = self.lines_left.saturating_sub(1),
-            // All runs of a session are on disk before its end is.
+            // All runs of an invocation are on disk before its end is.
             Line::Ended(_) => self.save_counts()?,
             _ => {}
         }
@@ -176,9 +175,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Adds a run to the timeline of this session, and to the sum of the runs that are like it.
+    /// Adds a run to the timeline of this invocation, and to the sum of the runs that are like it.
     fn count_without_line(&mut self, run: &RunLine) {
-        self.counts.observe(self.entries.sessions(), run);
+        self.counts.observe(self.entries.invocations(), run);
         self.counts.groups.add(self.entries.shard_of(run.k), run.clone());
     }
 
@@ -218,7 +217,7 @@ impl Journal {
         }
 
         if written.is_err() {
-            // Removes an incomplete line after the disk was full, so that the next session need not.
+            // Removes an incomplete line after the disk was full, so that the next invocation need not.
             let _ = self.file.set_len(before);
         }
         written.with_context(|| {
@@ -230,7 +229,7 @@ impl Journal {
 
 impl Drop for Journal {
     fn drop(&mut self) {
-        // If this fails, the next session repeats these runs.
+        // If this fails, the next invocation repeats these runs.
         let _ = self.save_counts();
     }
 }

@@ -1,4 +1,5 @@
-//! The state behind the sentences of a journal. Later steps of a campaign decide on these types, so any sentence can be reworded.
+//! The typed state behind the sentences of a journal. A campaign bases its decisions on these types, so any sentence
+//! can be reworded.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,18 +10,18 @@ use crate::store::shrunk::FailingFaults;
 /// Ends the note on a failure that had no saved plan for the situation of its run.
 const FIRST_IN_SITUATION: &str = "; the first in its situation";
 
-/// Why a run is hardly tested or undecided, as far as that changes a campaign's result or its advice.
+/// Why a run is hardly tested or has no verdict, as far as that changes a campaign's result or its advice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum MarkReason {
-    /// A search ran it without faults, only to record steps or calls.
+    /// A search made the run without faults, only to record steps or calls.
     Recording,
     /// Clients sent no requests after the first fault. Only journals up to 0.7 have it.
     TooLate,
     NeverStarted,
     CrashedAtStart,
     LateHost,
-    /// The user has declared it.
+    /// The user has declared the reason in `[[expected]]`.
     Expected,
     Other,
 }
@@ -36,7 +37,7 @@ impl MarkReason {
         }
     }
 
-    /// What it means for an undecided run.
+    /// What this reason means for a run without a verdict.
     pub fn doubt(self) -> Doubt {
         match self {
             Self::NeverStarted => Doubt::NeverStarted,
@@ -56,14 +57,14 @@ impl MarkReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum RetryState {
-    /// It is up to another shard to run it.
+    /// Another shard has to run the saved plan.
     OtherShard,
     /// The system did not start in one of its tries.
     NeverStarted,
     Other,
 }
 
-/// How far the examination of a new failure has got.
+/// How far the triage of a new failure has got.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TriageState {
@@ -107,7 +108,7 @@ pub(crate) struct ReplayFailure {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Replays {
-    /// It fails in virtual time, and so every time.
+    /// The plan fails in virtual time, and so every time.
     #[default]
     NotNeeded,
     Pending,
@@ -119,12 +120,12 @@ pub(crate) enum Replays {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Shrinking {
-    /// It has not begun for lack of time or after `--fail-fast`, or it was interrupted. `--resume` continues it.
+    /// Shrinking has not begun for lack of time or after `--fail-fast`, or it was interrupted. `--resume` continues it.
     #[default]
     Pending,
     Unfinished,
     Finished,
-    /// The campaign won't do it.
+    /// The campaign won't shrink the plan.
     Skipped,
     /// Like `Skipped`, and `temblor shrink` has to be told to use real processes.
     NeedsProcesses,
@@ -142,7 +143,7 @@ impl TriageState {
         if self.is_first_in_situation { FIRST_IN_SITUATION } else { "" }
     }
 
-    /// Whether a replay by the user would tell more than the campaign knows.
+    /// Whether a replay by the user would show more than the campaign knows.
     pub fn needs_replay(&self) -> bool {
         matches!(self.replays, Replays::Pending | Replays::Unreproduced)
     }

@@ -1,6 +1,6 @@
 //! Migration: reads the campaign folders of earlier releases, in memory only.
 //!
-//! Run k belongs to combination k mod n, so a campaign has to keep the combinations that it began with. Release 621c35f did not
+//! Run k belongs to cell k mod n, so a campaign has to keep the cells that it began with. Release 621c35f did not
 //! record them. They follow from its campaign file, read with the defaults of that release.
 
 mod sentences;
@@ -47,7 +47,7 @@ struct MarkedRegression {
     why: String,
 }
 
-/// A campaign file with the combinations that it had in 621c35f.
+/// A campaign file with the cells that it had in 621c35f.
 pub(crate) fn definition(name: &str, text: &str, base: &Path, purpose: Purpose) -> Result<Definition, Mistake> {
     let mut file = file::parse(text)?;
     for scenario in file.scenario.iter_mut().map(Spanned::get_mut) {
@@ -60,16 +60,16 @@ pub(crate) fn definition(name: &str, text: &str, base: &Path, purpose: Purpose) 
         };
         scenario.algorithms = scenario.algorithms.iter().flat_map(meant).collect();
     }
-    Definition::of_file(file, name, text, base, purpose, as_then)
+    Definition::of_file(file, name, text, base, purpose, as_in_621c35f)
 }
 
-/// Gives a combination a turn if it had one in 621c35f.
-fn as_then(mut cell: Cell) -> Option<Cell> {
+/// Adapts a cell to the rules of 621c35f; `None` if that release skipped it.
+fn as_in_621c35f(mut cell: Cell) -> Option<Cell> {
     // A single node could only be paused.
     if *cell.nodes.end() == 1 && cell.classes().iter().any(|class| *class != "pause") {
         return None;
     }
-    // Network faults have no effect on nodes that send nothing. They are refused now, so the turn goes on without them.
+    // Network faults have no effect on nodes that send nothing. They are refused now, so the cell runs without them.
     if cell.system.is_silent() {
         let class = |name: &str| faults::find(name).map_or(name, |fault| fault.class).to_owned();
         cell.faults.retain(|name| !matches!(&*class(name), "partition" | "link" | "connection"));
@@ -114,7 +114,7 @@ fn needs(shape: &str) -> BTreeSet<Trouble> {
 fn regression(MarkedRegression { name, system, property, mark, why }: MarkedRegression) -> Line {
     let today = match mark {
         RunMark::Violation => Today::Fails,
-        RunMark::Held => Today::Fixed,
+        RunMark::Ok => Today::Fixed,
         _ => Today::Unclear,
     };
     let identity = Identity {
@@ -136,9 +136,9 @@ pub(crate) fn with_marks<S: Serializer>(lines: &[RegressionLine], serializer: S)
         fields["property"] = json!(line.identity.symptom.property);
         fields["mark"] = json!(match line.today {
             Today::Fails | Today::FailsOtherwise => RunMark::Violation,
-            Today::Fixed | Today::NotSeen => RunMark::Held,
-            Today::Unclear => RunMark::Failed,
-            Today::NotRun | Today::Untried => RunMark::Undecided,
+            Today::Fixed | Today::NotSeen => RunMark::Ok,
+            Today::Unclear => RunMark::DidNotRun,
+            Today::NotRun | Today::Untried => RunMark::NoVerdict,
         });
         fields
     }))

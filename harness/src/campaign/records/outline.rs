@@ -1,5 +1,5 @@
-//! The outline of a campaign: its combinations by name. For a summary this is enough, so shards can be joined where neither the programs that
-//! ran nor their descriptions are.
+//! The outline of a campaign: the names of its cells. A summary needs no more, so shards can be merged on a host that
+//! has neither the tested programs nor their descriptions.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,38 +10,38 @@ use crate::campaign::settings::schedule;
 /// What a campaign runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outline {
-    /// Its name.
+    /// The campaign's name.
     pub name: String,
     /// The hash of the campaign file.
     pub hash: String,
     /// How many runs, over all shards; `None` if the budget is a time.
     pub runs: Option<u64>,
-    /// All combinations, which take turns.
+    /// All cells, which take turns.
     pub cells: Vec<Combination>,
-    /// Combinations outside a model, which are skipped.
+    /// Cells outside a model, which are skipped.
     pub left_out: Vec<String>,
 }
 
-/// One combination.
+/// The names of one cell.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Combination {
-    /// Its row in the matrix: what runs.
+    /// The cell's row in the matrix: the system.
     pub row: String,
-    /// Its column: the faults.
+    /// The cell's column: the faults.
     pub under: String,
-    /// The rest of its name: the sizes of its clusters, and the executor.
+    /// The sizes of the cell's clusters, and its executor.
     pub on: String,
 }
 
 impl Combination {
-    /// Its row and column; several may share them.
+    /// The cell's row and column. Several cells may share them.
     pub fn place(&self) -> (&str, &str) {
         (&self.row, &self.under)
     }
 }
 
 impl Outline {
-    /// That of a definition.
+    /// The outline of a definition.
     pub fn of(definition: &Definition) -> Self {
         let cells = definition.cells.iter().map(|cell| Combination {
             row: cell.row(),
@@ -60,7 +60,7 @@ impl Outline {
         }
     }
 
-    /// Narrows a definition to these combinations, in this order. The error is the first one that it lacks.
+    /// Narrows a definition to these cells, in this order. The error is the first one that it lacks.
     pub(crate) fn select(&self, definition: &Definition) -> Result<Definition, &Combination> {
         let mut offered: Vec<_> = Self::of(definition).cells.into_iter().zip(&definition.cells).collect();
         let mut cells = Vec::new();
@@ -71,7 +71,8 @@ impl Outline {
         Ok(Definition { cells, left_out: self.left_out.clone(), ..definition.clone() })
     }
 
-    /// The row and column of a run. A shard of another version may have had other combinations; then the run's own names count.
+    /// The row and column of a run. A shard of another version may have had other cells; then the run's own names
+    /// count.
     pub(crate) fn place<'a>(&'a self, run: &'a RunLine) -> (&'a str, &'a str) {
         let fits = |cell: &&Combination| {
             let scenario = cell.row.strip_suffix(&run.system);
@@ -82,7 +83,7 @@ impl Outline {
         cell.map_or((&run.system, &run.under), Combination::place)
     }
 
-    /// The combination of run `k`.
+    /// The cell of run `k`.
     pub fn cell(&self, k: u64) -> &Combination {
         &self.cells[schedule::cell(k, self.cells.len())]
     }

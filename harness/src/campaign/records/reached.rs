@@ -1,5 +1,5 @@
-//! What the runs of a campaign reached: elections, restarts, actions and named events. A green cell that reached none of them says
-//! little about the code behind them.
+//! What the runs of a campaign reached: elections, restarts, actions and named events. A cell that is OK but reached
+//! none of them proves little about the code behind them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::undecided::UndecidedRuns;
-use crate::runner::sources::explore::{Explored, add_all};
+use crate::runner::sources::explore::{ExplorationCounts, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
 use crate::store::logged_errors::LoggedErrors;
@@ -20,7 +20,7 @@ use crate::store::role_faults::RoleFaults;
 
 /// Why runs with assertions prove nothing.
 pub(crate) const UNEVALUATED: &str = "no run evaluated an `always` assertion";
-/// After so many rounds under faults, replicas that never differed are suspicious.
+/// After this many rounds under faults, replicas that never differed are suspicious.
 const ROUNDS_TO_SUSPECT: u64 = 5;
 
 /// The counts of one run, or their sums.
@@ -84,7 +84,7 @@ pub struct Reached {
     pub(crate) expected_causes: ExpectedCauses,
     /// What an exploration of crash states has done.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) explored: Option<Explored>,
+    pub(crate) explored: Option<ExplorationCounts>,
     /// Of one run: the item of the worklist that it tried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) item: Option<RunItem>,
@@ -130,7 +130,7 @@ fn is_zero(count: &u64) -> bool {
     *count == 0
 }
 
-/// How far the examination of a failure in the summary has got.
+/// How far the triage of a failure in the summary has got.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FailureTriage {
     /// The position of the failure in the summary.
@@ -154,7 +154,7 @@ pub(crate) struct Wording {
 /// An item of the worklist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RunItem {
-    /// That of the node: `is far behind`.
+    /// The node's situation: `is far behind`.
     pub situation: String,
     /// The fault and its step: `crash before create member/snap/*.snap`.
     pub text: String,
@@ -164,7 +164,7 @@ pub(crate) struct RunItem {
     /// Whether the run had only known failures that also occur without that fault.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_blocked: bool,
-    /// For a chain: how many of its items it got to.
+    /// For a chain: how many of its items the run began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub episodes: Option<usize>,
     /// For a failed chain: the position of this item, in whose episode the violation showed.
@@ -175,7 +175,7 @@ pub(crate) struct RunItem {
 /// The items that showed one failure in one situation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FailedItems {
-    /// Its position among the failures of the summary.
+    /// The position of the failure in the summary.
     pub failure: usize,
     pub situation: String,
     /// Whether the failure is known, but not in this situation.
@@ -196,7 +196,7 @@ pub struct Unreached {
     pub system: String,
     /// `action`, `event` or `assertion`.
     pub kind: String,
-    /// Its name in the description.
+    /// The name of the action, event or assertion in the description.
     pub name: String,
 }
 
@@ -283,7 +283,7 @@ impl Reached {
             || !self.background.is_empty()
     }
 
-    /// Whether there is more to say than zeros.
+    /// Whether any count is worth reporting.
     pub(crate) fn is_notable(&self) -> bool {
         self.has_names()
             || self.elections.unwrap_or(0) > 0
@@ -304,8 +304,9 @@ impl Reached {
             let why = "in no run did the command of [replicas] show a part with two members that had changed";
             return Some(format!("replicas-agree checked nothing: {why}"));
         }
-        let copies =
-            self.copies.filter(|of| of.differing_rounds == 0 && of.rounds_under_faults >= ROUNDS_TO_SUSPECT)?;
+        let copies = self
+            .copies
+            .filter(|copies| copies.differing_rounds == 0 && copies.rounds_under_faults >= ROUNDS_TO_SUSPECT)?;
         Some(format!(
             "the replicas never differed, not even in {} under faults; check that the command of [replicas] reads each node's own copy, \
              not the leader's",
@@ -341,7 +342,7 @@ impl Reached {
 /// A sentence for each expected failure: how often it occurred, or that it did not.
 pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
     let (one, many) =
-        if reached.is_some_and(|of| of.explored.is_some()) { ("state", "states") } else { ("run", "runs") };
+        if reached.is_some_and(|reached| reached.explored.is_some()) { ("state", "states") } else { ("run", "runs") };
     let line = |(label, runs): (&String, &u64)| match runs {
         0 => format!("expected, but did not occur: {label}"),
         _ => format!("expected, in {}: {label}", counted(runs, one, many)),
@@ -364,8 +365,9 @@ pub(crate) fn listed(counts: &BTreeMap<String, u64>) -> String {
 }
 
 /// `2113 states, 41 kinds of crash points, 3 of 20 recordings exhausted`
-pub(crate) fn in_brief(explored: &Explored) -> String {
-    let (states, kinds) = (counted(explored.states, "state", "states"), counted(explored.kinds, "kind", "kinds"));
+pub(crate) fn in_brief(explored: &ExplorationCounts) -> String {
+    let states = counted(explored.states, "state", "states");
+    let kinds = counted(explored.kinds, "kind", "kinds");
     let recordings = counted(explored.recordings, "recording", "recordings");
     format!("{states}, {kinds} of crash points, {} of {recordings} exhausted", explored.exhausted)
 }

@@ -1,12 +1,4 @@
-//! The lines of `runs.jsonl`, the journal of a *campaign* (a batch of runs). All its reports are computed from them.
-//!
-//! A *cell* is one combination of system, faults, size and executor. A *promise* is a property that the system claims,
-//! and the *shape* of a violation is the way in which it broke, such as `stale`. A *cause* is one distinct failure of
-//! a run, with the error of its crash or test. A *regression* is a failure that is saved for later campaigns.
-//!
-//! A run's *mark* is its result in one word: `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no
-//! verdict, and `Failed` means that the run itself broke down, unlike a `Violation`. `Found` and `Missed` are for runs
-//! that have to find a deliberately planted bug.
+//! The lines of a campaign's journal, `runs.jsonl`. All reports are computed from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
@@ -32,7 +24,7 @@ use crate::store::ranking::violations;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "line", rename_all = "kebab-case")]
 pub enum Line {
-    /// A *session* (one invocation of temblor) begins. An interrupted campaign continues in a new one.
+    /// The start of an invocation. An interrupted campaign continues in a new one.
     Began(Began),
     /// A search for a planted bug.
     Canary(CanaryLine),
@@ -40,15 +32,15 @@ pub enum Line {
     Regression(RegressionLine),
     /// The end of a run.
     Run(Box<RunLine>),
-    /// The examination of a run's failure.
+    /// The triage of a run's failure.
     Triage(TriageLine),
     /// The removal of a run's files, because the campaign keeps too much.
     Dropped(DroppedLine),
-    /// The end of a session, by itself or by a person.
+    /// The end of an invocation, whether it finished or was interrupted.
     Ended(Ended),
 }
 
-/// The place and time of a session; a campaign's result does not depend on them.
+/// When and where an invocation began. A campaign's result does not depend on that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Began {
     /// The date and time.
@@ -59,14 +51,14 @@ pub struct Began {
     pub machine: serde_json::Value,
 }
 
-/// The end of a session.
+/// The end of an invocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ended {
-    /// How long the session took, in ms.
+    /// How long the invocation took, in ms.
     pub took_ms: u64,
-    /// The signal that ended the session, if one did.
+    /// The signal that ended the invocation, if one did.
     pub interrupted: Option<String>,
-    /// The smallest and largest number of simultaneous runs, if it depended on the machine's load.
+    /// The smallest and largest number of simultaneous runs, if it depended on the host's load.
     pub at_once: (usize, usize),
 }
 
@@ -99,7 +91,7 @@ pub struct RegressionLine {
     pub why: String,
 }
 
-/// What became of the failure of an earlier campaign.
+/// The result of retrying a regression in this campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Today {
@@ -160,15 +152,15 @@ pub struct RunLine {
     /// The run's coverage and further optional facts, such as its causes and the reason for its mark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached: Option<Reached>,
-    /// How often it was repeated because of the machine or the harness.
+    /// How often the run was repeated because of the host or of temblor.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub again: u32,
     /// The run's folder, relative to that of the campaign, if it was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
-    /// How long it took, in ms.
+    /// How long the run took, in ms.
     pub took_ms: u64,
-    /// The time since the session began, in ms.
+    /// The time since the invocation began, in ms.
     pub at_ms: u64,
 }
 
@@ -186,7 +178,7 @@ pub struct FailureLine {
     pub symptoms: BTreeSet<Symptom>,
 }
 
-/// The result of examining a failure.
+/// The result of a failure's triage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TriageLine {
     /// The run.
@@ -251,7 +243,7 @@ impl RunLine {
             workload: plan.workload.clone(),
             seed: plan.seed,
             plan: hash(plan),
-            mark: RunMark::Failed,
+            mark: RunMark::DidNotRun,
             why: why.to_owned(),
             failure: None,
             ops: 0,
@@ -271,7 +263,7 @@ impl RunLine {
         self.reached.iter().flat_map(|reached| reached.expected_causes.keys())
     }
 
-    /// The distinct failures that [`RunLine::find_causes`] has recorded.
+    /// The distinct failures that `Draft::find_causes` has recorded.
     pub(crate) fn recorded_causes(&self) -> &[Cause] {
         self.reached.as_ref().map_or(&[], |reached| &reached.causes)
     }
@@ -284,13 +276,13 @@ impl RunLine {
         }
     }
 
-    /// The item of a search's worklist that the run tried: one fault in one situation.
+    /// The item of a search's worklist that the run tried.
     pub(crate) fn item(&self) -> Option<&RunItem> {
         self.reached.as_ref()?.item.as_ref()
     }
 
     /// The cause that an exploration of crash states has given this failure, if the run is its example.
-    pub(crate) fn cause(&self) -> Option<&str> {
+    pub(crate) fn explored_cause(&self) -> Option<&str> {
         self.reached.as_ref()?.explored.as_ref()?.cause.as_deref()
     }
 
@@ -300,10 +292,10 @@ impl RunLine {
     }
 }
 
-/// Whether a cell's failures differ by cause, not only by smallest plan. That is so for external systems such as etcd
-/// (`real`), and for the user's own node programs (`foreign`).
+/// Whether a cell's failures differ by cause, not only by smallest plan. That is so for real systems, and for the
+/// user's own node programs.
 pub(crate) fn has_causes(cell: &Cell) -> bool {
-    cell.system.real().is_some() || cell.foreign.is_some()
+    cell.system.real().is_some() || cell.has_user_program()
 }
 
 impl TriageLine {
@@ -342,13 +334,13 @@ pub fn hash(plan: &Plan) -> String {
 pub struct DroppedLine {
     /// The run.
     pub k: u64,
-    /// Whether its whole folder went, and not only the nodes' data.
+    /// Whether the run's whole folder was removed, and not only the nodes' data.
     pub is_whole: bool,
     /// The space that this freed.
     pub bytes: u64,
     /// The space that the campaign's runs still took.
     pub kept_bytes: u64,
-    /// The bound.
+    /// The campaign's `disk` limit.
     pub bound_bytes: u64,
 }
 

@@ -17,16 +17,17 @@ struct Move {
 
 /// The campaign file and the settings with today's paths; `None` if the project has not moved.
 pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invocation) -> Option<(String, Invocation)> {
-    let here = std::env::current_dir().ok()?;
+    let working_dir = std::env::current_dir().ok()?;
     let now = folder.path().canonicalize().ok()?;
     let base = normalized(&invocation.base);
-    let moved = Move::of(&base, &former_path(&now, invocation, &here)?, &now)?;
+    let moved = Move::of(&base, &former_path(&now, invocation, &working_dir)?, &now)?;
 
     // If the old project is still there, the folder in which the user works says which copy is meant.
-    let is_in_copy =
-        here.starts_with(&moved.to) && (!here.starts_with(&moved.from) || moved.to.starts_with(&moved.from));
+    let is_in_copy = working_dir.starts_with(&moved.to)
+        && (!working_dir.starts_with(&moved.from) || moved.to.starts_with(&moved.from));
     if base.exists() && !is_in_copy {
-        let (old, new) = (moved.from.display(), moved.to.display());
+        let old = moved.from.display();
+        let new = moved.to.display();
         note(&format!(
             "using the project in {old}, where this campaign began; for the one in {new}, resume from there"
         ));
@@ -47,7 +48,7 @@ pub(crate) fn relocated(folder: &CampaignFolder, text: &str, invocation: &Invoca
 }
 
 /// Where the campaign in the folder `now` was when it began.
-fn former_path(now: &Path, invocation: &Invocation, here: &Path) -> Option<PathBuf> {
+fn former_path(now: &Path, invocation: &Invocation, working_dir: &Path) -> Option<PathBuf> {
     let recorded: Value = serde_json::from_str(&read_within(now, "invocation.json").ok()?).ok()?;
     if let Some(path) = recorded["folder"].as_str() {
         return Some(PathBuf::from(path));
@@ -60,7 +61,7 @@ fn former_path(now: &Path, invocation: &Invocation, here: &Path) -> Option<PathB
     if invocation.base.exists() {
         return None;
     }
-    Some(normalized(&invocation.base).join(now.strip_prefix(here).ok()?))
+    Some(normalized(&invocation.base).join(now.strip_prefix(working_dir).ok()?))
 }
 
 impl Move {

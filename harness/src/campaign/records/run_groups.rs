@@ -24,7 +24,7 @@ pub(crate) struct RunGroup {
     pub sum: RunLine,
 }
 
-/// All that the reports tell runs apart by.
+/// Everything by which the reports distinguish runs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     shard: Shard,
@@ -54,10 +54,11 @@ impl Key {
 }
 
 impl RunLine {
-    /// Whether no report needs the run itself: it has no files, and it held, tested little, or repeated a failure.
+    /// Whether no report needs the run itself: it has no files, and it was OK or hardly tested, or repeated a failure.
     pub(crate) fn is_countable(&self) -> bool {
         let is_explored = self.reached.as_ref().is_some_and(|reached| reached.explored.is_some());
-        let is_plain = matches!(self.mark, RunMark::Held | RunMark::Idle) || self.is_expected() || self.is_repeat();
+        let is_plain =
+            matches!(self.mark, RunMark::Ok | RunMark::HardlyTested) || self.is_expected() || self.is_repeat();
         is_plain && self.folder.is_none() && !is_explored
     }
 
@@ -100,7 +101,7 @@ impl RunGroups {
         group.sum.add_counts(&new.sum);
     }
 
-    /// Takes back a run of the same combination as this one, if there is any. Its share of the sums is unknown, and stays.
+    /// Removes a run of the same cell as this one, if there is any. Its share of the sums is unknown, and stays.
     pub fn remove_one_like(&mut self, run: &RunLine) {
         let alike = self.0.values_mut().filter(|group| group.shard.has(run.k) && group.sum.place() == run.place());
         if let Some(group) = alike.max_by_key(|group| (group.sum.mark != RunMark::Violation, group.runs)) {

@@ -38,7 +38,9 @@ impl RunNumbers {
 
     fn insert_range(&mut self, shard: Shard, Range { mut start, mut end }: Range<u64>) {
         let ranges = self.0.entry(shard).or_default();
-        while let Some((&other, &other_end)) = ranges.range(..=end).next_back().filter(|(_, its)| **its >= start) {
+        while let Some((&other, &other_end)) =
+            ranges.range(..=end).next_back().filter(|(_, other_end)| **other_end >= start)
+        {
             ranges.remove(&other);
             start = start.min(other);
             end = end.max(other_end);
@@ -59,22 +61,23 @@ impl RunNumbers {
         })
     }
 
-    /// Its runs with these numbers, in no particular order, and at most `most` of each range.
+    /// The runs among these numbers, in no particular order, and at most `most` of each range.
     pub fn within(&self, numbers: Range<u64>, most: usize) -> impl Iterator<Item = u64> {
         self.0.iter().flat_map(move |(shard, ranges)| {
-            let (from, to) = (position(*shard, numbers.start), position(*shard, numbers.end));
+            let from = position(*shard, numbers.start);
+            let to = position(*shard, numbers.end);
             let overlapping = ranges.range(..to).rev().take_while(move |(_, end)| **end > from);
             let positions = overlapping.flat_map(move |(start, end)| (from.max(*start)..to.min(*end)).take(most));
             positions.map(|at| number(*shard, at))
         })
     }
 
-    /// The positions of the combinations that have a run, of so many.
+    /// The positions of the cells that have a run, in a campaign with this many cells.
     pub fn cells(&self, cells: usize) -> BTreeSet<usize> {
         self.within(0..u64::MAX, cells).map(|k| schedule::cell(k, cells)).collect()
     }
 
-    /// Fills the oldest gaps of each shard, until it has so many ranges.
+    /// Fills the oldest gaps of each shard, until it has this many ranges.
     pub fn fill_gaps(&mut self, ranges_max: usize) {
         for ranges in self.0.values_mut() {
             while ranges.len() > ranges_max
@@ -123,7 +126,8 @@ mod tests {
     #[test]
     fn it_behaves_like_a_plain_set() {
         for seed in 0..50 {
-            let (mut numbers, mut plain) = (RunNumbers::default(), BTreeSet::new());
+            let mut numbers = RunNumbers::default();
+            let mut plain = BTreeSet::new();
             let of = 1 + seed % 4;
             for step in 0..seed * 2 {
                 let k = mix(seed, &[step]) % 60;

@@ -1,7 +1,8 @@
 //! The folder for the temporary runs of a campaign.
 //!
-//! It is inside the campaign's folder, unless `TEMBLOR_SCRATCH` names another disk. Shards share their results over the network,
-//! where a node's syncs would be slow. Either way it has a fixed name, so the next session deletes the files of a killed one.
+//! The folder is inside the campaign's folder, unless `TEMBLOR_SCRATCH` names another disk. Shards share their results
+//! over the network, where a node's syncs would be slow. Either way it has a fixed name, so the next invocation deletes
+//! the files of a killed one.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::ffi::OsStrExt as _;

@@ -1,7 +1,7 @@
 //! The shape of a failure distinguishes failures of the same property.
 //!
-//! Two plans for the same bug differ in times and numbers, and often in nodes. But they share the shape of the violation (a
-//! gap, a swap) and the kinds of faults in the smallest plan.
+//! Two plans for the same bug differ in times and numbers, and often in nodes. But they share the shape of the
+//! violation (a gap, a swap) and the kinds of faults in the smallest plan.
 
 use std::collections::BTreeSet;
 

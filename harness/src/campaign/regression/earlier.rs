@@ -1,4 +1,4 @@
-//! Describes for the reports what became of a campaign's *regressions*, the saved failures of earlier campaigns.
+//! Describes for the reports what became of a campaign's regressions.
 //!
 //! A campaign retries each regression, and records the result in the field `today`. Those that still fail are listed
 //! with the campaign's failures. This file covers the others: fixed, not seen again, unclear or not run.

@@ -1,4 +1,4 @@
-//! Tells whether the system under test has changed since a failure was saved.
+//! Detects whether the system under test has changed since a failure was saved.
 
 use std::path::Path;
 
@@ -6,7 +6,8 @@ use super::regressions::Regression;
 use crate::host::info;
 use crate::systems::launch::Launch;
 
-/// Separates the hashes of the main programs and images from that of all other files. Up to 0.6, only the former were saved.
+/// Separates the hashes of the main programs and images from that of all other files. Up to 0.6, only the former were
+/// saved.
 const OTHER_FILES: &str = " files:";
 
 /// Today's system, compared with the one that failed.

@@ -1,4 +1,7 @@
-//! Saved failures: their files, how they are tried again, and when they count as fixed.
+//! Regressions: their files, how they are tried again, and when they count as fixed.
+//!
+//! A *try* is one run that looks for a saved failure. `retry_policy` chooses the tries, `retry_runner` runs them,
+//! `try_result` decides what each shows, and `state` saves the progress for the next campaign.
 
 pub mod earlier;
 mod fingerprint;

@@ -1,4 +1,5 @@
-//! The search for a recurrence. A fix may only mend the one plan that was kept, so new plans with the same faults must hold too.
+//! Looks for a saved failure in new random plans. A fix may only mend the one plan that was kept, so new plans with the
+//! same faults must pass too.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
 use super::regressions::Regression;
-use super::try_result::{Needed, Probe, TryResult};
+use super::try_result::{Needed, TryJudge, TryResult};
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
@@ -28,12 +29,13 @@ use crate::systems::launch::Launch;
 /// The number of new plans on real processes, and in virtual time.
 const PLANS_REAL: u64 = 6;
 const PLANS_VIRTUAL: u64 = 40;
-/// The least requests per second and the least nodes. A shrunk plan has too few of both.
+/// The lowest request rate, per second, and the fewest nodes of a new plan. A shrunk plan has too few of both.
 const RATE_MIN: u32 = 50;
 const NODES_MIN: u16 = 3;
-/// The shortest new plan with faults on real processes, in us, and in times the patience of a real system.
+/// The shortest new plan with faults on real processes, in us.
 const LENGTH_MIN_US: u64 = 1_000_000;
-const PATIENCES: u64 = 7;
+/// A new plan for a real system also lasts at least this many times the system's patience.
+const LENGTH_MIN_IN_PATIENCES: u64 = 7;
 
 /// A new plan that breaks the promise of an old failure.
 #[derive(Debug)]
@@ -44,12 +46,12 @@ pub struct Recurrence {
     pub command: String,
 }
 
-/// The result of the search.
+/// The result of running new plans.
 #[derive(Debug)]
 pub enum NewPlans {
-    /// One broke the same promise.
+    /// A new plan broke the same promise.
     Relapse(Recurrence),
-    /// None did, but they broke these other promises.
+    /// No new plan broke the same promise, but they broke these others.
     Kept(BTreeSet<String>),
 }
 
@@ -61,13 +63,13 @@ fn usual_rate(system: &System) -> u32 {
 impl Regression {
     /// The default number of new plans.
     pub fn new_plans(&self) -> u64 {
-        if self.is_real() { PLANS_REAL } else { PLANS_VIRTUAL }
+        if self.needs_real_time() { PLANS_REAL } else { PLANS_VIRTUAL }
     }
 
     /// Runs this many new plans, until one breaks the same promise.
     ///
     /// # Errors
-    /// They can't be run, or the user interrupts.
+    /// The plans can't be run, or the user interrupts.
     pub fn recurrence(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
         let runner = self.settings(launch.clone(), None)?.runner()?;
         let settings = &runner.settings;
@@ -77,8 +79,8 @@ impl Regression {
             let plan = self.new_plan(settings, seed)?;
             let folder = tempfile::tempdir_in(scratch).context("failed to create a directory for the run")?;
             let run = runner.run(&plan, folder.path(), interrupts).execution?;
-            let probe = Probe { saved: &self.cause(), settings, plan: &plan, needed: &Needed::AnyFault };
-            let sentence = match probe.evidence(&run) {
+            let judge = TryJudge { saved: &self.cause(), settings, plan: &plan, needed: &Needed::AnyFault };
+            let sentence = match judge.result_of(&run) {
                 TryResult::Returned(now) => now.cause.sentence,
                 TryResult::Hidden(other) if other.property == self.property => other.sentence,
                 _ => {
@@ -95,74 +97,78 @@ impl Regression {
 
     /// The new plan with this seed, from 1.
     pub(super) fn new_plan(&self, settings: &RunSettings, seed: u64) -> Result<Plan> {
-        let mut wishes = self.wishes(&settings.system, seed);
-        wishes.nemesis = settings.system.with_upgrade(&wishes.nemesis, self.node.as_ref())?;
-        drawn(&settings.system, &wishes, settings.executor, seed)
+        let mut args = self.plan_args(&settings.system, seed);
+        args.nemesis = settings.system.with_upgrade(&args.nemesis, self.node.as_ref())?;
+        drawn(&settings.system, &args, settings.executor, seed)
     }
 
-    /// The faults of new plans, by turns: those under which it was seen, or else the classes in its plan, with their aims.
-    pub(super) fn faults(&self) -> Vec<String> {
+    /// The lists of faults that new plans use in rotation: those under which the failure was seen, or else the classes
+    /// in the saved plan, with their aims.
+    pub(super) fn fault_lists(&self) -> Vec<String> {
         let name = |fault: &Fault| {
             // A class does not include its opt-in faults.
             let is_opt_in = find(name_of(&fault.fault)).is_some_and(|row| row.is_opt_in());
             nemesis_entry(fault, if is_opt_in { name_of(&fault.fault) } else { class_of(&fault.fault) })
         };
         let classes: BTreeSet<String> = self.plan.faults.iter().map(name).collect();
-        let own = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
-        if self.under.is_empty() { vec![own] } else { self.under.iter().cloned().collect() }
+        let of_plan = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
+        if self.under.is_empty() { vec![of_plan] } else { self.under.iter().cloned().collect() }
     }
 
-    /// The options of `run` that draw plans like its own.
-    fn wishes(&self, system: &System, seed: u64) -> WishArgs {
+    /// The options of `temblor run` that draw plans like the saved one.
+    fn plan_args(&self, system: &System, seed: u64) -> WishArgs {
         let plan = &self.plan;
-        let faults = self.faults();
+        let faults = self.fault_lists();
         let faults = &faults[(seed - 1) as usize % faults.len()];
         // A shrunk or aimed plan is too short for random faults to have an effect.
         let shortest_us = match system.real() {
             _ if faults == "none" => LENGTH_MIN_US / 4,
-            Some(real) => real.description.model.patience.saturating_mul(PATIENCES).max(LENGTH_MIN_US),
+            Some(real) => real.description.model.patience.saturating_mul(LENGTH_MIN_IN_PATIENCES).max(LENGTH_MIN_US),
             None => LENGTH_MIN_US,
         };
         // The length of an explored plan is only a bound of several minutes: its run ends with the last operation.
-        let own_us = if self.is_explored() && !plan.operations.is_empty() { 0 } else { plan.length_us };
-        let length_us = if self.is_real() { own_us.max(shortest_us) } else { system.length_us() };
+        let saved_us = if self.is_explored() && !plan.operations.is_empty() { 0 } else { plan.length_us };
+        let length_us = if self.needs_real_time() { saved_us.max(shortest_us) } else { system.length_us() };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
-        let usual = temblor_workloads::draw::Wishes::default();
-        let wishes = WishArgs {
+
+        let defaults = temblor_workloads::draw::Wishes::default();
+        let args = WishArgs {
             nemesis: faults.split(',').map(str::to_owned).collect(),
             beyond_model: plan.beyond_model,
             nodes: Some(system.nearest_size(system.main_size(&plan.nodes).clamp(NODES_MIN.min(system.nodes()), 128))),
             time_limit: Some(length_us.next_multiple_of(100_000)),
             rate: (rate / RATE_MIN * RATE_MIN).max(usual_rate(system)),
-            // In a plan that a person wrote, this is a description.
+            // In a plan that a person wrote, `workload` may be free text instead of a name.
             workload: Some(plan.workload.clone())
                 .filter(|name| workloads::find(name).is_some() || !plan.requests.is_empty()),
-            chain_depth: usual.chain_depth,
-            burst_size: usual.burst_size,
+            chain_depth: defaults.chain_depth,
+            burst_size: defaults.burst_size,
             topology: plan.topology,
             disk: plan.surroundings.disk.filter(|disk| system.described_disk(*disk) != *disk).map(|disk| disk.profile),
             settle: plan.settle_us.filter(|_| plan.maelstrom || plan.settle_us != system.settle_us()),
             ..WishArgs::default()
         };
-        if plan.maelstrom { self.as_maelstrom(wishes, system) } else { wishes }
+        if plan.maelstrom { self.as_maelstrom(args, system) } else { args }
     }
 
-    /// The same for `temblor test`. A correct node may rely on its names, its few clients, and one fault at a time.
-    fn as_maelstrom(&self, mut wishes: WishArgs, system: &System) -> WishArgs {
-        let (plan, length_s) = (&self.plan, wishes.time_limit.unwrap_or(1).div_ceil(1_000_000));
+    /// Adapts plan options to `temblor test`. A correct node may rely on its names, its few clients, and one fault at a
+    /// time.
+    fn as_maelstrom(&self, mut args: WishArgs, system: &System) -> WishArgs {
+        let plan = &self.plan;
+        let length_s = args.time_limit.unwrap_or(1).div_ceil(1_000_000);
         if system.asks() == Ask::Txn {
-            wishes.transactions.default_to_maelstrom();
+            args.transactions.default_to_maelstrom();
         }
         WishArgs {
             names: plan.nodes.clone(),
             nodes: Some(system.main_size(&plan.nodes)),
             time_limit: Some(length_s * 1_000_000),
-            requests: Some(length_s * u64::from(wishes.rate)),
+            requests: Some(length_s * u64::from(args.rate)),
             rate: 0,
             concurrency: plan.clients_max.and_then(|most| parse_concurrency(&most.to_string()).ok()),
-            nemesis_interval: Some(length_s * 500 / wishes.nemesis.len() as u64 * 1_000),
+            nemesis_interval: Some(length_s * 500 / args.nemesis.len() as u64 * 1_000),
             may_miss: true,
-            ..wishes
+            ..args
         }
     }
 
@@ -172,7 +178,7 @@ impl Regression {
         RunSettings { system, launch, init_timeout_us, .. }: &RunSettings,
         seed: u64,
     ) -> String {
-        let wishes = self.wishes(system, seed);
+        let args = self.plan_args(system, seed);
         let plan = &self.plan;
         let program = |version: &Launch, named: PathBuf| match version.real {
             Some(_) => named.display().to_string(),
@@ -182,8 +188,8 @@ impl Regression {
                 .to_string(),
         };
         let node = self.node.clone().unwrap_or_default();
-        let counted_rate =
-            wishes.requests.zip(wishes.time_limit).map(|(count, us)| (count * 1_000_000 / us).to_string());
+        let counted_rate = args.requests.zip(args.time_limit).map(|(count, us)| (count * 1_000_000 / us).to_string());
+
         let options = [
             ("--over", plan.over.clone()),
             ("--fanout", plan.fanout.map(|fanout| fanout.to_string())),
@@ -191,24 +197,22 @@ impl Regression {
             ("--bin", node.named_bin().map(|bin| program(launch, bin))),
             ("--upgrade-to", node.upgrade_to.map(|bin| program(launch.of_version(true), bin))),
             ("-x", Some(self.executor.clone()).filter(|name| name != Executor::Processes.name())),
-            ("-w", wishes.workload.clone()),
-            ("--nemesis", Some(wishes.nemesis.join(","))),
-            (
-                "--nodes",
-                wishes.nodes.map(|nodes| if plan.maelstrom { wishes.names.join(",") } else { nodes.to_string() }),
-            ),
-            ("--time-limit", wishes.time_limit.map(seconds)),
-            ("--rate", counted_rate.or((wishes.rate != usual_rate(system)).then(|| wishes.rate.to_string()))),
-            ("--concurrency", wishes.concurrency.map(|clients| clients.text())),
-            ("--nemesis-interval", wishes.nemesis_interval.map(seconds)),
-            ("--settle", wishes.settle.map(seconds)),
+            ("-w", args.workload.clone()),
+            ("--nemesis", Some(args.nemesis.join(","))),
+            ("--nodes", args.nodes.map(|nodes| if plan.maelstrom { args.names.join(",") } else { nodes.to_string() })),
+            ("--time-limit", args.time_limit.map(seconds)),
+            ("--rate", counted_rate.or((args.rate != usual_rate(system)).then(|| args.rate.to_string()))),
+            ("--concurrency", args.concurrency.map(|clients| clients.text())),
+            ("--nemesis-interval", args.nemesis_interval.map(seconds)),
+            ("--settle", args.settle.map(seconds)),
             ("--topology", (plan.maelstrom || !plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
             ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
             ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),
-            ("--disk", wishes.disk.map(|profile| profile.option_name().to_owned())),
+            ("--disk", args.disk.map(|profile| profile.option_name().to_owned())),
             ("--init-timeout", (*init_timeout_us != INIT_TIMEOUT_US).then(|| seconds(*init_timeout_us))),
             ("--seed", Some(seed.to_string())),
         ];
+
         let verb: &[&str] = if plan.maelstrom { &["temblor", "test"] } else { &["temblor", "run", &plan.algorithm] };
         let mut words = Vec::from_iter(verb.iter().map(|word| (*word).to_owned()));
         words.extend(options.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten());

@@ -1,14 +1,10 @@
-//! Reads, names and writes *regressions*: failures that are saved with a concrete plan, for later campaigns to retry.
+//! Reads, names and writes the files of regressions.
 //!
 //! The name of a file depends only on the failure (`fifo-fifo-order-5f3a90c1.json`), so the same failure always has the
-//! same file. A failure's *shape* is the way in which its property broke, and may end with the error of a crash.
+//! same file.
 //!
-//! A *campaign* is a series of test runs, and a *cell* is one combination of system, faults and executor in it. A
-//! plan's `algorithm` is a bundled one, or the path of a real system's *description*. Its `over` has a *base* (a lower
-//! layer or a variant) and random choices; `selection_of` separates them.
-//!
-//! A *real system* is an external one such as etcd, and its description is a TOML file. `Regression::is_real` is about
-//! something else: whether the failure needs real time. Parameters named `base` are the campaign file's folder.
+//! A plan's `algorithm` is a bundled one, or the path of a description. Its `over` has the lower layer or the variant,
+//! and the drawn variants; `selection_of` separates them. Parameters named `base` are the campaign file's folder.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -101,8 +97,7 @@ impl Regression {
         sentence: &str,
         plan: Plan,
     ) -> Self {
-        // `foreign` is the user's own node program.
-        let is_external = cell.foreign.is_some() || cell.system.real().is_some();
+        let is_external = cell.has_user_program() || cell.system.real().is_some();
         let mut regression = Self {
             format: FORMAT,
             property: failure.property.clone(),
@@ -149,12 +144,12 @@ impl Regression {
 
         // Earlier releases marked `needs_faults` in the lowest bit instead of the shape. Their files keep their names.
         let has_bare_shape = shape == self.shape && split_error(shape).1.is_none();
-        if self.is_real() && self.needs_faults && has_bare_shape { hash ^ 1 } else { hash }
+        if self.needs_real_time() && self.needs_faults && has_bare_shape { hash ^ 1 } else { hash }
     }
 
     /// Records that the plan passed without its faults. The regression's name stays the same.
     pub(crate) fn set_needs_faults(&mut self) {
-        if self.is_real() && !self.needs_faults && split_error(&self.shape).1.is_none() {
+        if self.needs_real_time() && !self.needs_faults && split_error(&self.shape).1.is_none() {
             self.shape.push_str(NEEDS_FAULTS);
         }
         self.needs_faults = true;
@@ -173,7 +168,7 @@ impl Regression {
             shows: self.symptoms.clone(),
             // `needs` has the kinds of faults in the plan, and `is_small` says whether the plan counts as shrunk.
             needs: needs(plan),
-            is_small: !self.is_real(),
+            is_small: !self.needs_real_time(),
         }
     }
 
@@ -184,18 +179,22 @@ impl Regression {
 
     /// Whether only real processes show the failure, and virtual time does not.
     pub fn is_real(&self) -> bool {
+        self.needs_real_time()
+    }
+
+    /// Whether the failure only shows in real time, where the same plan may pass or fail.
+    pub(crate) fn needs_real_time(&self) -> bool {
         self.executor == Executor::Processes.name()
     }
 
-    /// Whether an *exploration*, a systematic test of a store's crash states, has found the failure. Only its plans set
-    /// `closed_loop`.
+    /// Whether an exploration has found the failure. Only its plans set `closed_loop`.
     pub(crate) fn is_explored(&self) -> bool {
         self.plan.surroundings.closed_loop
     }
 
     /// How many of a hundred tries would fail, as far as that is known. In virtual time, all do.
     pub fn percent(&self) -> u32 {
-        if !self.is_real() {
+        if !self.needs_real_time() {
             return 100;
         }
         self.found.map_or(0, |tries| tries.failed * 100 / tries.of.max(1))
@@ -203,7 +202,7 @@ impl Regression {
 
     /// Ranks the plans for one failure: by whether the failure rate is known, that rate, and the sets of faults seen.
     fn worth(&self) -> (bool, u32, usize) {
-        (self.found.is_some() || !self.is_real(), self.percent(), self.under.len())
+        (self.found.is_some() || !self.needs_real_time(), self.percent(), self.under.len())
     }
 
     /// Saves the regression, unless the folder has it with a plan that fails as often. Returns whether it is new.
@@ -245,7 +244,7 @@ impl Regression {
         Ok(System::find(&args, self.bug.as_deref())?.serving(&self.plan.workload)?.upgradable(self.node.as_ref()))
     }
 
-    /// The name of the system for reports, with its base, planted bug and program.
+    /// The name of the system for reports, with its lower layer or variant, planted bug and program.
     pub fn what(&self) -> String {
         let over = selection_of(&self.plan).base.map_or(String::new(), |over| format!(" over {over}"));
         let bug = self.bug.as_ref().map_or(String::new(), |bug| format!(" with {bug}"));
@@ -255,7 +254,8 @@ impl Regression {
 
     /// Whether a cell has the same system; `base` is the folder of the campaign file.
     pub fn is_of(&self, cell: &Cell, base: &Path) -> bool {
-        // Only the base counts: it stays a failure of this system even if the description drops its random choices.
+        // Only the lower layer or variant counts: the failure stays one of this system even if the description drops
+        // its drawn variants.
         let Ok(system) = self.system_over(selection_of(&self.plan).base) else { return false };
         let is_same_system =
             system.base_name() == cell.system.base_name() && system.workloads() == cell.system.workloads();
@@ -269,7 +269,7 @@ impl Regression {
 
     /// Renames the regression if a failure of another system among `kept` has its name already.
     pub fn step_aside(&mut self, cell: &Cell, base: &Path, kept: &[Self]) {
-        while kept.iter().any(|one| one.name() == self.name() && !one.is_of(cell, base)) {
+        while kept.iter().any(|saved| saved.name() == self.name() && !saved.is_of(cell, base)) {
             self.before += 1;
         }
     }
@@ -419,7 +419,8 @@ pub(crate) mod tests {
         let folder = tempfile::tempdir().unwrap();
         let toy = "format = 1\nabout = 'a toy'\nadapter = { command = ['true'], asks = ['lin-kv'] }\n\
                    promises = { lin-kv = ['linearizable'] }\n";
-        let (base, kept) = (folder.path(), folder.path().join("kept"));
+        let base = folder.path();
+        let kept = folder.path().join("kept");
         std::fs::create_dir_all(base.join("other")).unwrap();
         std::fs::write(base.join("toy.toml"), toy).unwrap();
         let campaign = "[[scenario]]\nalgorithms = ['toy.toml']\nfaults = ['none']\n";
@@ -453,7 +454,8 @@ pub(crate) mod tests {
 
     #[test]
     fn an_operation_may_wait_for_a_fault_that_was_removed() {
-        let (folder, mut regression) = (tempfile::tempdir().unwrap(), regression());
+        let folder = tempfile::tempdir().unwrap();
+        let mut regression = regression();
         let waiting =
             json!({ "when": { "after": { "seen": { "fault": { "id": 3 } } } }, "node": "n1", "broadcast": 1 });
         regression.plan.operations.push(serde_json::from_value(waiting).unwrap());
@@ -461,7 +463,7 @@ pub(crate) mod tests {
         assert_eq!(load(folder.path()).unwrap(), [regression]);
     }
 
-    /// One that only real processes showed.
+    /// A regression that only real processes showed.
     pub fn regression() -> Regression {
         let plan = json!({ "format": 1, "algorithm": "test/kv.toml", "workload": "lin-kv", "seed": 1, "nodes": ["n1"],
                            "length_us": 9, "operations": [] });

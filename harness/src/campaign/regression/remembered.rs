@@ -1,12 +1,10 @@
-//! Decides which saved failures (*regressions*) a search or an exploration has to retry, and where it keeps them.
+//! Decides which regressions a search or an exploration has to retry, and where it keeps them.
 //!
-//! A *search* (`run --for`) and an *exploration* of a store's crash states (`explore`) remember their failures in one
-//! folder for each system, among the results. So that folder has failures that were found with other faults or options,
-//! which must not fail today's command. A *cell* or *combination* is a system with the faults that were asked for.
+//! `run --for` and `explore` remember their failures in one folder for each system, among the results. So that folder
+//! has failures that were found with other faults or options, which must not fail today's command.
 //!
 //! Faults are named as in `--nemesis`, such as `kill:leader,partition`. `cell.under()` is such a list, and
-//! `regression.under` has each list under which the failure was seen. A *situation* is the state of the cluster in
-//! which a fault struck. A cell's `wishes` are its options for drawing random plans.
+//! `regression.under` has each list under which the failure was seen.
 
 use std::path::{Path, PathBuf};
 
@@ -114,9 +112,9 @@ pub(crate) fn scope_of_plan(regression: &Regression, plan: &Plan, cell: &Cell) -
 
     // The cell must cover either the `--nemesis` under which the failure was seen, or each fault of the plan.
     let requested = Requested::new(cell, plan);
-    // `faults()` is `regression.under` or, if that is empty, one list made from the main plan's faults. With an
+    // `fault_lists()` is `regression.under` or, if that is empty, one list made from the main plan's faults. With an
     // exploration, the lists may belong to different causes, so the cell must cover them all.
-    let seen_under = regression.faults();
+    let seen_under = regression.fault_lists();
     let was_seen_under_them = if involves_exploration {
         seen_under.iter().all(|under| requested.includes_all_of(under))
     } else {
@@ -160,7 +158,7 @@ fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
     saved.profile != profile && !is_subsumed
 }
 
-/// The faults that a combination was asked for, to compare them with those of one saved plan.
+/// The faults that a cell was asked for, to compare them with those of one saved plan.
 struct Requested {
     /// Entries of `--nemesis`.
     names: Vec<String>,
@@ -171,8 +169,8 @@ struct Requested {
 impl Requested {
     fn new(cell: &Cell, plan: &Plan) -> Self {
         let mut names = cell.faults.clone();
-        // `store()` is set for an exploration. Its `fault_names` expand `all` and classes into single faults.
-        if let Some(explored_store) = cell.store() {
+        // An exploration expands `all` and classes into single faults.
+        if let Some(explored_store) = cell.explored_store() {
             names = explored_store.fault_names();
         } else if is_from_exploration(plan) && names.iter().any(|name| name == "all") {
             // A search's `all` includes the disk faults that the system claims to survive.

@@ -1,4 +1,4 @@
-//! How often a failure's plan fails, and so how often it has to pass to count as fixed.
+//! Replays the plan of a regression to measure how often it fails, and so how often it has to pass to count as fixed.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::regressions::Regression;
 use super::retry_policy::{Effort, RetryPolicy};
 use super::retry_runner::{Deadlines, RetryRunner};
 use super::state::RegressionState;
-use super::try_result::{Needed, Probe, TryResult};
+use super::try_result::{Needed, TryJudge, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
@@ -26,7 +26,7 @@ use crate::systems::launch::Launch;
 
 /// The number of attempts for a violation that only occurs on real processes.
 const ATTEMPTS: u32 = 3;
-/// A new failure that only real processes show is tried so often, to learn how rare it is.
+/// A new failure that only real processes show is tried this many times, to learn how rare it is.
 const FIRST_ATTEMPTS: u32 = 4;
 /// All tries of a new failure, with those without its faults.
 pub const TRIES_MAX: u32 = FIRST_ATTEMPTS + ATTEMPTS;
@@ -39,7 +39,7 @@ pub struct TimeLeft {
     /// How long a try takes, as far as that is known.
     longest: Duration,
     /// When runs that have begun are stopped. Only a search has this hard limit.
-    bound: Option<Instant>,
+    hard_deadline: Option<Instant>,
 }
 
 impl TimeLeft {
@@ -49,16 +49,16 @@ impl TimeLeft {
     }
 
     /// Adds the hard limit.
-    pub(crate) fn bounded(self, bound: Option<Instant>) -> Self {
-        Self { bound, ..self }
+    pub(crate) fn with_hard_deadline(self, hard_deadline: Option<Instant>) -> Self {
+        Self { hard_deadline, ..self }
     }
 
     /// Whether the hard limit has passed.
     pub(crate) fn is_over(&self) -> bool {
-        self.bound.is_some_and(|bound| Instant::now() >= bound)
+        self.hard_deadline.is_some_and(|hard_deadline| Instant::now() >= hard_deadline)
     }
 
-    /// Whether there is enough for one more try.
+    /// Whether there is time for one more try.
     pub fn is_enough(&self) -> bool {
         self.until.is_none_or(|until| Instant::now() + self.longest < until)
     }
@@ -68,7 +68,7 @@ impl TimeLeft {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct RerunResult {
-    /// How often it broke the property.
+    /// How often the plan broke the property.
     pub tries: Tries,
     /// The first violation in words, or why there is none.
     pub sentence: String,
@@ -90,17 +90,19 @@ pub(crate) struct Examination {
 }
 
 impl Regression {
-    /// Runs it again until it fails, or so often, or until the time is over; `scratch` is for the nodes' files.
+    /// Runs the saved plan until it fails, has passed `times` times, or the time is over. `scratch` is for the nodes'
+    /// files.
     pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
         let launch = launch.map_err(|error| format!("{error:#}"));
         let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
         let effort = Effort { passes: Some(times), ..self.effort() };
         let mut policies = [RetryPolicy::new(self.clone(), None, &settings, RegressionState::default(), effort)];
-        let made = self.interrupts().and_then(|interrupts| {
+        let outcome = self.interrupts().and_then(|interrupts| {
             let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
-            RetryRunner { deadlines, ..RetryRunner::unlimited(&Runner::run, scratch, &interrupts) }.make(&mut policies)
+            RetryRunner { deadlines, ..RetryRunner::unlimited(&Runner::run, scratch, &interrupts) }
+                .run_tries(&mut policies)
         });
-        match (policies[0].line(), made) {
+        match (policies[0].line(), outcome) {
             (line, Err(error)) if line.today != Today::Fails => {
                 RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line }
             }
@@ -109,8 +111,8 @@ impl Regression {
         }
     }
 
-    /// The tries that it takes to call the failure fixed. New plans are only needed as substitutes for a saved plan that tests
-    /// nothing any more, and then half as many as `temblor regressions verify` tries.
+    /// The tries that it takes to call the failure fixed. New plans are only needed as substitutes for a saved plan
+    /// that tests nothing any more, and then half as many as `temblor regressions verify` tries.
     pub(crate) fn effort(&self) -> Effort {
         let substitutes = self.new_plans() as u32 / 2;
         Effort { passes: None, new_plans: 0, substitutes, checks_faults: true }
@@ -118,27 +120,28 @@ impl Regression {
 
     /// Runs in virtual time are over in a moment, so they leave the caller's signals alone.
     fn interrupts(&self) -> Result<Interrupts> {
-        if self.is_real() {
+        if self.needs_real_time() {
             Interrupts::listen().context("failed to listen for signals")
         } else {
             Ok(Interrupts::none())
         }
     }
 
-    /// How many runs must hold to call it fixed: if it still failed a third as often as before, one of them would have failed with a
-    /// probability of 95 %.
+    /// How many runs must pass for the failure to count as fixed. If it still failed a third as often as before, one of
+    /// them would have failed with a probability of 95 %.
     pub fn enough(&self) -> u32 {
-        if !self.is_real() {
+        if !self.needs_real_time() {
             return 1;
         }
         let Tries { failed, of } = self.found.unwrap_or(Tries { failed: 0, of: FIRST_ATTEMPTS });
         passes_for_regression(failed, of)
     }
 
-    /// Learns how often a new failure occurs on real processes, and whether it needs its faults. If it does not, they go.
+    /// Learns how often a new failure occurs on real processes, and whether it needs its faults. If it does not, they
+    /// are removed from the plan.
     ///
     /// # Errors
-    /// It can't be run.
+    /// The plan can't be run.
     pub fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
         let runner = self.settings(launch.clone(), None)?.runner()?;
         self.examine_with(&runner, &Pool::of_width(1, runner.settings.executor), scratch, time).map(drop)
@@ -153,7 +156,7 @@ impl Regression {
         time: &TimeLeft,
     ) -> Result<Examination> {
         let mut examination = Examination::default();
-        if self.is_real() {
+        if self.needs_real_time() {
             let evidence = self.observe(runner, pool, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
             examination.others.extend(evidence.others);
             examination.replays = evidence.tries;
@@ -162,18 +165,19 @@ impl Regression {
         }
         // No ranking can tell whether a bug needs any fault. The control also helps to recognise the failure later.
         if !self.plan.faults.is_empty() {
-            let calm = calm(&self.plan);
-            let evidence = self.observe(runner, pool, scratch, &calm, self.attempts(), time)?;
+            let fault_free = fault_free(&self.plan);
+            let evidence = self.observe(runner, pool, scratch, &fault_free, self.attempts(), time)?;
             examination.others.extend(evidence.others);
             examination.control = evidence.tries;
-            // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try with faults.
-            let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
-            let is_sure = is_sure && evidence.tries.of == self.attempts();
-            if evidence.tries.failed == 0 && is_sure {
+            // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try
+            // with faults.
+            let is_conclusive = !self.needs_real_time() || self.found.is_some_and(Tries::is_sure);
+            let is_conclusive = is_conclusive && evidence.tries.of == self.attempts();
+            if evidence.tries.failed == 0 && is_conclusive {
                 self.set_needs_faults();
             }
             if evidence.tries.failed > 0 {
-                self.plan = calm;
+                self.plan = fault_free;
                 // Only a failure on real processes has a rate.
                 self.found = self.found.map(|_| evidence.tries);
                 self.symptoms = evidence.symptoms;
@@ -182,12 +186,13 @@ impl Regression {
         Ok(examination)
     }
 
-    /// In virtual time, a plan always gives the same history.
+    /// How often to run a plan that may fail. Once is enough in virtual time, where a plan always gives the same
+    /// history.
     pub fn attempts(&self) -> u32 {
-        if self.is_real() { ATTEMPTS } else { 1 }
+        if self.needs_real_time() { ATTEMPTS } else { 1 }
     }
 
-    /// Runs a plan so often, as far as there is time.
+    /// Runs a plan `times` times, as far as there is time.
     fn observe(
         &self,
         runner: &Runner,
@@ -199,17 +204,17 @@ impl Regression {
     ) -> Result<RerunResult> {
         let interrupts = self.interrupts()?;
         let saved = self.cause();
-        let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &Needed::AnyFault };
+        let judge = TryJudge { saved: &saved, settings: &runner.settings, plan, needed: &Needed::AnyFault };
         let latest_start = time.until.map(|until| until.checked_sub(time.longest).unwrap_or(until));
         let goes_on = || !time.is_over() && interrupts.count() == 0;
-        let all = pool.map(vec![(); times as usize], 1, &goes_on, &|(), place| {
+        let all = pool.map(vec![(); times as usize], 1, &goes_on, &|(), slot| {
             if latest_start.is_some_and(|latest| Instant::now() >= latest) {
                 return None;
             }
-            let Finished { execution, is_stopped, .. } = place.run(runner, plan, scratch);
+            let Finished { execution, is_stopped, .. } = slot.run(runner, plan, scratch);
             let evidence = execution.map(|run| {
-                let evidence = probe.evidence(&run);
-                if !matches!(evidence, TryResult::Hidden(_) | TryResult::Clean { beside: Some(_), .. }) {
+                let evidence = judge.result_of(&run);
+                if !matches!(evidence, TryResult::Hidden(_) | TryResult::Clean { unrelated: Some(_), .. }) {
                     // Whatever stays goes with the scratch folder.
                     let _ = std::fs::remove_dir_all(run.record.path());
                 }
@@ -221,8 +226,8 @@ impl Regression {
         let mut result = RerunResult::default();
         for evidence in all.into_iter().flatten() {
             let (evidence, folder) = evidence?;
-            if let (true, TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. }) =
-                (self.is_real(), &evidence)
+            if let (true, TryResult::Hidden(other) | TryResult::Clean { unrelated: Some(other), .. }) =
+                (self.needs_real_time(), &evidence)
             {
                 progress(&format!("a replay of {} had another failure: {}", self.name(), harmless(&other.sentence)));
                 result.others.push((other.clone(), folder));
@@ -235,7 +240,7 @@ impl Regression {
 
 impl RerunResult {
     fn add(&mut self, evidence: TryResult) {
-        self.tries.of += u32::from(!matches!(evidence, TryResult::Undecided(_)));
+        self.tries.of += u32::from(!matches!(evidence, TryResult::NoVerdict(_)));
         let TryResult::Returned(now) = evidence else { return };
         if self.tries.failed == 0 {
             self.sentence = now.cause.sentence;
@@ -248,7 +253,7 @@ impl RerunResult {
 }
 
 /// A plan without its faults.
-pub(super) fn calm(plan: &Plan) -> Plan {
+pub(super) fn fault_free(plan: &Plan) -> Plan {
     Plan { faults: Vec::new(), ..plan.clone() }
 }
 

@@ -1,13 +1,12 @@
-//! Chooses the *tries* (runs) that show whether a saved failure is still there. It reads no clock and starts no run.
+//! Chooses the tries that show whether a saved failure is still there. It reads no clock and starts no run.
 //!
-//! Each saved plan has to pass often enough. A pass is *clean* if it could have shown the failure. After a fix, though,
-//! a plan may test nothing, or its fault may wait for a *step* (a disk call, remote call or log line) that is gone. Its
-//! passes then count only once *substitutes* (new random plans) are clean, and its fault has been tried at the steps
-//! that are left. If the step still comes, the fault is also tried at its *neighbours*, the adjacent occurrences.
+//! Each saved plan needs enough clean tries. After a fix, though, a plan may test nothing, or its fault may wait for a
+//! step that is gone. Its passes then count only once *substitutes* (new random plans) are clean, and its fault has
+//! been tried at the steps that are left. If the step still comes, the fault is also tried at its *neighbours*, the
+//! occurrences just before and after it.
 //!
 //! `retry_runner.rs` calls `next` for a try, asks `wants` while it runs, and passes its result to `record` (in
-//! `results.rs`). `conclusion.rs` then gives the outcome. A `Regression` is a saved failure; it is *open* until it
-//! counts as fixed, and `is_real` if it only shows in real time, where the same plan may pass or fail.
+//! `results.rs`). `conclusion.rs` then gives the outcome.
 
 mod conclusion;
 mod results;
@@ -22,16 +21,16 @@ use temblor_workloads::validity;
 
 use super::fingerprint::Build;
 use super::regressions::Regression;
-use super::rerun::calm;
-use super::situations;
-use super::state::{RegressionState, key};
+use super::rerun::fault_free;
+use super::situations::{self, plan_hash};
+use super::state::RegressionState;
 use super::try_result::{Needed, Return};
 use crate::campaign::records::migration;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
 use crate::runner::engine::settings::{RunSettings, Runner};
 
-/// In real time, a run can be undecided or miss its step by chance. It takes this many to believe it.
+/// In real time, a run can lack a verdict or miss its step by chance. It takes this many such runs to rule out chance.
 const BY_CHANCE: u32 = 2;
 /// The fewest passes if the program is unchanged. A library or the environment may have changed, but luck is likelier.
 const PASSES_IF_UNCHANGED: u32 = 14;
@@ -52,7 +51,7 @@ pub(crate) struct Effort {
 /// How much a try matters, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Without the try, nothing can be said about an open failure.
+    /// Without the try, nothing can be said about a failure that is not fixed yet.
     Required,
     /// The try shows whether a fix was reverted.
     OfFixed,
@@ -74,9 +73,9 @@ pub(super) struct Try {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// The saved plan at this position.
-    Saved(usize),
-    /// A saved plan with a fault aimed at another step, or at a neighbour. `undecided` counts its runs without verdict.
-    Step { saved: usize, fault: String, is_neighbour: bool, undecided: u32 },
+    SavedPlan(usize),
+    /// A saved plan with a fault aimed at another step, or at a neighbour. `no_verdict` counts its runs without one.
+    Step { saved: usize, fault: String, is_neighbour: bool, no_verdict: u32 },
     /// The new plan with this seed.
     New(u64),
     /// The plan that failed, without its faults.
@@ -91,7 +90,7 @@ enum Retarget {
 }
 
 /// A saved plan and its tries in this policy.
-struct Saved {
+struct SavedPlan {
     /// The plan's file, unless it is the regression's own plan.
     file: Option<String>,
     /// A hash of the plan, under which its passes are saved.
@@ -103,21 +102,22 @@ struct Saved {
     clean: u32,
     untested: u32,
     step_gone: u32,
-    undecided: u32,
+    no_verdict: u32,
     /// Why its latest try proved nothing.
-    doubt: String,
+    why_unproven: String,
     /// The tries at other steps, once its own counts as gone.
-    steps: Option<Steps>,
+    steps: Option<RetargetedTries>,
     /// The tries at the neighbouring occurrences of its step, as long as that is not gone.
-    neighbours: Steps,
+    neighbours: RetargetedTries,
 }
 
 /// The tries of a saved plan with its fault moved to other steps.
 #[derive(Default)]
-struct Steps {
+struct RetargetedTries {
     waiting: VecDeque<Try>,
-    /// How many there are, and how many of them have not passed.
+    /// The number of these tries.
     count: usize,
+    /// How many of them have not passed yet.
     open: usize,
 }
 
@@ -127,8 +127,9 @@ struct NewPlans {
     begun: u32,
     running: u32,
     clean: u32,
-    /// Why the latest one proved nothing, and why no more can be drawn.
-    doubt: String,
+    /// Why the latest new plan proved nothing.
+    why_unproven: String,
+    /// Why no more plans can be drawn.
     error: Option<String>,
 }
 
@@ -140,9 +141,9 @@ pub(crate) struct RetryPolicy {
     effort: Effort,
     /// Whether the program has changed since the failure was saved.
     build: Build,
-    /// The saved progress from earlier campaigns (searches for failures). Passes add up across them.
+    /// The saved progress from earlier campaigns. Passes add up across them.
     earlier: RegressionState,
-    saved: Vec<Saved>,
+    saved: Vec<SavedPlan>,
     /// The keys of the saved plans that are out of this campaign's scope. Only their passes in other campaigns count.
     skipped: BTreeSet<String>,
     /// Why some of its plans can't be run.
@@ -158,7 +159,7 @@ pub(crate) struct RetryPolicy {
     /// Another failure that came in place of this one, and may hide it.
     hidden_by: Option<Cause>,
     /// Other failures in the tries, which don't keep this one open.
-    pub beside: Vec<Cause>,
+    pub unrelated: Vec<Cause>,
     /// Whether a try was stopped before its verdict. Failing runs take longest, so it may have been the one to fail.
     pub(super) was_cut: bool,
     /// Whether the system failed to start in one of the tries.
@@ -214,7 +215,7 @@ impl RetryPolicy {
             returned: None,
             without_faults: None,
             hidden_by: None,
-            beside: Vec::new(),
+            unrelated: Vec::new(),
             was_cut: false,
             has_failed_to_start: false,
             run: None,
@@ -224,7 +225,7 @@ impl RetryPolicy {
         for (file, plan) in plans {
             let added = match plan {
                 Ok(plan) if !is_in_scope(&plan) => {
-                    policy.skipped.insert(key(&plan));
+                    policy.skipped.insert(plan_hash(&plan));
                     continue;
                 }
                 Ok(plan) => {
@@ -258,8 +259,8 @@ impl RetryPolicy {
     }
 
     /// How many passes of each saved plan it takes to call the failure fixed.
-    pub fn enough(&self) -> u32 {
-        let is_unchanged = self.build == Build::Unchanged && self.regression.is_real();
+    pub fn passes_needed(&self) -> u32 {
+        let is_unchanged = self.build == Build::Unchanged && self.regression.needs_real_time();
         self.regression.enough().max(if is_unchanged { PASSES_IF_UNCHANGED } else { 0 })
     }
 
@@ -270,15 +271,15 @@ impl RetryPolicy {
 
     /// Adds a saved plan, unless it is a duplicate.
     fn add(&mut self, file: Option<String>, runner: Arc<Runner>, plan: Plan) {
-        let key = key(&plan);
+        let key = plan_hash(&plan);
         if self.saved.iter().any(|saved| saved.key == key) {
             return;
         }
 
-        // A clean pass must test as much as the failed run did. Each fault must take effect, unless it was idle then
-        // too, and the kinds of background requests that succeeded then must still succeed.
+        // A clean pass must test as much as the failed run did. Each fault must take effect, unless it had none then
+        // either, and the kinds of background requests that succeeded then must still succeed.
         let needed = Needed::AsBefore {
-            idle_faults: self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default(),
+            ineffective_faults: self.earlier.ineffective_faults.get(&plan.seed).cloned().unwrap_or_default(),
             background: self.earlier.background.get(&plan.seed).cloned().unwrap_or_default(),
         };
         let mut neighbours = Vec::new();
@@ -286,20 +287,21 @@ impl RetryPolicy {
             neighbours.extend(plan.faults.iter().flat_map(Fault::at_neighbours));
         }
 
-        let mut saved = Saved {
+        let mut saved = SavedPlan {
             file,
             key,
-            template: Try { purpose: Purpose::Saved(self.saved.len()), plan: Arc::new(plan), runner, needed },
+            template: Try { purpose: Purpose::SavedPlan(self.saved.len()), plan: Arc::new(plan), runner, needed },
             running: 0,
             clean: 0,
             untested: 0,
             step_gone: 0,
-            undecided: 0,
-            doubt: String::new(),
+            no_verdict: 0,
+            why_unproven: String::new(),
             steps: None,
-            neighbours: Steps::default(),
+            neighbours: RetargetedTries::default(),
         };
-        saved.neighbours = saved.steps_with(self.saved.len(), &neighbours, Retarget::Neighbour, &self.earlier.steps);
+        saved.neighbours =
+            saved.steps_with(self.saved.len(), &neighbours, Retarget::Neighbour, &self.earlier.passed_step_plans);
         self.saved.push(saved);
     }
 
@@ -343,9 +345,9 @@ impl RetryPolicy {
     }
 
     /// Whether a saved plan needs another try of this priority, assuming that its running tries pass.
-    fn is_due(&self, saved: &Saved, priority: Priority) -> bool {
-        let is_mostly_undecided = saved.undecided >= self.by_chance() + saved.passes();
-        if is_mostly_undecided {
+    fn is_due(&self, saved: &SavedPlan, priority: Priority) -> bool {
+        let mostly_lacks_verdict = saved.no_verdict >= self.by_chance() + saved.passes();
+        if mostly_lacks_verdict {
             return false;
         }
 
@@ -354,23 +356,24 @@ impl RetryPolicy {
             Priority::OfFixed => saved.begun() == 0,
             Priority::Required => passes == 0,
             Priority::Optional => {
-                // `allowed` caps the passes of this campaign. The goal over all campaigns is `enough`, or `allowed` if
-                // that is higher.
-                let allowed = self.effort.passes.unwrap_or(self.enough());
-                let missing = self.enough().max(allowed) - self.earlier_passes(saved);
+                // `allowed` caps the passes of this campaign. The goal over all campaigns is `passes_needed`, or
+                // `allowed` if that is higher.
+                let allowed = self.effort.passes.unwrap_or(self.passes_needed());
+                let missing = self.passes_needed().max(allowed) - self.earlier_passes(saved);
                 passes < allowed.min(missing)
             }
         }
     }
 
     /// The passes of a saved plan in earlier campaigns, up to the number that a fix needs.
-    fn earlier_passes(&self, saved: &Saved) -> u32 {
-        self.earlier.clean.get(&saved.key).map_or(0, |passes| self.enough().min(*passes))
+    fn earlier_passes(&self, saved: &SavedPlan) -> u32 {
+        self.earlier.clean_tries.get(&saved.key).map_or(0, |passes| self.passes_needed().min(*passes))
     }
 
-    /// How many undecided runs or missed steps rule out chance. Virtual time is deterministic, so one does there.
+    /// How many runs without a verdict or missed steps rule out chance. Virtual time is deterministic, so one does
+    /// there.
     fn by_chance(&self) -> u32 {
-        if self.regression.is_real() { BY_CHANCE } else { 1 }
+        if self.regression.needs_real_time() { BY_CHANCE } else { 1 }
     }
 
     /// Whether some saved plan has passed without being evidence.
@@ -401,7 +404,7 @@ impl RetryPolicy {
     /// Draws a new plan, with a seed that no earlier campaign has used for this failure.
     fn next_new(&mut self) -> Option<Try> {
         let runner = Arc::clone(&self.saved.first()?.template.runner);
-        let seed = u64::from(self.earlier.drawn) + u64::from(self.new.begun) + 1;
+        let seed = u64::from(self.earlier.new_plans_drawn) + u64::from(self.new.begun) + 1;
         let plan = match self.regression.new_plan(&runner.settings, seed) {
             Ok(plan) => plan,
             Err(error) => {
@@ -417,13 +420,13 @@ impl RetryPolicy {
         Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed })
     }
 
-    /// The next try of the failed plan without its faults (`calm`), up to `attempts` times: once in virtual time. If a
-    /// failure once needed its faults and now comes without them, another bug violates the same property.
+    /// The next try of the failed plan without its faults, up to `attempts` times: once in virtual time. If a failure
+    /// once needed its faults and now comes without them, another bug violates the same property.
     fn next_without_faults(&mut self) -> Option<Try> {
         let (failed, _) = self.returned.as_ref()?;
         // A failure with an error message is identified by that message, with or without faults.
         let may_differ = self.regression.needs_faults && self.cause.error.is_none() && self.without_faults.is_none();
-        let is_saved = matches!(failed.purpose, Purpose::Saved(_));
+        let is_saved = matches!(failed.purpose, Purpose::SavedPlan(_));
         if !self.effort.checks_faults
             || !may_differ
             || !is_saved
@@ -433,7 +436,7 @@ impl RetryPolicy {
         }
 
         self.tries_without_faults += 1;
-        Some(Try { purpose: Purpose::WithoutFaults, plan: Arc::new(calm(&failed.plan)), ..failed.clone() })
+        Some(Try { purpose: Purpose::WithoutFaults, plan: Arc::new(fault_free(&failed.plan)), ..failed.clone() })
     }
 
     /// Whether a running try can still change the result.
@@ -442,9 +445,9 @@ impl RetryPolicy {
     }
 }
 
-impl Saved {
+impl SavedPlan {
     fn begun(&self) -> u32 {
-        self.running + self.clean + self.untested + self.step_gone + self.undecided
+        self.running + self.clean + self.untested + self.step_gone + self.no_verdict
     }
 
     /// The tries that count if all substitutes pass.
@@ -472,9 +475,9 @@ impl Saved {
     }
 
     /// A try for each of these faults in place of the one with its id, except for those that have passed before.
-    fn steps_with(&self, at: usize, faults: &[Fault], target: Retarget, passed: &BTreeSet<String>) -> Steps {
+    fn steps_with(&self, at: usize, faults: &[Fault], target: Retarget, passed: &BTreeSet<String>) -> RetargetedTries {
         let is_neighbour = target == Retarget::Neighbour;
-        let mut steps = Steps::default();
+        let mut steps = RetargetedTries::default();
         for fault in faults {
             let mut plan = Plan::clone(&self.template.plan);
             for original in plan.faults.iter_mut().filter(|original| original.id == fault.id) {
@@ -485,9 +488,9 @@ impl Saved {
             }
 
             steps.count += 1;
-            if !passed.contains(&key(&plan)) {
+            if !passed.contains(&plan_hash(&plan)) {
                 let fault = described(fault) + if is_neighbour { " moved to a neighbouring call" } else { "" };
-                let purpose = Purpose::Step { saved: at, fault, is_neighbour, undecided: 0 };
+                let purpose = Purpose::Step { saved: at, fault, is_neighbour, no_verdict: 0 };
                 steps.waiting.push_back(Try { purpose, plan: Arc::new(plan), ..self.template.clone() });
             }
         }

@@ -1,6 +1,7 @@
 //! Runs the tries of saved failures, the most urgent first, within the time that a command has for them.
 //!
-//! The time only decides whether a try begins. Failing runs wait longest, so stopping the late ones would leave only passes.
+//! The time only decides whether a try begins. Failing runs wait longest, so stopping the late ones would leave only
+//! passes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +12,7 @@ use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
 use super::retry_policy::{Priority, Purpose, RetryPolicy, Try};
-use super::try_result::{Probe, TryResult};
+use super::try_result::{TryJudge, TryResult};
 use crate::campaign::records::record::Today;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
@@ -20,7 +21,7 @@ use crate::host::text::harmless;
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::pool::{self, Job, Pool, Source};
 use crate::runner::engine::scheduler::{Pace, Policy, Request};
-use crate::runner::engine::settings::{Finished, Runner, patience};
+use crate::runner::engine::settings::{Finished, Runner, run_timeout};
 
 /// Runs a plan in a new folder. That is [`Runner::run`], except in tests.
 pub(crate) type Run<'a> = &'a (dyn Fn(&Runner, &Plan, &Path, &Interrupts) -> Finished + Sync);
@@ -28,32 +29,34 @@ pub(crate) type Run<'a> = &'a (dyn Fn(&Runner, &Plan, &Path, &Interrupts) -> Fin
 /// When tries may begin. `None` is no limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deadlines {
-    /// For those without which nothing can be said about an open failure.
+    /// For the tries without which nothing can be said about a failure that is not fixed yet.
     pub required: Option<Instant>,
-    /// For all others.
+    /// For all other tries.
     pub optional: Option<Instant>,
-    /// The end of a search. No plan begins that lasts beyond it, and afterwards runs that exceed their patience are stopped.
+    /// The end of a search. No plan begins that lasts beyond it, and afterwards runs that exceed their timeout are
+    /// stopped.
     pub end: Option<Instant>,
 }
 
 /// How tries are run.
 pub(crate) struct RetryRunner<'a> {
     pub run: Run<'a>,
-    /// Gets the lines for a user who waits.
+    /// Prints a line of progress.
     pub progress: fn(&str),
     pub scratch: &'a Path,
-    /// The most at once.
+    /// The most tries at once.
     pub width: usize,
-    /// The bytes that a try is taken to need, if several run at once.
+    /// The bytes that a try is assumed to need, if several run at once.
     pub run_bytes: Option<u64>,
     pub deadlines: Deadlines,
-    /// Whether the first failure that returns ends them. After a different one, the search still has to find and save that.
+    /// Whether the first failure that returns ends all tries. After a different one, the search still has to find and
+    /// save that.
     pub fails_fast: bool,
     pub interrupts: &'a Interrupts,
 }
 
 impl<'a> RetryRunner<'a> {
-    /// One at a time, without a time limit.
+    /// A runner that makes one try at a time, without a time limit.
     pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
         Self {
             run,
@@ -71,19 +74,20 @@ impl<'a> RetryRunner<'a> {
     ///
     /// # Errors
     /// The host failed. What the policies have learned until then is valid.
-    pub fn make(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
+    pub fn run_tries(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
         let begun = Instant::now();
         let mut tries = Tries {
             retries: self,
             longest: vec![Duration::ZERO; policies.len()],
             policies,
             running: BTreeMap::new(),
-            turn: 0,
+            next_policy: 0,
             begun: 0,
             is_over: false,
             error: None,
         };
-        let (pace, deadline) = (Pace::new(self.width), self.deadlines.end);
+        let pace = Pace::new(self.width);
+        let deadline = self.deadlines.end;
         Pool::new(pool::Settings { pace, spares: 0, deadline, run_bytes: self.run_bytes }).run(&mut tries)?;
         let mut needed = begun.elapsed();
         for (policy, longest) in tries.policies.iter().zip(tries.longest) {
@@ -97,17 +101,18 @@ impl<'a> RetryRunner<'a> {
 /// How long the plan of a failure lasts in real time.
 fn length(RetryPolicy { regression, .. }: &RetryPolicy) -> Duration {
     // A closed loop ends with its last operation, whatever its length says.
-    let is_timed = regression.is_real() && !regression.plan.surroundings.closed_loop;
+    let is_timed = regression.needs_real_time() && !regression.plan.surroundings.closed_loop;
     Duration::from_micros(if is_timed { regression.plan.length_us } else { 0 })
 }
 
+/// The [`Source`] of the jobs that run tries.
 struct Tries<'a> {
     retries: &'a RetryRunner<'a>,
     policies: &'a mut [RetryPolicy],
-    /// The longest run of each.
+    /// The longest run of each policy.
     longest: Vec<Duration>,
-    /// The position after the one that had the latest try.
-    turn: usize,
+    /// The position of the policy after the one that had the latest try.
+    next_policy: usize,
     /// Each running try, with the position of its policy.
     running: BTreeMap<u64, (usize, Try)>,
     begun: u64,
@@ -126,14 +131,14 @@ impl Tries<'_> {
         let queues = [(Priority::Required, required), (Priority::OfFixed, optional), (Priority::Optional, optional)];
         for (priority, deadline) in queues {
             // Required tries take turns, so that a failure which needs many can't keep the others from getting theirs.
-            let first = if priority == Priority::Required { self.turn } else { 0 };
+            let first = if priority == Priority::Required { self.next_policy } else { 0 };
             for at in (first..self.policies.len()).chain(0..first) {
                 let policy = &mut self.policies[at];
                 let expected = if priority == Priority::Optional { self.longest[at] } else { Duration::ZERO };
                 let has_time = deadline.is_none_or(|deadline| now + expected < deadline)
                     && end.is_none_or(|end| now + length(policy) < end);
                 if has_time && let Some(next) = policy.next(priority) {
-                    self.turn = at + 1;
+                    self.next_policy = at + 1;
                     return Some((at, next));
                 }
             }
@@ -155,17 +160,17 @@ impl<'a> Source<'a> for Tries<'a> {
         let RetryRunner { run, scratch, .. } = *self.retries;
         self.begun += 1;
         self.running.insert(self.begun, (policy, tried));
-        let grace = patience(&runner.settings.system, runner.settings.init_timeout_us, &plan);
+        let grace = run_timeout(&runner.settings.system, runner.settings.init_timeout_us, &plan);
         let request = Request { grace: Some(grace), ..Request::new(Policy::ONCE) };
-        Some(Job::new(self.begun, move |place| {
-            let finished = place.run_with(request, |stop| run(&runner, &plan, scratch, stop));
-            let evidence = match &finished.execution {
+        Some(Job::new(self.begun, move |slot| {
+            let finished = slot.run_with(request, |stop| run(&runner, &plan, scratch, stop));
+            let try_result = match &finished.execution {
                 Ok(run) => {
-                    Probe { saved: &saved, settings: &runner.settings, plan: &plan, needed: &needed }.evidence(run)
+                    TryJudge { saved: &saved, settings: &runner.settings, plan: &plan, needed: &needed }.result_of(run)
                 }
-                Err(error) => TryResult::Undecided(format!("{error:#}")),
+                Err(error) => TryResult::NoVerdict(format!("{error:#}")),
             };
-            (finished, evidence)
+            (finished, try_result)
         }))
     }
 
@@ -174,15 +179,15 @@ impl<'a> Source<'a> for Tries<'a> {
         self.goes_on() && self.policies[*policy].wants(&tried.purpose)
     }
 
-    fn finished(&mut self, id: u64, (finished, evidence): Self::Output) {
+    fn finished(&mut self, id: u64, (finished, try_result): Self::Output) {
         let (at, tried) = self.running.remove(&id).expect("it was running");
         let policy = &mut self.policies[at];
         self.longest[at] = self.longest[at].max(finished.took);
         policy.was_cut |= finished.is_stopped;
-        if !finished.is_stopped && policy.regression.is_real() {
-            (self.retries.progress)(&in_words(policy, &tried.purpose, &evidence));
+        if !finished.is_stopped && policy.regression.needs_real_time() {
+            (self.retries.progress)(&in_words(policy, &tried.purpose, &try_result));
         }
-        let is_shown = policy.record(tried, evidence);
+        let is_shown = policy.record(tried, try_result);
         self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();
         let Ok(mut run) = finished.execution else { return };
         policy.has_failed_to_start |= RunOutcome::of(&run.record.judged).never_started();
@@ -197,21 +202,21 @@ impl<'a> Source<'a> for Tries<'a> {
     }
 }
 
-/// A try and its result.
-fn in_words(policy: &RetryPolicy, purpose: &Purpose, evidence: &TryResult) -> String {
+/// Describes a try and its result.
+fn in_words(policy: &RetryPolicy, purpose: &Purpose, try_result: &TryResult) -> String {
     let what = match purpose {
-        Purpose::Saved(_) => "saved plan".to_owned(),
+        Purpose::SavedPlan(_) => "saved plan".to_owned(),
         Purpose::Step { fault, .. } => format!("with {fault}"),
         Purpose::New(seed) => format!("new plan {seed}"),
         Purpose::WithoutFaults => "without faults".to_owned(),
     };
-    let result = match evidence {
+    let result = match try_result {
         TryResult::Returned(_) => "failed",
         TryResult::Hidden(_) => "failed in another way",
         TryResult::Clean { .. } => "held",
         TryResult::Untested(_) => "hardly tested",
         TryResult::StepGone { why, .. } => why,
-        TryResult::Undecided(_) => "could not be checked",
+        TryResult::NoVerdict(_) => "could not be checked",
     };
     harmless(&format!("{}: {what}: {result}", policy.regression.name()))
 }

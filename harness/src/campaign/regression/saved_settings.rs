@@ -1,4 +1,4 @@
-//! The settings of a saved failure. It is repeated as it was found.
+//! Saves and restores the settings of a regression's run, so that a failure is retried as it was found.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,8 @@ use crate::systems::launch::Launch;
 use crate::systems::selection::selection_of;
 
 impl Regression {
-    /// Saves the settings of its run; `base` is the folder of the campaign file. Each field is named, so a new one can't be forgotten.
+    /// Saves the settings of the failed run; `base` is the folder of the campaign file. Each field is named, so a new
+    /// one can't be forgotten.
     pub(crate) fn set_settings(&mut self, settings: &RunSettings, base: &Path) {
         let RunSettings { system, launch, foreign, executor, init_timeout_us, options } = settings;
         // The plan names the system, and the command follows from that and from `foreign`.
@@ -40,7 +41,7 @@ impl Regression {
         }
     }
 
-    /// The settings that repeat it, with nodes that start like this.
+    /// The settings that repeat the failed run, with `launch` as the command of its nodes.
     pub(crate) fn settings(&self, mut launch: Launch, foreign: Option<NodeCommand>) -> Result<RunSettings> {
         let executor = Executor::from_str(&self.executor, false)
             .map_err(|_| usage(format!("{} specifies an unknown executor, {}", self.name(), self.executor)))?;
@@ -52,7 +53,8 @@ impl Regression {
         Ok(RunSettings { system, launch, foreign, executor, init_timeout_us, options }.on(executor))
     }
 
-    /// The settings with its own program, whose path counts from `base`. The user must have admitted that program.
+    /// The settings with the regression's own program, whose path is relative to `base`. The user must have trusted
+    /// that program.
     pub(crate) fn settings_from(&self, base: &Path) -> Result<RunSettings> {
         self.settings(self.launch_admitted(base)?, self.node.as_ref().map(|node| node.placed(base)))
     }
@@ -64,8 +66,9 @@ impl Regression {
         Ok(settings)
     }
 
-    /// Another plan for the same system and settings. Only this system has been trusted, and only its path follows the folder.
-    pub(crate) fn adopted(&self, mut plan: Plan) -> Plan {
+    /// Gives another plan the regression's system and settings. Only this system has been trusted, and only its path is
+    /// adjusted when the folder moves.
+    pub(crate) fn with_own_settings(&self, mut plan: Plan) -> Plan {
         plan.algorithm.clone_from(&self.plan.algorithm);
         plan.over = selection_of(&self.plan).with_choices(selection_of(&plan).choices).to_text();
         plan.surroundings.machines = self.plan.surroundings.machines;
@@ -73,8 +76,8 @@ impl Regression {
         plan
     }
 
-    /// Adds the settings that releases before 0.5 did not save, and says where they come from: its run, if one of these results
-    /// folders still has it, or else `otherwise`, or else the defaults.
+    /// Adds the settings that releases before 0.5 did not save, and reports where they come from: the failed run, if
+    /// one of these results folders still has it, or else `otherwise`, or else the defaults.
     pub(crate) fn recover_settings(&mut self, results: &[PathBuf], otherwise: Option<&RunSettings>) {
         if self.plan.surroundings.init_timeout_us.is_some() || self.executor == Executor::Sim.name() {
             return;
@@ -91,7 +94,7 @@ impl Regression {
         };
         self.plan.surroundings.machines = machines;
         self.plan.surroundings.init_timeout_us = Some(init_timeout_us);
-        let has_choice = self.is_real() && self.system().is_ok_and(|system| system.real().is_none());
+        let has_choice = self.needs_real_time() && self.system().is_ok_and(|system| system.real().is_none());
         let machines = match (has_choice, machines) {
             (false, _) => "",
             (true, true) => ", with --machines",
@@ -101,7 +104,7 @@ impl Regression {
         note(&wrap(&format!("{} was saved without some settings; using {source}: {flags}", self.name()), 2));
     }
 
-    /// The earliest failed run that it can have been saved from.
+    /// The earliest failed run that the regression can have been saved from.
     fn find_run(&self, results: &[PathBuf]) -> Option<PastRun> {
         let mut folders =
             Vec::from_iter(results.iter().flat_map(fs::read_dir).flatten().flatten().map(|run| run.path()));

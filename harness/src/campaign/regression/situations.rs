@@ -1,4 +1,5 @@
-//! The situations in which a failure has appeared. Beside its regression `NAME.json`, the folder `NAME.plans` has a plan for each.
+//! The situations in which a failure has appeared. Beside its regression `NAME.json`, the folder `NAME.plans` has a
+//! plan for each.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,15 +8,21 @@ use anyhow::{Context, Result, anyhow};
 use temblor_workloads::plan::Plan;
 
 use super::regressions::{Regression, files};
-use super::state::key;
 use crate::campaign::records::folder::name as name_of;
 use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::occasion;
+use crate::campaign::records::record::hash;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 
 /// Starts the file name of the plan in which a failure was seen last.
 const LATEST: &str = "latest-";
 
+/// A hash that identifies a plan, whatever the path of its description.
+pub(super) fn plan_hash(plan: &Plan) -> String {
+    hash(&Plan { algorithm: String::new(), ..plan.clone() })
+}
+
+/// The folder with the further plans of the regression with this name.
 pub(super) fn folder(regressions: &Path, name: &str) -> PathBuf {
     regressions.join(format!("{name}.plans"))
 }
@@ -45,7 +52,7 @@ fn copy_plan(from: &Path, folder: &Path, file: &Path) -> Result<bool> {
 pub(crate) fn keep_latest(regressions: &Path, name: &str, plan: &Plan) -> Result<()> {
     let folder = folder(regressions, name);
     // The name differs for each plan, so that a stale copy from another shard can't replace it.
-    let path = folder.join(format!("{LATEST}{}.json", key(plan)));
+    let path = folder.join(format!("{LATEST}{}.json", plan_hash(plan)));
     let written = fs::create_dir_all(&folder).and_then(|()| replace(&path, plan.to_json().as_bytes()));
     written.with_context(|| format!("failed to write {}", path.display()))?;
     for earlier in files(&folder)?.iter().filter(|file| **file != path && name_of(file).starts_with(LATEST)) {
@@ -66,7 +73,7 @@ pub(super) fn others(regressions: &Path, regression: &Regression) -> Vec<(String
 /// The plan in a file, for the system and the settings of a regression.
 pub(crate) fn read_plan(path: &Path, regression: &Regression) -> Result<Plan> {
     let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
-    Ok(regression.adopted(Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?))
+    Ok(regression.with_own_settings(Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?))
 }
 
 /// Deletes the plans of a failure.
@@ -79,7 +86,7 @@ pub(crate) fn forget(regressions: &Path, name: &str) -> Result<()> {
 }
 
 impl FailedItems {
-    /// One line, with at most so many items.
+    /// One line, with at most this many items.
     pub(crate) fn in_words(&self, most: usize) -> String {
         let mut items = Vec::from_iter(self.items.iter().take(most).cloned());
         items.extend((self.items.len() > most).then(|| format!("{} more in FAILURES.md", self.items.len() - most)));

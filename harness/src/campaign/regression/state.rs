@@ -1,7 +1,9 @@
-//! What the tries of a saved failure have shown so far. It is a file `NUMBER-NEWS.state` in the folder `NAME.plans`.
+//! Saves what the tries of a regression have shown so far, in a file such as `3-clean.state` or `4-returned.state` in
+//! the folder `NAME.plans`. The file's name has the number of the update, and whether the failure has just returned.
 //!
-//! CI jobs copy the regressions of several shards over each other. So an update gets a new file name, and the greatest name counts:
-//! a stale copy can't replace it, and of two updates from the same night, `returned` beats `clean`.
+//! CI jobs copy the regressions of several shards over each other. So each update gets a new file name, and the
+//! greatest name counts. A stale copy can't replace it, and of two updates with the same number, `returned` beats
+//! `clean`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::plan::Plan;
 
 use super::situations::folder;
-use crate::campaign::records::record::hash;
 use crate::host::files::{RECORD_MAX, read_text, replace};
 use crate::host::terminal::note;
 use crate::host::text::wrap;
@@ -22,31 +23,34 @@ use crate::store::record::facts::RunFile;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// The content of that file. Without one, a failure is open and has had no clean try.
+/// The progress towards calling a regression fixed. The default is a failure that is not fixed, and has had no clean
+/// try.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RegressionState {
+    /// Whether the failure counts as fixed.
     pub fixed: bool,
-    /// The clean tries of each saved plan since the failure was last seen, by [`key`].
-    pub clean: BTreeMap<String, u32>,
-    /// The keys of the plans that have passed with a fault aimed at another step.
-    pub steps: BTreeSet<String>,
-    /// How many new plans were drawn, and how many of them were clean tries.
-    pub drawn: u32,
+    /// The number of clean tries of each saved plan since the failure was last seen, by its `plan_hash`.
+    #[serde(rename = "clean")]
+    pub clean_tries: BTreeMap<String, u32>,
+    /// The hashes of the plans that have passed with their fault moved to another step.
+    #[serde(rename = "steps")]
+    pub passed_step_plans: BTreeSet<String>,
+    /// How many new random plans were drawn.
+    #[serde(rename = "drawn")]
+    pub new_plans_drawn: u32,
+    /// How many of the new plans were clean tries.
     pub clean_new_plans: u32,
     /// By the seed of a plan: the faults that had no effect when it failed. A try does not need them.
-    pub idle_faults: BTreeMap<u64, BTreeSet<u32>>,
+    #[serde(rename = "idle_faults")]
+    pub ineffective_faults: BTreeMap<u64, BTreeSet<u32>>,
     /// By the seed of a plan: how often each kind of background requests succeeded when it failed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub background: BTreeMap<u64, BTreeMap<String, u64>>,
-    /// The signature of a failed test or assertion. The type of the regression's own file is closed.
+    /// The signature of a failed test or assertion. It is stored here because `Regression` is a public type that can't
+    /// get new fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signature: Option<Signature>,
-}
-
-/// Identifies a plan, wherever its description is.
-pub(super) fn key(plan: &Plan) -> String {
-    hash(&Plan { algorithm: String::new(), ..plan.clone() })
 }
 
 impl RegressionState {
@@ -63,7 +67,7 @@ impl RegressionState {
     /// What is left of the state when the failure is seen again.
     pub fn reopened(&self) -> Self {
         Self {
-            idle_faults: self.idle_faults.clone(),
+            ineffective_faults: self.ineffective_faults.clone(),
             background: self.background.clone(),
             signature: self.signature.clone(),
             ..Self::default()
@@ -84,12 +88,12 @@ impl RegressionState {
             self.background.insert(plan.seed, reached.background);
         }
         let Ok(effects) = Effects::read(run) else { return };
-        let idle = BTreeSet::from_iter(effects.missed(plan).iter().map(|fault| fault.id));
+        let ineffective = BTreeSet::from_iter(effects.missed(plan).iter().map(|fault| fault.id));
         // In a history that was cut short, no fault has ended yet.
-        if idle.is_empty() || idle.len() == plan.faults.len() {
-            self.idle_faults.remove(&plan.seed);
+        if ineffective.is_empty() || ineffective.len() == plan.faults.len() {
+            self.ineffective_faults.remove(&plan.seed);
         } else {
-            self.idle_faults.insert(plan.seed, idle);
+            self.ineffective_faults.insert(plan.seed, ineffective);
         }
     }
 
@@ -102,14 +106,14 @@ impl RegressionState {
     pub fn write(&self, regressions: &Path, name: &str) -> Result<()> {
         let earlier = files(regressions, name);
         let number = earlier.last().map_or(1, |(number, _)| number.saturating_add(1));
-        let news = if *self == self.reopened() { "returned" } else { "clean" };
+        let result = if *self == self.reopened() { "returned" } else { "clean" };
         let folder = folder(regressions, name);
-        let path = folder.join(format!("{number}-{news}.state"));
+        let path = folder.join(format!("{number}-{result}.state"));
         let text = serde_json::to_string_pretty(self)? + "\n";
         let written = fs::create_dir_all(&folder).and_then(|()| replace(&path, text.as_bytes()));
         written.with_context(|| format!("failed to write {}", path.display()))?;
         for (_, old) in earlier.iter().filter(|(_, old)| *old != path) {
-            // One that stays does no harm, and another shard may have been faster.
+            // A file that stays does no harm, and another shard may have deleted it already.
             let _ = fs::remove_file(old);
         }
         Ok(())

@@ -1,12 +1,8 @@
-//! Decides what one run (a *try*) shows about a saved failure. A pass only speaks for a fix if the run could have shown
-//! the failure: the system served requests, the faults had an effect, and the property was exercised.
+//! Decides what one run shows about a saved failure. A pass is only a clean try if the system served requests, the
+//! faults had an effect, and the property was exercised.
 //!
-//! A fault may be aimed at a *step*: a disk call, remote call or log line. The *shape* of a failure is the way in which
-//! its property broke. For the system's own tests that is `TEST: CASE`, and for its assertions the message.
-//! *Background requests* are extra load beside the workload.
-//!
-//! The entry point is `Probe::evidence`. A `Cause` identifies a failure by its property, shape and error.
-//! `RunOutcome::Held` is a pass, and `RunOutcome::Failed` is a run with a violation.
+//! The entry point is [`TryJudge::result_of`]. For the system's own tests, the shape of a failure is `TEST: CASE`, and
+//! for its assertions it is the message.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +28,7 @@ use crate::store::ranking::{Violation, violations};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// The checkers cut the name of a test, and a whole shape, after so many characters.
+/// The checkers cut the name of a test, and a whole shape, after this many characters.
 const TEST_NAME_MAX: usize = 40;
 const SHAPE_MAX: usize = 200;
 /// Among more than `FEW_KINDS` of background requests, one with under `SUCCESSES_MIN` successes may fail by chance.
@@ -48,7 +44,7 @@ pub(in crate::campaign) enum TryResult {
     Hidden(Cause),
     /// The system served, the property was exercised, and the faults happened. Another property may have been violated.
     Clean {
-        beside: Option<Cause>,
+        unrelated: Option<Cause>,
         /// The plan's faults on remote calls, moved to similar calls, if the run has recorded those.
         similar: Vec<Fault>,
     },
@@ -57,7 +53,7 @@ pub(in crate::campaign) enum TryResult {
     /// The run passed, but aimed faults missed their steps. These are the same faults at the steps that the run had.
     StepGone { why: String, instead: Vec<Fault> },
     /// The run has no verdict on the failure, for this reason.
-    Undecided(String),
+    NoVerdict(String),
 }
 
 /// The failure, as a run shows it now.
@@ -70,13 +66,13 @@ pub(in crate::campaign) struct Return {
     pub is_expected: bool,
 }
 
-/// What has to happen in a try. Its *plan* (schedule of requests and faults) is the saved one, or a random one.
+/// What has to happen in a run for its pass to be a clean try.
 #[derive(Clone, Debug)]
 pub(in crate::campaign) enum Needed {
     /// For a saved plan: all that happened when it failed.
     AsBefore {
         /// The ids of the faults that had no effect then either.
-        idle_faults: BTreeSet<u32>,
+        ineffective_faults: BTreeSet<u32>,
         /// How often each kind of background requests succeeded.
         background: BTreeMap<String, u64>,
     },
@@ -101,20 +97,19 @@ fn has_dequeues(plan: &Plan) -> bool {
     plan.operations.iter().any(|operation| operation.ask == Ask::Dequeue)
 }
 
-/// A run that looks for a saved failure.
-pub(in crate::campaign) struct Probe<'a> {
+/// Decides what the runs of one plan show about a saved failure.
+pub(in crate::campaign) struct TryJudge<'a> {
     pub saved: &'a Cause,
     pub settings: &'a RunSettings,
     pub plan: &'a Plan,
     pub needed: &'a Needed,
 }
 
-impl Probe<'_> {
+impl TryJudge<'_> {
     /// What a finished run shows about the saved failure.
-    pub fn evidence(&self, run: &ExecutedRun) -> TryResult {
+    pub fn result_of(&self, run: &ExecutedRun) -> TryResult {
         let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
-        // `sort` divides the violations into those that the user's `[[expected]]` entries match, and the `others`.
         let unexpected = sort(&expected, &record.judged, record.path()).others;
         if let Some(failure) = self.find_return(&unexpected, run) {
             return TryResult::Returned(failure);
@@ -130,11 +125,11 @@ impl Probe<'_> {
             }
         }
 
-        let absence = self.absence(run).unwrap_or_else(|error| TryResult::Undecided(format!("{error:#}")));
+        let absence = self.absence(run).unwrap_or_else(|error| TryResult::NoVerdict(format!("{error:#}")));
         let Some(other) = causes(&unexpected, record).into_iter().next() else { return absence };
         let may_be_hidden = unexpected.iter().any(|(judged, _)| self.may_be_hidden_by(&judged.property));
         match absence {
-            TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { beside: Some(other), similar },
+            TryResult::Clean { similar, .. } if !may_be_hidden => TryResult::Clean { unrelated: Some(other), similar },
             _ => TryResult::Hidden(other),
         }
     }
@@ -158,24 +153,26 @@ impl Probe<'_> {
         let property = &self.saved.property;
         let judged = verdict.properties.iter().find(|judged| judged.property == *property);
         let Some(judged) = judged.filter(|judged| judged.standing != Standing::NotPromised) else {
-            return Ok(TryResult::Undecided(format!("the system does not promise {property}")));
+            return Ok(TryResult::NoVerdict(format!("the system does not promise {property}")));
         };
 
         // The run needs a verdict. In virtual time, one on this property is enough, because a small plan leaves the
-        // same other properties undecided in every run.
-        // Whether the run has exercised the failure's own property is checked below.
+        // same other properties unknown in every run. Whether the run has exercised the failure's own property is
+        // checked below.
         let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.judged, run.exit()));
         let is_virtual = self.settings.executor != Executor::Processes;
         let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
         if run.is_aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_excused {
-            return Ok(TryResult::Undecided(reason(verdict)));
+            return Ok(TryResult::NoVerdict(reason(verdict)));
         }
 
         // List the faults that had no effect, though the try needs them. A random plan needs only one to have had any.
         let effects = Effects::of(&run.record)?;
         let mut missed = effects.missed(self.plan);
         match self.needed {
-            Needed::AsBefore { idle_faults, .. } => missed.retain(|fault| !idle_faults.contains(&fault.id)),
+            Needed::AsBefore { ineffective_faults, .. } => {
+                missed.retain(|fault| !ineffective_faults.contains(&fault.id))
+            }
             _ if missed.len() < self.plan.faults.len() => missed.clear(),
             _ => {}
         }
@@ -183,10 +180,10 @@ impl Probe<'_> {
         if outcome != RunOutcome::Failed
             && let Some(why) = self.changed_test(run)
         {
-            return Ok(TryResult::Undecided(why));
+            return Ok(TryResult::NoVerdict(why));
         }
         if let Some(why) = self.failing_background(run) {
-            return Ok(TryResult::Undecided(why));
+            return Ok(TryResult::NoVerdict(why));
         }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
             let observed = observed_in(run, &self.plan.nodes);
@@ -250,7 +247,7 @@ impl Probe<'_> {
                 similar.extend(fault.at_similar_calls(&steps(self.plan, fault, &observed)));
             }
         }
-        TryResult::Clean { beside: None, similar }
+        TryResult::Clean { unrelated: None, similar }
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
@@ -352,7 +349,7 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
     };
     let node = node.filter(|node| plan.nodes.contains(node));
 
-    // Steps are recorded by scene (a section of the plan). The fault is armed until a scene lifts it.
+    // Steps are recorded by scene. The fault is armed until a scene heals it.
     let first = plan.scenes.iter().filter(|scene| scene.at_us <= from_us).count();
     let scenes = first..=plan.scenes.iter().position(|scene| scene.lifts.contains(&fault.id)).unwrap_or(usize::MAX);
     let mut events = Vec::new();
@@ -362,8 +359,7 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
         }
     }
 
-    // If the run recorded no steps, use its *sightings*: the log lines and disk calls that it saw, at any node or
-    // scene.
+    // If the run recorded no steps, use all log lines and disk calls that it observed, at any node and in any scene.
     if observed.steps.is_empty() {
         let spots = observed.sightings.iter().map(|sighting| &sighting.spot);
         events.extend(

@@ -29,7 +29,7 @@ pub(crate) struct Verified {
     /// The result in a word or two: `fixed`, `still there`.
     pub word: &'static str,
     pub why: String,
-    /// The command for a new plan that shows it.
+    /// The command that runs a new plan which shows the failure.
     pub command: Option<String>,
 }
 
@@ -44,11 +44,11 @@ impl Verifier<'_> {
         let earlier = RegressionState::read(self.folder, &name).reopened();
         let mut policies =
             [RetryPolicy::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
-        if let passes @ 2.. = policies[0].enough() {
+        if let passes @ 2.. = policies[0].passes_needed() {
             (self.retries.progress)(&format!("{name}: each plan has to pass {passes} runs on real processes"));
         }
 
-        let mut done = self.retries.make(&mut policies).map(drop);
+        let mut done = self.retries.run_tries(&mut policies).map(drop);
         let [policy] = policies;
         let line = policy.line();
         let (word, why) = earlier::words(&line);

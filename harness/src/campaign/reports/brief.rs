@@ -1,11 +1,14 @@
-//! The result of a search on one screen: the failures, the counts, the next command and the verdict. The page has the tables.
+//! Renders the result of a search on one screen: the failures, the counts, the next command and the verdict. The HTML
+//! page has the tables.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::report::{closing_in, commands_in, details, headline_at, items, next_steps, shown_with};
+use super::report::{
+    closing_line, commands_in, details, failed_item_lines, first_at_same_step, headline_at, next_steps,
+};
 use super::summary::Summary;
-use super::{coverage, explored, wordings};
+use super::{coverage, explored, other_wordings};
 use crate::campaign::records::record::Today;
 use crate::campaign::regression::earlier;
 use crate::campaign::search::report::Exploration;
@@ -24,7 +27,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     let shown = summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN, |last| SHOWN.max(last + 1));
     for at in 0..summary.failures.len().min(shown) {
         text += &failure(summary, at, folder);
-        text.extend((at + 1 == shown || shown_with(summary, at + 1).is_none()).then_some('\n'));
+        text.extend((at + 1 == shown || first_at_same_step(summary, at + 1).is_none()).then_some('\n'));
     }
     // Those that change the exit code come first.
     let mut regressions = summary.regressions.clone();
@@ -54,7 +57,7 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     text += &coverage::unjudged_errors(summary);
     text += &coverage::kept_runs_in_brief(summary, folder);
     text += &next_steps(summary, folder);
-    Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_in(summary, folder), 0)).trim_start().to_owned())
+    Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_line(summary, folder), 0)).trim_start().to_owned())
 }
 
 /// What failed, where, and the command that explains it.
@@ -62,11 +65,11 @@ fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
     let failure = &summary.failures[at];
     let mut text = wrap(&clipped(&harmless(&headline_at(summary, at)), SENTENCE_MAX), 0) + "\n";
     let mut details = details(failure);
-    if let count @ 1.. = wordings::of(summary, at).count() {
+    if let count @ 1.. = other_wordings::of(summary, at).count() {
         details += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
     }
-    let is_alone = (1..summary.failures.len()).all(|at| shown_with(summary, at).is_some()) && at == 0;
-    for line in [details].into_iter().chain(items(summary, at, 1).take(usize::from(is_alone))) {
+    let is_alone = (1..summary.failures.len()).all(|at| first_at_same_step(summary, at).is_some()) && at == 0;
+    for line in [details].into_iter().chain(failed_item_lines(summary, at, 1).take(usize::from(is_alone))) {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 2));
     }
     text.extend(commands_in(summary, failure, folder).first().map(|explain| format!("  {explain}\n")));

@@ -1,8 +1,7 @@
-//! The part of a campaign's reports that describes *explorations*: systematic crash tests of a store.
+//! The part of a campaign's reports that describes explorations: how many crash states were tried, at which calls, and
+//! what was left out.
 //!
-//! An exploration makes *recordings*, runs whose disk calls are logged, with a *crash point* before each sync and each
-//! change. It then restarts the store on each *state*, the files that a crash at such a point can leave. A *cell* is
-//! one system under one set of faults. `harmless` escapes control characters, since file names come from the store.
+//! File names come from the store, so their control characters are escaped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +10,21 @@ use crate::campaign::records::reached::Reached;
 use crate::host::pattern::folded;
 use crate::host::size::shown;
 use crate::host::text::{counted, harmless, wrap};
-use crate::runner::sources::explore::{Explored, Items};
+use crate::runner::sources::explore::{ExplorationCounts, FaultCounts};
 use crate::runner::sources::worklist::{Counts, Table};
 
 /// The most kinds of file in the text.
 const FILES: usize = 16;
 
 /// The total counts of a campaign; `None` unless all its cells were explored.
-pub(super) fn of_all(summary: &Summary) -> Option<Explored> {
+pub(super) fn of_all(summary: &Summary) -> Option<ExplorationCounts> {
     if summary.matrix.iter().any(|cell| exploration(cell).is_none()) {
         return None;
     }
     Reached::sum(summary.matrix.iter().map(|cell| &cell.reached))?.explored
 }
 
-fn exploration(cell: &CellSummary) -> Option<&Explored> {
+fn exploration(cell: &CellSummary) -> Option<&ExplorationCounts> {
     cell.reached.as_ref()?.explored.as_ref()
 }
 
@@ -50,7 +49,7 @@ pub(super) fn text(summary: &Summary) -> String {
     text
 }
 
-/// A table for each explored cell, with the outcomes by fault and by period of the store's life, such as closing.
+/// A table for each explored cell, with the outcomes by fault and by what the store was doing, such as closing.
 pub(super) fn tables(summary: &Summary) -> Vec<Table> {
     summary.matrix.iter().filter_map(table).collect()
 }
@@ -69,12 +68,12 @@ fn table(cell: &CellSummary) -> Option<Table> {
 }
 
 /// Converts the counts of one fault in one period to an entry of a table.
-fn outcome_counts(&Items { listed, tried, held, failed, not_met }: &Items) -> Counts {
+fn outcome_counts(&FaultCounts { listed, tried, held, failed, not_met }: &FaultCounts) -> Counts {
     Counts { held, failed, not_met, not_tried: listed.saturating_sub(tried), ..Counts::default() }
 }
 
 /// The faults that never had an effect.
-pub(super) fn untried(explored: &Explored) -> Vec<&'static str> {
+pub(super) fn untried(explored: &ExplorationCounts) -> Vec<&'static str> {
     ["kill", "power-failure", "disk-full", "fsync-error"]
         .into_iter()
         .filter(|name| !explored.faults.contains_key(*name))
@@ -82,7 +81,7 @@ pub(super) fn untried(explored: &Explored) -> Vec<&'static str> {
 }
 
 /// The calls on each file pattern. A random name that looks like a word is merged into the pattern of its siblings.
-fn patterns(explored: &Explored) -> BTreeMap<String, BTreeSet<&str>> {
+fn patterns(explored: &ExplorationCounts) -> BTreeMap<String, BTreeSet<&str>> {
     // `folded` keeps the order of the names, and puts `*` for a word that varies among otherwise equal ones.
     let names = folded(&Vec::from_iter(explored.files.keys().map(String::as_str)));
     let mut files = BTreeMap::<String, BTreeSet<&str>>::new();
@@ -109,7 +108,7 @@ fn is_instance(name: &str, pattern: &str) -> bool {
 }
 
 /// How far the recordings got, and what an OK does not cover.
-fn coverage(explored: &Explored) -> Vec<String> {
+fn coverage(explored: &ExplorationCounts) -> Vec<String> {
     let files = patterns(explored);
     if files.is_empty() {
         return Vec::new();
@@ -136,7 +135,7 @@ fn coverage(explored: &Explored) -> Vec<String> {
 }
 
 /// A line for each thing that an exploration has not tried.
-fn omissions(explored: &Explored) -> Vec<String> {
+fn omissions(explored: &ExplorationCounts) -> Vec<String> {
     let mut lines = Vec::new();
     let (unrequested, missed): (Vec<_>, Vec<_>) =
         untried(explored).into_iter().partition(|name| explored.left_out.contains(*name));
@@ -163,8 +162,8 @@ fn omissions(explored: &Explored) -> Vec<String> {
 }
 
 /// Describes one exploration: its size, its coverage, and the states that did not simply pass.
-fn lines(explored: &Explored) -> Vec<String> {
-    let Explored { states, with_loss, in_first_start, deeper, exhausted, .. } = explored;
+fn lines(explored: &ExplorationCounts) -> Vec<String> {
+    let ExplorationCounts { states, with_loss, in_first_start, deeper, exhausted, .. } = explored;
     let mut lines = vec![
         format!(
             "{}: {with_loss} with unsynced data lost, {in_first_start} during the first start, {deeper} after \
@@ -207,20 +206,22 @@ fn lines(explored: &Explored) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Explored, lines, patterns};
+    use super::{ExplorationCounts, lines, patterns};
 
     #[test]
     fn random_names_are_listed_as_their_pattern() {
         let names = "*.log main.log o/* o/CURRENT o/*/tmp_obj_* o/*/tmp_obj_QISUMA o/db/tmp_obj_*".split(' ');
         let files = names.map(|name| (name.to_owned(), ["write".to_owned()].into())).collect();
-        let explored = Explored { files, ..Explored::default() };
+        let explored = ExplorationCounts { files, ..ExplorationCounts::default() };
         let listed = Vec::from_iter(patterns(&explored).into_keys());
         assert_eq!(listed, ["*.log", "main.log", "o/*", "o/*/tmp_obj_*", "o/CURRENT"]);
     }
 
     #[test]
     fn the_data_directory_is_only_doubted_after_a_recording() {
-        let doubts = |recordings| lines(&Explored { recordings, ..Explored::default() }).concat().contains("{data}");
+        let doubts = |recordings| {
+            lines(&ExplorationCounts { recordings, ..ExplorationCounts::default() }).concat().contains("{data}")
+        };
         assert_eq!([0, 1].map(doubts), [false, true]);
     }
 }

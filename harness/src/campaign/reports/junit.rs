@@ -1,13 +1,13 @@
 //! JUnit XML: a test case for each distinct failure and for each other cell of the matrix, not for each seed.
 //!
-//! A violation is a failure; a run that did not start or could not be judged is an error. The message is in the text too,
-//! because GitLab shows no attributes.
+//! A violation is a failure; a run that did not start or could not be judged is an error. The message is in the text
+//! too, because GitLab shows no attributes.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 use super::coverage;
-use super::report::{closing_in, details, headline};
+use super::report::{closing_line, details, headline};
 use super::summary::{CellSummary, Summary};
 use crate::campaign::records::record::{Today, in_scenario};
 use crate::campaign::records::status::RunMark;
@@ -18,7 +18,10 @@ use crate::host::text::harmless;
 /// The whole file; `folder` is that of the campaign.
 pub fn junit(summary: &Summary, folder: &Path) -> String {
     let mut cases = String::new();
-    let (mut tests, mut failed, mut errors, mut skipped) = (0, 0, 0, 0);
+    let mut tests = 0;
+    let mut failed = 0;
+    let mut errors = 0;
+    let mut skipped = 0;
     // One bug may break many cells. It is one failed test.
     for cell in summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty()) {
         tests += 1;
@@ -43,14 +46,14 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));
         case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
     }
-    let mut beside = beside(summary);
+    let mut other_cases = other_cases(summary);
     for (what, number) in Exploration::read(folder).unwrap_or_default().cut().iter().zip(1..) {
-        beside.push((
+        other_cases.push((
             format!("cut short {number}"),
             Some(("skipped", format!("cut short when the search ended: {what}"))),
         ));
     }
-    for (name, problem) in &beside {
+    for (name, problem) in &other_cases {
         tests += 1;
         match problem {
             Some(("skipped", _)) => skipped += 1,
@@ -63,16 +66,17 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     let counts = format!(
         "tests=\"{tests}\" failures=\"{failed}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds:.3}\""
     );
-    let (name, whole) =
-        (escaped(&summary.name), escaped(&(coverage::kept_runs(summary, folder) + &closing_in(summary, folder))));
+    let (name, overall) =
+        (escaped(&summary.name), escaped(&(coverage::kept_runs(summary, folder) + &closing_line(summary, folder))));
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"temblor\" {counts}>\n  \
-         <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{whole}</system-out>\n  </testsuite>\n</testsuites>\n"
+         <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{overall}</system-out>\n  </testsuite>\n</testsuites>\n"
     )
 }
 
-/// The other test cases: canaries, regressions that are not there any more, untested promises, and whether anything ran.
-fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
+/// The other test cases: canaries, regressions that are not there any more, untested promises, and whether anything
+/// ran.
+fn other_cases(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     let mut cases = Vec::new();
     for canary in &summary.canaries {
         let why = format!("temblor missed the planted bug {}", canary.bug);
@@ -80,7 +84,7 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     }
     for regression in &summary.regressions {
         let problem = match regression.today {
-            // It stands with the failures.
+            // The regression is listed among the failures.
             Today::Fails => continue,
             Today::Unclear | Today::FailsOtherwise => Some(("error", in_words(regression))),
             Today::NotRun | Today::Untried => Some(("skipped", regression.why.clone())),
@@ -97,19 +101,19 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
     if let Some(caveat) = coverage::unproven_queues(summary) {
         cases.push(("losses of queues".to_owned(), Some(("skipped", caveat))));
     }
-    let whole = match summary.outcome.as_str() {
+    let overall = match summary.outcome.as_str() {
         "clean" | "violation" => None,
         _ => Some(("error", summary.reasons.join("; "))),
     };
-    cases.push(("as a whole".to_owned(), whole));
+    cases.push(("as a whole".to_owned(), overall));
     cases
 }
 
 fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
     let kind = match cell.mark {
-        RunMark::Held | RunMark::Found => None,
+        RunMark::Ok | RunMark::Found => None,
         RunMark::Violation => Some("failure"),
-        RunMark::Undecided | RunMark::Failed | RunMark::Idle | RunMark::Missed => Some("error"),
+        RunMark::NoVerdict | RunMark::DidNotRun | RunMark::HardlyTested | RunMark::Missed => Some("error"),
     };
     let text = match cell.mark {
         RunMark::Violation => cell.result(),
@@ -124,7 +128,8 @@ fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
 }
 
 fn case(cases: &mut String, class: &str, name: &str, problem: Option<(&str, &str)>) {
-    let (class, name) = (escaped(class), escaped(name));
+    let class = escaped(class);
+    let name = escaped(name);
     let Some((kind, text)) = problem else {
         let _ = writeln!(cases, "    <testcase classname=\"{class}\" name=\"{name}\"/>");
         return;

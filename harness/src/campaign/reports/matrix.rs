@@ -1,5 +1,5 @@
-//! The matrix as people see it: systems are rows, sets of faults columns. Versions and settings of a single system are compared
-//! side by side, so there they are the columns.
+//! The matrix as people see it: systems are rows, sets of faults columns. Versions and settings of a single system are
+//! compared side by side, so there they are the columns.
 
 use super::summary::CellSummary;
 use crate::host::text::columns;

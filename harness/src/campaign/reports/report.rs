@@ -1,11 +1,8 @@
-//! Renders a campaign's summary as text: the matrix, the coverage, each distinct failure, and a closing verdict.
+//! Renders a campaign's summary as text: the matrix, the coverage, each distinct failure, and a closing line with the
+//! verdict.
 //!
-//! The *matrix* has a *cell* for each system and set of faults. A *regression* is a saved failure of an earlier
-//! campaign. A *search* tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a
-//! disk call. An *exploration* tests a store's crash states. `harmless` escapes the control characters of node output.
-//!
-//! The entry point is `text`. The type `Exploration` is, despite its name, the report of a search; explorations are in
-//! `explored`. A *triage* is the replay and shrinking of a failure. The number passed to `wrap` is the indent of
+//! The entry point is [`text`]. The other reports share the sentences about failures. Text that may come from a node
+//! passes through `harmless`, which escapes control characters. The number passed to `wrap` is the indent of
 //! continuation lines.
 
 mod markdown;
@@ -73,23 +70,23 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     }
 
     // Advice, notes on the files and journal lines that were not kept, and the verdict. `summary.here` has the facts
-    // that differ from machine to machine.
+    // that differ from host to host.
     text.push_str(&next_steps(summary, folder));
     text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     text.extend(coverage::only_counted(summary, folder).iter().map(|line| format!("\n{}\n", wrap(line, 0))));
-    let _ = writeln!(text, "\n{}", wrap(&closing_in(summary, folder), 0));
+    let _ = writeln!(text, "\n{}", wrap(&closing_line(summary, folder), 0));
     text.trim_start_matches('\n').to_owned()
 }
 
 /// The paragraph on the failure at this position. A failure at the same step as another continues that one's paragraph.
 fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
     let failure = &summary.failures[at];
-    let separator = if shown_with(summary, at).is_none() { "\n" } else { "" };
+    let separator = if first_at_same_step(summary, at).is_none() { "\n" } else { "" };
     let headline = wrap(&harmless(&headline_at(summary, at)), 0);
     let details = wrap(&harmless(&details(failure)), 2);
     let mut text = String::new();
     let _ = writeln!(text, "{separator}{headline}\n  {details}");
-    text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
+    text.extend(failed_item_lines(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
     text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
 
     let triage = summary.triage_of(failure);
@@ -111,8 +108,8 @@ pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<
     Some(quoted(&run.join(DATA).display().to_string()))
 }
 
-/// A line for each situation of the failure at this position, with at most so many items.
-pub(super) fn items(summary: &Summary, failure: usize, most: usize) -> impl Iterator<Item = String> {
+/// A line for each situation of the failure at this position, with at most this many items.
+pub(super) fn failed_item_lines(summary: &Summary, failure: usize, most: usize) -> impl Iterator<Item = String> {
     let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
     all.filter(move |items| items.failure == failure).map(move |items| items.in_words(most))
 }
@@ -127,7 +124,7 @@ fn coverage(summary: &Summary) -> String {
 }
 
 /// The position of the earlier failure that this one is shown below, because both appeared at the same step.
-pub(super) fn shown_with(summary: &Summary, failure: usize) -> Option<usize> {
+pub(super) fn first_at_same_step(summary: &Summary, failure: usize) -> Option<usize> {
     let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.failed_items);
     all.filter(|items| items.failure == failure).find_map(|items| items.shown_with)
 }
@@ -135,7 +132,7 @@ pub(super) fn shown_with(summary: &Summary, failure: usize) -> Option<usize> {
 /// Like [`headline`], for the failure at this position among the others.
 pub(super) fn headline_at(summary: &Summary, at: usize) -> String {
     let headline = headline(&summary.failures[at]);
-    if shown_with(summary, at).is_some() { format!("at the same step, {headline}") } else { headline }
+    if first_at_same_step(summary, at).is_some() { format!("at the same step, {headline}") } else { headline }
 }
 
 /// The closing line.
@@ -144,7 +141,7 @@ pub fn closing(summary: &Summary) -> String {
 }
 
 /// The closing line of the campaign in this folder. That of a search also counts the runs that were cut short.
-pub(super) fn closing_in(summary: &Summary, folder: &Path) -> String {
+pub(super) fn closing_line(summary: &Summary, folder: &Path) -> String {
     match Exploration::read(folder).map_or(0, |search| search.cut().len()) {
         0 => closing(summary),
         cut => {
@@ -175,7 +172,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     // `runs` counts the runs by result. Those without a verdict or a started system matter only with a failing exit
     // code.
     let has_undecided = summary.exit != 0
-        && [RunMark::Undecided.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
+        && [RunMark::NoVerdict.name(), UNSTARTED].iter().any(|result| summary.runs.contains_key(*result));
     if !has_undecided && open.is_empty() {
         return text;
     }
@@ -188,7 +185,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
     }
 
-    // Point to one kept run without a verdict: the earliest of those whose kind of doubt ranks first.
+    // Point to one kept run without a verdict: the earliest of those with the gravest reason.
     let undecided = entries.lines().iter().filter_map(|line| match line {
         Line::Run(run) => Some((run.undecided()?.doubt, run.folder.as_ref()?, run.reason())),
         _ => None,
@@ -213,7 +210,7 @@ fn verdict(summary: &Summary) -> String {
         "clean" => "OK",
         "violation" => "VIOLATION",
         "nothing" if summary.finished == 0 => "NOTHING RAN",
-        // Some cells passed (are green), while others tested nothing.
+        // Some cells are OK, while others tested nothing.
         "nothing" if summary.matrix.iter().any(CellSummary::is_green) => "NOTHING TO JUDGE in part of the campaign",
         "nothing" => "NOTHING TO JUDGE",
         "failed" => "FAILED",
@@ -223,12 +220,14 @@ fn verdict(summary: &Summary) -> String {
     let reasons = summary.reasons.join("; ");
 
     if summary.outcome == "violation" {
-        let together = match (0..summary.failures.len()).filter_map(|at| shown_with(summary, at)).count() {
+        let together = match (0..summary.failures.len()).filter_map(|at| first_at_same_step(summary, at)).count() {
             0 => String::new(),
             count => format!(" ({count} at the same step as another)"),
         };
-        let news =
-            std::iter::once(all_news(&summary.failures) + &together).chain(earlier).collect::<Vec<_>>().join(", ");
+        let news = std::iter::once(counts_by_novelty(&summary.failures) + &together)
+            .chain(earlier)
+            .collect::<Vec<_>>()
+            .join(", ");
         return format!("{word}: {news}; {reasons}");
     }
 
@@ -260,7 +259,7 @@ fn amount_tested(summary: &Summary) -> String {
 }
 
 /// Counts the failures by whether they are new: `2 new failures, 1 back again, 4 known`.
-fn all_news(failures: &[FailureSummary]) -> String {
+fn counts_by_novelty(failures: &[FailureSummary]) -> String {
     let mut counts = Vec::new();
     for (word, one, many) in [
         ("new", "new failure", "new failures"),
@@ -293,7 +292,7 @@ pub fn headline(failure: &FailureSummary) -> String {
 /// Which system broke which promise, and how often.
 pub fn details(failure: &FailureSummary) -> String {
     let FailureSummary { system, property, .. } = failure;
-    // A shape is the way in which the property broke, and after a colon the faults that this needs.
+    // After a colon, a shape names the faults that the failure needs.
     let shape = match failure.shape.strip_suffix(NEEDS_FAULTS) {
         Some(shape) => format!("{shape}, needs faults"),
         // These quote the name of a test case or of an assertion.

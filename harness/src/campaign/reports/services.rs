@@ -1,5 +1,5 @@
-//! Output for CI services: GitHub's annotations and step summary, GitLab's section of the log. The environment shows which
-//! service it is.
+//! Output for CI services: GitHub's annotations and step summary, GitLab's section of the log. The environment shows
+//! which service it is.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,8 @@ impl Service {
     }
 }
 
-/// GitHub's workflow commands: one error for each distinct failure, and one for any other reason why the campaign fails.
+/// GitHub's workflow commands: one error for each distinct failure, and one for any other reason why the campaign
+/// fails.
 pub fn annotations(summary: &Summary, folder: &Path) -> String {
     let mut text = String::new();
     let more = summary.failures.len().saturating_sub(ANNOTATIONS_MAX - 1);
@@ -62,7 +63,7 @@ pub fn step_summary(summary: &Summary, failures: &str) -> String {
     if summary.failures.is_empty() {
         let _ = write!(text, "\n{}", earlier(summary));
     } else {
-        // Its title and its closing line stand above the matrix already.
+        // The title and the closing line of FAILURES.md are above the matrix already.
         let body = failures.splitn(3, "\n\n").last().unwrap_or_default();
         let room = SUMMARY_MAX.saturating_sub(text.len() + 100);
         text.push('\n');
@@ -116,7 +117,7 @@ fn table(summary: &Summary) -> String {
 
 /// Opens a section in GitLab's log. Its times only show how long it took, so they can be the same.
 pub const SECTION_BEGINS: &str = "\u{1b}[0Ksection_start:0:temblor[collapsed=false]\r\u{1b}[0K";
-/// Closes it.
+/// Closes the section in GitLab's log.
 pub const SECTION_ENDS: &str = "\u{1b}[0Ksection_end:0:temblor\r\u{1b}[0K\n";
 
 /// The content of GitLab's section: the closing line, and the failures.

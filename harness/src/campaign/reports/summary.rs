@@ -1,15 +1,7 @@
 //! The summary of a campaign (`campaign.json`), from which all its reports are rendered.
 //!
-//! It is computed only from the journal's lines and the *outline*, which names the campaign's combinations. Machines
-//! and times are kept apart in [`Here`], so the result does not depend on how the runs were split into *shards*.
-//!
-//! The *matrix* has a *cell* for each *place*: a system and a set of faults. A *mark* is a result in one word. A cell's
-//! `reached` has its coverage and further details. A *regression* is a saved failure of an earlier campaign.
-//!
-//! Among the marks, `Held` is a pass, `Idle` tested hardly anything, `Undecided` has no verdict, and `Failed` means
-//! that the run itself broke down, unlike a `Violation`. `Found` and `Missed` are for runs that have to find a
-//! deliberately planted bug. A *search* picks plans by what earlier runs have shown, and makes some runs only to record
-//! the *steps* (calls and log lines) at which faults can strike.
+//! It is computed only from the journal and the [`Outline`], which names the campaign's cells. Hosts and times are kept
+//! apart in [`Here`], so the result does not depend on how the runs were split into shards.
 
 mod cells;
 mod failed_starts;
@@ -327,7 +319,8 @@ impl Summary {
     }
 }
 
-/// Counts by result in words. The counts have the `untested` runs among the hardly tested ones, where scripts expect them.
+/// Counts by result in words. The counts have the `untested` runs among the hardly tested ones, where scripts expect
+/// them.
 fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
     let mut counts = counts.clone();
     if let Some(idle) = counts.get_mut(RunMark::Idle.name()) {

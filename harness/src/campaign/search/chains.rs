@@ -1,4 +1,4 @@
-//! How far the run of a chain has got, and which of its episodes a violation belongs to.
+//! Finds out how far the run of a chain has got, and which of its episodes a violation belongs to.
 
 use std::ops::RangeInclusive;
 
@@ -14,7 +14,8 @@ use crate::store::ranking::{Violation, violations};
 /// The most violations whose times are looked up. Each costs a pass over the history.
 const DIAGNOSED: usize = 4;
 
-/// The time from the first possible cause of a run's earliest violation until the earliest unexpected one showed, in ns.
+/// The time from the first possible cause of a run's earliest violation until the earliest unexpected one showed, in
+/// ns.
 pub(in crate::campaign) fn harm_ns(
     history: &History,
     verdict: &Verdict,

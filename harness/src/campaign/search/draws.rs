@@ -1,4 +1,5 @@
-//! The drawn variants of a search: those of each random plan, and the draws that it avoids because the system does not start with them.
+//! The drawn variants of a search: those of each random plan, and the draws that it avoids because the system does not
+//! start with them.
 
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -12,12 +13,12 @@ use crate::systems::daemons::Choices;
 pub(crate) struct InvalidDraw {
     pub system: String,
     pub choices: Choices,
-    /// Why it did not start.
+    /// Why the system did not start.
     pub error: String,
 }
 
 impl InvalidDraw {
-    /// Whether it rules out these choices of a combination.
+    /// Whether this invalid draw rules out these choices in a cell.
     pub fn rules_out(&self, cell: &Cell, choices: &Choices) -> bool {
         self.system == cell.system.name() && self.choices.iter().all(|(name, value)| choices.get(name) == Some(value))
     }
@@ -29,20 +30,20 @@ impl InvalidDraw {
 }
 
 impl Cell {
-    /// Whether no drawn variant may set the number of its nodes.
+    /// Whether the user has fixed the cell's number of nodes, so that no drawn variant may set it.
     pub(super) fn is_sized(&self) -> bool {
         self.system.search.as_ref().is_none_or(|search| search.is_sized)
     }
 
-    /// The combination with these choices, and with the number of nodes that they ask for.
+    /// The cell with these choices, and with the number of nodes that they ask for.
     pub(crate) fn with_choices(&self, choices: Choices) -> Result<Self> {
         let system = self.system.with_choices(choices)?;
         let nodes = if self.is_sized() { self.nodes.clone() } else { system.nodes()..=system.nodes() };
         Ok(Self { system, nodes, ..self.clone() })
     }
 
-    /// The combinations for the random plan of a seed, to be tried in turn: with drawn variants, and with the defaults. Both send
-    /// background requests. Empty if the description offers no choices.
+    /// The cells for the random plan of a seed, to be tried in turn: with drawn variants, and with the defaults. Both
+    /// send background requests. Empty if the description offers no choices.
     pub(super) fn drawn(&self, seed: u64, invalid: &[InvalidDraw]) -> Result<Vec<Self>> {
         let Some(real) = self.system.real().filter(|real| real.description.has_choices()) else {
             return Ok(Vec::new());

@@ -21,7 +21,7 @@ use crate::runner::sources::worklist::Results;
 
 /// The format of the file.
 const FORMAT: u32 = 1;
-/// Its greatest size, in bytes.
+/// The greatest size of the file, in bytes.
 pub(super) const FILE_MAX: u64 = 512 << 20;
 /// The most steps of a recording, other than remote calls.
 const STEPS_MAX: usize = 500;
@@ -38,13 +38,13 @@ pub(crate) struct Learned {
     pub systems: BTreeMap<String, Memory>,
     /// By system, size and faults. All workloads share one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub worklists: BTreeMap<String, Progress>,
+    pub worklists: BTreeMap<String, WorklistProgress>,
 }
 
 /// How far a worklist has got.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Progress {
+pub(crate) struct WorklistProgress {
     pub recordings: BTreeMap<String, Recording>,
     pub results: Results,
     /// The random plans that were cut short, by their keys among the results.
@@ -56,7 +56,7 @@ pub(crate) struct Progress {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Recording {
     pub build: String,
-    /// When it was made, in seconds since 1970.
+    /// When the recording was made, in seconds since 1970.
     pub at: u64,
     pub steps: Vec<Step>,
 }
@@ -68,7 +68,8 @@ impl Default for Learned {
 }
 
 impl Recording {
-    /// Adds another one. That of a newer build replaces it, and so does a newer one of remote calls, which counts them.
+    /// Adds the steps of another recording. That of a newer build replaces this one, and so does a newer one of remote
+    /// calls, which counts them.
     pub fn unite(&mut self, other: Self) {
         if self.has_calls() || other.has_calls() {
             if other.at >= self.at {
@@ -97,7 +98,8 @@ impl Learned {
     pub fn unite(&mut self, other: Self) {
         other.systems.into_iter().for_each(|(name, memory)| self.systems.entry(name).or_default().unite(memory));
         for (name, theirs) in other.worklists {
-            let Progress { recordings, results, unfinished, screening } = self.worklists.entry(name).or_default();
+            let WorklistProgress { recordings, results, unfinished, screening } =
+                self.worklists.entry(name).or_default();
             theirs
                 .recordings
                 .into_iter()
@@ -109,8 +111,8 @@ impl Learned {
         }
     }
 
-    /// The recordings and findings by which the shards split their work. A shard keeps them from its first session, since
-    /// the others know nothing of what it has learned before it is resumed.
+    /// The recordings and findings by which the shards split their work. A shard keeps them from its first invocation,
+    /// since the others know nothing of what it has learned before it is resumed.
     pub(super) fn inherited(&self, shard: &CampaignFolder) -> Result<Self> {
         let path = shard.below(INHERITED);
         if path.exists() {
@@ -130,9 +132,10 @@ impl Learned {
         Ok(inherited)
     }
 
-    /// Writes it, together with what others have written there meanwhile.
+    /// Writes the file, together with what other searches have written there meanwhile.
     pub fn save(mut self, path: &Path) -> Result<()> {
-        // Some network file systems can't lock a folder. There, two searches that end at the same moment may lose an update.
+        // Some network file systems can't lock a folder. There, two searches that end at the same moment may lose an
+        // update.
         let _lock =
             path.parent().and_then(|folder| Flock::lock(File::open(folder).ok()?, FlockArg::LockExclusive).ok());
         self.unite(read(path)?);
@@ -165,7 +168,7 @@ pub(super) fn read_with_advice(path: &Path, advice: &str) -> Result<Learned> {
     if learned.format != FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format)));
     }
-    for (name, recording) in learned.worklists.values().flat_map(|of| &of.recordings) {
+    for (name, recording) in learned.worklists.values().flat_map(|progress| &progress.recordings) {
         let most = if recording.has_calls() { CALLS_MAX } else { STEPS_MAX };
         if recording.steps.iter().map(|step| step.calls.len().max(1)).sum::<usize>() > most {
             return Err(wrong(format!("the recording {name:?} has more than {most} steps")));

@@ -1,4 +1,4 @@
-//! Unites what the shards of a search have learned and tried.
+//! Merges what the shards of a search have learned and tried.
 
 use std::path::Path;
 
@@ -14,23 +14,23 @@ use crate::runner::sources::worklist::Row;
 /// The folder of one attempt at a shard.
 pub(crate) struct ShardFolder<'a> {
     pub path: &'a Path,
-    /// Whether its last session did not get to its end.
+    /// Whether the shard's last invocation did not get to its end.
     pub was_killed: bool,
 }
 
 /// Unites these shards, for the campaign with this name and this journal.
-pub(crate) fn shards(shards: &[ShardFolder<'_>], whole: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
+pub(crate) fn shards(shards: &[ShardFolder<'_>], merged: &CampaignFolder, name: &str, entries: &Entries) -> Result<()> {
     let mut learned = Learned::default();
     let mut rows = Vec::new();
     // A damaged file must not cost the progress of the other shards, so its error waits until that is saved.
     let mut result = Ok(());
     for shard in shards {
         match read_learned(shard, name) {
-            Ok(own) => learned.unite(own),
+            Ok(of_shard) => learned.unite(of_shard),
             Err(error) => result = Err(error),
         }
         match read_rows(&shard.path.join(ITEMS)) {
-            Ok(own) => rows.extend(own),
+            Ok(of_shard) => rows.extend(of_shard),
             Err(error) => result = Err(error),
         }
     }
@@ -39,8 +39,8 @@ pub(crate) fn shards(shards: &[ShardFolder<'_>], whole: &CampaignFolder, name: &
     }
 
     let reports = shards.iter().filter_map(|shard| Exploration::read(shard.path)).collect();
-    Exploration::of_shards(reports, &learned, &rows).write(whole, entries, &learned, rows)?;
-    learned.save(&learned::path_for(whole.path(), name)?)?;
+    Exploration::of_shards(reports, &learned, &rows).write(merged, entries, &learned, rows)?;
+    learned.save(&learned::path_for(merged.path(), name)?)?;
     result
 }
 
@@ -54,12 +54,12 @@ fn read_learned(shard: &ShardFolder<'_>, name: &str) -> Result<Learned> {
 }
 
 /// Copies the report of a search without shards, which has nothing to unite.
-pub(crate) fn copy_report(search: &Path, whole: &CampaignFolder) -> Result<()> {
+pub(crate) fn copy_report(search: &Path, merged: &CampaignFolder) -> Result<()> {
     for name in [FILE, ITEMS] {
         let path = search.join(name);
         if path.exists() {
             let text = read_within(search, name).with_context(|| format!("failed to read {}", path.display()))?;
-            whole.write(name, &text)?;
+            merged.write(name, &text)?;
         }
     }
     Ok(())

@@ -1,21 +1,23 @@
-//! A search is a campaign whose runs learn from each other. This is what the pool needs for that.
+//! Searches: chooses the plan of each run by what earlier runs have shown. The worker pool asks the [`Searcher`] for
+//! plans, and reports their results to it.
 //!
-//! What it learns is kept beside the campaign's folder, so the next search with the same name goes on from there.
+//! What a search learns is saved beside the campaign's folder, so the next search with the same name continues from
+//! there.
 
 mod chains;
 mod draws;
+mod failed_recoveries;
 mod items;
 mod learned;
 pub(crate) mod merge;
+mod occurrences;
 mod omissions;
 mod ownership;
 mod plans;
 pub(crate) mod report;
-mod sightings;
 pub(crate) mod simulation;
 mod source;
 pub(super) mod status;
-mod suspects;
 mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,12 +45,12 @@ pub(super) use chains::harm_ns;
 pub(super) use draws::InvalidDraw;
 use items::{Schedule, Worklist};
 pub(crate) use learned::read;
-use ownership::Part;
-pub(super) use source::{Chosen, Turn};
+use ownership::ShardShare;
 use source::{Knowledge, Source};
+pub(super) use source::{PlanRequest, PlannedRun};
 use unfinished::Unfinished;
 
-/// The interval between two saves is so many times as long as a save takes, within these bounds.
+/// The interval between two saves is this many times as long as a save takes, within these bounds.
 const SAVING_FACTOR: u32 = 100;
 const SAVING_MIN: Duration = Duration::from_secs(2);
 const SAVING_MAX: Duration = Duration::from_secs(60);
@@ -63,14 +65,14 @@ pub(crate) struct Searcher {
 }
 
 struct State {
-    known: Knowledge,
-    /// The sources of plans by the position of their combination, in the order in which they are asked.
+    knowledge: Knowledge,
+    /// The sources of plans by the position of their cell, in the order in which they are asked.
     sources: BTreeMap<usize, Vec<Box<dyn Source>>>,
-    /// Whether the system has started in some run of this session.
+    /// Whether the system has started in some run of this invocation.
     has_started: bool,
     /// The faults that have had an effect, each with its system.
     effective: BTreeSet<(String, &'static str)>,
-    /// The same for those that a finished run had in its plan.
+    /// The faults that a finished run had in its plan, each with its system.
     planned: BTreeSet<(String, &'static str)>,
     /// The runs that were cut short, in words.
     cut: Vec<String>,
@@ -87,32 +89,32 @@ impl Searcher {
             return Ok(None);
         }
         let path = learned::path_for(folder.path(), &definition.name)?;
-        let mut known = Knowledge { learned: read(&path)?, ..Knowledge::default() };
+        let mut knowledge = Knowledge { learned: read(&path)?, ..Knowledge::default() };
         let mut name = folder::name(&folder.path().canonicalize()?);
         if shard.of > 1 {
             name = format!("{name} {shard}");
-            known.inherited = known.learned.inherited(folder)?;
+            knowledge.inherited = knowledge.learned.inherited(folder)?;
         }
         let mut sources = BTreeMap::new();
         for (at, cell) in searched() {
-            let memory = known.memory(cell);
+            let memory = knowledge.memory(cell);
             if memory.search.0 != name {
                 memory.search = (name.clone(), memory.runs);
             }
-            let mut own: Vec<Box<dyn Source>> = Vec::new();
+            let mut cell_sources: Vec<Box<dyn Source>> = Vec::new();
             // In virtual time a run never waits, so one that is cut is no likelier to fail than any other.
             if cell.executor == Executor::Processes {
-                let part = Part::new(definition, &definition.workloads_beside(at), shard);
-                own.push(Box::new(Unfinished::of(&definition.cells, at, part)?));
+                let share = ShardShare::new(definition, &definition.workload_siblings(at), shard);
+                cell_sources.push(Box::new(Unfinished::of(&definition.cells, at, share)?));
             }
-            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
-                own.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
+            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut knowledge)? {
+                cell_sources.push(Box::new(Schedule::new(worklist, cell, definition.budget)?));
             }
-            own.push(plans::source_for(cell, definition.budget));
-            sources.insert(at, own);
+            cell_sources.push(plans::source_for(cell, definition.budget));
+            sources.insert(at, cell_sources);
         }
         let state = State {
-            known,
+            knowledge,
             sources,
             has_started: false,
             effective: BTreeSet::new(),
@@ -122,83 +124,91 @@ impl Searcher {
         Ok(Some(Self { path, shard, state: Mutex::new(state), next_save: Mutex::new(Instant::now() + SAVING_MIN) }))
     }
 
-    /// Whether one more run of the combination at this position probably ends within this time.
+    /// Whether one more run of the cell at this position probably ends within this time.
     pub(super) fn has_time(&self, at: usize, cell: &Cell, left: Duration) -> bool {
         self.state().sources[&at].iter().any(|source| source.shortest(cell) < left)
     }
 
-    /// Whether the combination at this position has a suspect that has had no full run.
+    /// Whether the cell at this position has a recovery that failed in screening, and has had no full run.
     pub(super) fn owes_run(&self, at: usize, cell: &Cell) -> bool {
-        let State { known, sources, .. } = &mut *self.state();
-        sources.get_mut(&at).into_iter().flatten().any(|source| source.owes_run(known, cell))
+        let State { knowledge, sources, .. } = &mut *self.state();
+        sources.get_mut(&at).into_iter().flatten().any(|source| source.owes_run(knowledge, cell))
     }
 
-    /// Whether the combination at this position has nothing to run until a recording has ended.
+    /// Whether the cell at this position has nothing to run until a recording has ended.
     pub(super) fn awaits_recording(&self, at: usize) -> bool {
         let state = self.state();
-        state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.known))
+        state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.knowledge))
     }
 
     /// Whether some worklist has yet to try each fault at each step.
     pub(super) fn is_at_first_level(&self) -> bool {
-        self.state().known.lists.values().any(|list| list.is_at_first_level)
+        self.state().knowledge.lists.values().any(|list| list.is_at_first_level)
     }
 
-    /// What screens the crash states of the combination at this position.
+    /// The screener of the cell at this position, if it has one.
     pub(super) fn screener(&self, at: usize) -> Option<Arc<Screener>> {
         self.state().sources[&at].iter().find_map(|source| source.screener())
     }
 
     /// The next plan; `None` if none fits the time.
-    pub(super) fn choose(&self, turn: &Turn<'_>) -> Result<Option<Chosen>> {
-        let State { known, sources, .. } = &mut *self.state();
-        let sources = sources.get_mut(&turn.at).expect("the combination is searched");
-        let asked = sources.iter().position(|source| source.holds_back(known)).map_or(sources.len(), |at| at + 1);
+    pub(super) fn choose(&self, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>> {
+        let State { knowledge, sources, .. } = &mut *self.state();
+        let sources = sources.get_mut(&request.at).expect("the combination is searched");
+        let asked = sources.iter().position(|source| source.holds_back(knowledge)).map_or(sources.len(), |at| at + 1);
         for at in 0..asked {
-            if let Some(chosen) = sources[at].next(known, turn)? {
-                sources.iter_mut().for_each(|source| source.begin(known, &chosen));
-                return Ok(Some(chosen));
+            if let Some(planned) = sources[at].next(knowledge, request)? {
+                sources.iter_mut().for_each(|source| source.begin(knowledge, &planned));
+                return Ok(Some(planned));
             }
         }
         Ok(None)
     }
 
-    /// Takes the end of a run, and adds to its line what was new in it and which named faults had an effect.
-    pub(super) fn learn(&self, turn: &Turn<'_>, chosen: &Chosen, observed: Option<Observed>, line: &mut RunLine) {
+    /// Records the end of a run, and adds to its line what was new in it and which named faults had an effect.
+    pub(super) fn learn(
+        &self,
+        request: &PlanRequest<'_>,
+        planned: &PlannedRun,
+        observed: Option<Observed>,
+        line: &mut RunLine,
+    ) {
         let mut state = self.state();
-        if let Some(item) = chosen.item(observed.as_ref()) {
-            let is_blocked = state.known.is_blocked(turn.cell, chosen, item.episode.unwrap_or(0), line);
+        if let Some(item) = planned.item(observed.as_ref()) {
+            let is_blocked = state.knowledge.is_blocked(request.cell, planned, item.episode.unwrap_or(0), line);
             line.reached.get_or_insert_default().item = Some(RunItem { is_blocked, ..item });
         }
-        state.known.add_sighting(turn.cell, chosen, line);
-        state.end(turn, chosen, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
+        state.knowledge.add_occurrence(request.cell, planned, line);
+        state.end(request, planned, Some((&*line, observed.as_ref().unwrap_or(&Observed::default()))));
         let Some(observed) = observed else { return };
-        let cell = turn.cell;
-        let plan = &chosen.choice.plan;
+        let cell = request.cell;
+        let plan = planned.plan();
         let effective = plan.faults.iter().filter(|fault| observed.effective.contains(&fault.id));
-        state.effective.extend(effective.flat_map(names).map(|name| (cell.system.name(), name)));
-        state.planned.extend(plan.faults.iter().flat_map(names).map(|name| (cell.system.name(), name)));
+        state.effective.extend(effective.flat_map(fault_names).map(|name| (cell.system.name(), name)));
+        state.planned.extend(plan.faults.iter().flat_map(fault_names).map(|name| (cell.system.name(), name)));
         state.has_started = true;
         let faults = effects(cell, plan, &observed, line);
         let reached = line.reached.get_or_insert_default();
         reached.faults = faults;
-        reached.new_behaviours = Some(state.known.memory(cell).learn(&chosen.choice, observed));
+        reached.new_behaviours = Some(state.knowledge.memory(cell).learn(&planned.generated, observed));
     }
 
-    /// Takes a run that was cut short while it waited for this, or that a person has ended.
-    pub(super) fn give_up(&self, turn: &Turn<'_>, chosen: &Chosen, awaited: Option<&str>) {
+    /// Records a run that the user has interrupted, or that was cut short while it waited for `awaited`.
+    pub(super) fn give_up(&self, request: &PlanRequest<'_>, planned: &PlannedRun, awaited: Option<&str>) {
         let mut state = self.state();
-        state.end(turn, chosen, None);
-        let what = chosen
+        state.end(request, planned, None);
+        let what = planned
             .item(None)
-            .map_or(format!("seed {}", chosen.choice.plan.seed), |item| format!("{}, {}", item.situation, item.text));
-        state.cut.extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", turn.cell.what())));
+            .map_or(format!("seed {}", planned.plan().seed), |item| format!("{}, {}", item.situation, item.text));
+        state
+            .cut
+            .extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", request.cell.what())));
     }
 
-    /// Draws these choices no more.
+    /// Keeps later plans from drawing these choices.
     pub(super) fn avoid(&self, draw: InvalidDraw) {
-        let invalid = &mut self.state().known.invalid_draws;
-        if !invalid.iter().any(|known| (&known.system, &known.choices) == (&draw.system, &draw.choices)) {
+        let invalid = &mut self.state().knowledge.invalid_draws;
+        if !invalid.iter().any(|other| (&other.system, &other.choices) == (&draw.system, &draw.choices)) {
             invalid.push(draw);
         }
     }
@@ -208,13 +218,13 @@ impl Searcher {
         self.state().has_started
     }
 
-    /// Writes what is known.
+    /// Saves what the search has learned.
     ///
     /// # Errors
     /// The file can't be written.
     pub(crate) fn save(&self) -> Result<()> {
         // No run has to wait for the disk.
-        let learned = self.state().known.snapshot();
+        let learned = self.state().knowledge.snapshot();
         learned.save(&self.path)
     }
 
@@ -241,15 +251,15 @@ impl Searcher {
 }
 
 impl State {
-    fn end(&mut self, turn: &Turn<'_>, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        for source in self.sources.get_mut(&turn.at).expect("the combination is searched") {
-            source.end(&mut self.known, turn.cell, chosen, result);
+    fn end(&mut self, request: &PlanRequest<'_>, planned: &PlannedRun, result: Option<(&RunLine, &Observed)>) {
+        for source in self.sources.get_mut(&request.at).expect("the combination is searched") {
+            source.end(&mut self.knowledge, request.cell, planned, result);
         }
     }
 }
 
 /// The name of a fault, and that of the crash which it brings about at a call.
-fn names(fault: &Fault) -> impl Iterator<Item = &'static str> + use<> {
+fn fault_names(fault: &Fault) -> impl Iterator<Item = &'static str> + use<> {
     let crash = match fault.fault {
         Kind::CrashAtIo { crash, .. } | Kind::StallAtIo { crash: Some(crash), .. } => {
             Some(if crash == Crash::Kill { "kill" } else { "power-failure" })
@@ -264,7 +274,10 @@ fn effects(cell: &Cell, plan: &Plan, observed: &Observed, line: &RunLine) -> BTr
     let count = |name: &String| {
         // The planner completes an aim, so only the fault is compared.
         let plain = name.split(':').next().unwrap_or(name);
-        let meant = plan.faults.iter().filter(|fault| fault.is_meant_by(plain) || names(fault).any(|its| its == plain));
+        let meant = plan
+            .faults
+            .iter()
+            .filter(|fault| fault.is_meant_by(plain) || fault_names(fault).any(|own_name| own_name == plain));
         let has_effect = |fault: &&Fault| match cell.system.real() {
             Some(_) => observed.effective.contains(&fault.id),
             None => line.bites.get(class_of(&fault.fault)).is_some_and(|bites| *bites > 0),

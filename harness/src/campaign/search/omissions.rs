@@ -8,9 +8,10 @@ use temblor_workloads::setting::{Crashes, Setting};
 use crate::campaign::settings::cells::Cell;
 use crate::systems::needs::can_serve_disks;
 
-/// One sentence for each way to add some, if the combination has `all` and has got these faults.
+/// One sentence for each way to add some, if the cell has `all` and has got these faults.
 pub(super) fn of(cell: &Cell, allowed: &[&str], has_worklist: bool) -> Vec<String> {
-    let (setting, mut groups) = (cell.system.setting(cell.nodes_of(0)), BTreeMap::<&str, Vec<&str>>::new());
+    let setting = cell.system.setting(cell.nodes_of(0));
+    let mut groups = BTreeMap::<&str, Vec<&str>>::new();
     let has_all = cell.faults.iter().any(|name| name.starts_with("all")) && !allowed.is_empty();
     // A kill may come at any moment, so the worklist also aims it at calls on the disk.
     let kills = setting.crashes == Crashes::Recover && ["kill", "restart"].iter().any(|name| allowed.contains(name));

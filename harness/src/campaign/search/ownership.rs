@@ -1,7 +1,8 @@
 //! Splits the work of a search among its shards, which never talk to each other.
 //!
-//! Each situation has one owner, which records it, screens it, and tries the items that only it can know. The items that all
-//! shards have inherited are split evenly. A situation that nobody has recorded gets several owners if shards would be idle otherwise.
+//! Each situation has one owner, which records it, screens it, and tries the items that only it can know. The items
+//! that all shards have inherited are split evenly. A situation that nobody has recorded gets several owners if shards
+//! would be idle otherwise.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +12,15 @@ use temblor_workloads::draw::items::Item;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 
-/// A shard's place among those that share some work.
+/// One shard's share of some work that is split evenly.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Part {
+pub(super) struct ShardShare {
     /// The position of the shard, from 0.
     number: u64,
+    /// The number of shards that split the work.
     of: u64,
-    /// The campaign's seed moves all work to other shards, so a host that always fails does not always lose the same items.
+    /// The campaign's seed moves all work to other shards, so a host that always fails does not always lose the same
+    /// items.
     seed: u64,
 }
 
@@ -27,14 +30,14 @@ pub(super) enum Claim {
     Own,
     /// The item's situation has another owner, which may have far more to do.
     OtherSituation,
-    /// The item is in another shard's part of an even split, so that shard has probably got to it.
-    OtherPart,
+    /// The item is in another shard's share of an even split, so that shard has probably got to it.
+    OtherShare,
 }
 
 /// How the items of one worklist are split.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
-    part: Part,
+    share: ShardShare,
     /// All situations, in an order on which the shards agree.
     situations: Vec<String>,
     /// How many of them have a short prelude. These come first, and only they are worth recording more than once.
@@ -52,15 +55,15 @@ pub(super) struct Inherited {
     pub recoveries: Vec<(u32, String)>,
 }
 
-/// The default part has all the work.
-impl Default for Part {
+/// The default share has all the work.
+impl Default for ShardShare {
     fn default() -> Self {
         Self { number: 0, of: 1, seed: 0 }
     }
 }
 
-impl Part {
-    /// The place of a shard among those that run any of the combinations at these positions.
+impl ShardShare {
+    /// The share of a shard among those that run any of the cells at these positions.
     pub fn new(definition: &Definition, positions: &[usize], shard: Shard) -> Self {
         let runs_it = |number: &u64| {
             let other = Shard { number: *number, of: shard.of };
@@ -73,25 +76,26 @@ impl Part {
         }
     }
 
-    pub fn is_whole(self) -> bool {
+    pub fn is_only_shard(self) -> bool {
         self.of == 1
     }
 
-    /// Whether the item or plan with this key is in this part.
+    /// Whether the item or plan with this key is in this share.
     pub fn has(self, key: &str) -> bool {
         self.has_id(of_bytes(key.as_bytes()))
     }
 
-    /// Whether the entry at this position is in this part, if the shards take entries in turn.
+    /// Whether the entry at this position is in this share, if the shards take entries in turn.
     pub fn has_nth(self, position: usize) -> bool {
-        position as u64 % self.of == self.turn()
+        position as u64 % self.of == self.rotated_number()
     }
 
     fn has_id(self, id: u64) -> bool {
         mix(id, &[self.seed]) % self.of == self.number
     }
 
-    fn turn(self) -> u64 {
+    /// The position of the shard, rotated by the campaign's seed.
+    fn rotated_number(self) -> u64 {
         (self.number + self.seed % self.of) % self.of
     }
 
@@ -101,80 +105,83 @@ impl Part {
             Some(class) => self.has_id((*class).into()),
             None => self.has(key),
         };
-        if is_own { Claim::Own } else { Claim::OtherPart }
+        if is_own { Claim::Own } else { Claim::OtherShare }
     }
 }
 
 impl Ownership {
     /// Splits the situations of these recordings, which are in the order of their ranks.
-    pub fn new(part: Part, recordings: &[Item], inherited: Inherited) -> Self {
+    pub fn new(share: ShardShare, recordings: &[Item], inherited: Inherited) -> Self {
         let (short, long): (Vec<_>, Vec<_>) = recordings.iter().partition(|item| item.is_short());
         let situations = short.iter().chain(&long).map(|item| item.situation.clone()).collect();
-        Self { part, situations, short_situations: short.len(), inherited }
+        Self { share, situations, short_situations: short.len(), inherited }
     }
 
     /// Gives the items of each rank an order of this shard's own. Situations share many steps, and their owners would
     /// otherwise all begin with the same ones.
     pub fn break_ties(&self, items: &mut [Item]) {
-        if !self.part.is_whole() {
-            items.sort_by_cached_key(|item| (item.rank, mix(of_bytes(item.text.as_bytes()), &[self.part.turn()])));
+        if !self.share.is_only_shard() {
+            items.sort_by_cached_key(|item| {
+                (item.rank, mix(of_bytes(item.text.as_bytes()), &[self.share.rotated_number()]))
+            });
         }
     }
 
-    pub fn part(&self) -> Part {
-        self.part
+    pub fn share(&self) -> ShardShare {
+        self.share
     }
 
     /// Whose work the item with this key is.
     pub fn claim(&self, item: &Item, key: &str) -> Claim {
         // Remote calls are counted anew in each search, so every shard needs their recording.
-        if self.part.is_whole() || item.is_of_calls() && item.is_recording() {
+        if self.share.is_only_shard() || item.is_of_calls() && item.is_recording() {
             return Claim::Own;
         }
         if item.is_sweep() || item.is_of_calls() || self.inherited.items.contains(key) {
-            return self.part.claim(item, key);
+            return self.share.claim(item, key);
         }
 
-        match self.part_among_owners(&item.situation) {
+        match self.share_among_owners(&item.situation) {
             None => Claim::OtherSituation,
             Some(_) if item.is_recording() => Claim::Own,
-            Some(part) => part.claim(item, key),
+            Some(share) => share.claim(item, key),
         }
     }
 
     /// Whether this shard is the first owner of a situation, which screens it.
     pub fn screens(&self, situation: &str) -> bool {
         match self.position(situation) {
-            Some(position) => self.part.has_nth(position),
-            None => self.part.has(situation),
+            Some(position) => self.share.has_nth(position),
+            None => self.share.has(situation),
         }
     }
 
-    /// Whether this shard tries the suspect with this id. Of one that it has just found, the others may know nothing.
-    pub fn has_suspect(&self, id: u32) -> bool {
+    /// Whether this shard tries the failed recovery with this id. The others may know nothing of one that it has just
+    /// found.
+    pub fn owns_failed_recovery(&self, id: u32) -> bool {
         let inherited = self.inherited.recoveries.iter().find(|(known, _)| *known == id);
         inherited.is_none_or(|(_, situation)| self.screens(situation))
     }
 
-    /// The place of this shard among the owners of a situation; `None` if it is not one of them.
-    fn part_among_owners(&self, situation: &str) -> Option<Part> {
+    /// The share of this shard among the owners of a situation; `None` if it is not one of them.
+    fn share_among_owners(&self, situation: &str) -> Option<ShardShare> {
         let count = self.situations.len() as u64;
-        let spare_shards = self.part.of.saturating_sub(count);
+        let spare_shards = self.share.of.saturating_sub(count);
         let may_share = spare_shards > 0 && !self.inherited.situations.contains(situation);
         let position = match self.position(situation) {
             Some(position) if may_share && position < self.short_situations => position as u64,
-            _ => return self.screens(situation).then(Part::default),
+            _ => return self.screens(situation).then(ShardShare::default),
         };
 
         // The spare shards go round the short situations, so the most promising ones get the most owners.
         let short = self.short_situations as u64;
         let owners = 1 + spare_shards.saturating_sub(position).div_ceil(short);
-        let number = match self.part.turn().checked_sub(count) {
-            None if self.part.turn() == position => 0,
+        let number = match self.share.rotated_number().checked_sub(count) {
+            None if self.share.rotated_number() == position => 0,
             Some(spare) if spare % short == position => 1 + spare / short,
             _ => return None,
         };
-        Some(Part { number, of: owners, seed: self.part.seed })
+        Some(ShardShare { number, of: owners, seed: self.share.seed })
     }
 
     fn position(&self, situation: &str) -> Option<usize> {
@@ -187,7 +194,7 @@ mod tests {
     use temblor_workloads::draw::Wishes;
     use temblor_workloads::draw::items::{ItemPlanner, Recordings, Step};
 
-    use super::{Claim, Inherited, Item, Ownership, Part};
+    use super::{Claim, Inherited, Item, Ownership, ShardShare};
     use crate::config::options::SystemArgs;
     use crate::systems::System;
 
@@ -211,7 +218,7 @@ mod tests {
     }
 
     fn shards(of: u64, situations: &[Item], inherited: impl Fn() -> Inherited) -> Vec<Ownership> {
-        (0..of).map(|number| Ownership::new(Part { number, of, seed: 5 }, situations, inherited())).collect()
+        (0..of).map(|number| Ownership::new(ShardShare { number, of, seed: 5 }, situations, inherited())).collect()
     }
 
     fn owners<'a>(shards: &'a [Ownership], item: &Item) -> Vec<&'a Ownership> {
@@ -275,8 +282,8 @@ mod tests {
             }
             assert!(with_other_owner > items.len() / 5);
 
-            assert_eq!(shards.iter().filter(|shard| shard.has_suspect(7)).count(), 1);
-            assert!(shards.iter().all(|shard| shard.has_suspect(8)));
+            assert_eq!(shards.iter().filter(|shard| shard.owns_failed_recovery(7)).count(), 1);
+            assert!(shards.iter().all(|shard| shard.owns_failed_recovery(8)));
         }
     }
 }

@@ -1,14 +1,10 @@
 //! The report on what a search has covered and what it never reached: `search.json`, and its text and HTML forms.
 //!
-//! A *search* picks each plan by what earlier runs have shown. It measures coverage in *behaviours*: distinct log lines
-//! and disk calls. Its *worklist* has *items*, each a fault in a *situation* of the cluster. *Screening* starts a node
-//! alone on the files that a crash could leave, to find promising items. Random plans consist of *scenes*, whose
-//! options are covered in pairs. A *cell* is one system under one set of faults, a *shard* is one machine's share of
-//! the runs, and a *session* is one start or resumption.
+//! Coverage is measured in behaviours, in the items of the worklist, in screened crash states, and in the pairs of
+//! options that the scenes of random plans have had.
 //!
-//! `Searcher::report` collects this session's facts, and `Exploration::write` completes and saves them. The campaign's
-//! reports read the file back, and call `text` or `section`. A *real system* is an external one such as etcd, defined
-//! by a TOML file, its *description*. `adapter.asks` there lists its workloads. `harmless` escapes control characters.
+//! `Searcher::report` collects the facts of this invocation, and `write` completes and saves them. The campaign's
+//! reports read the file back, and call `text` or `section`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -19,11 +15,11 @@ use anyhow::Result;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
+use super::failed_recoveries::Screening;
 use super::items::planner;
 use super::learned::{Learned, OF_SHARD};
-use super::source::name_of;
+use super::source::memory_name;
 use super::status::clock;
-use super::suspects::Screening;
 use super::{InvalidDraw, Searcher, State, omissions};
 use crate::campaign::records::entry::{Entries, Runs};
 use crate::campaign::records::folder::CampaignFolder;
@@ -82,13 +78,13 @@ pub(crate) struct Exploration {
     screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
     cut: Vec<String>,
-    /// The random combinations of settings (*draws*) with which a system did not start.
+    /// The drawn variants with which a system did not start.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     invalid_draws: BTreeSet<InvalidDraw>,
 }
 
 impl Searcher {
-    /// Writes `search.json`. `entries` is the campaign's *journal*, its log of sessions and runs.
+    /// Writes `search.json`. `entries` is the content of the campaign's journal.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
         let (mut report, learned, rows) = self.explored(definition)?;
         if let Some(earlier) = Exploration::read(folder.path()) {
@@ -103,19 +99,18 @@ impl Searcher {
         report.write(folder, entries, &learned, rows)
     }
 
-    /// The report of this session, what is known about its systems, and the items.
+    /// The report of this invocation, what is known about its systems, and the items.
     pub(super) fn explored(&self, definition: &Definition) -> Result<(Exploration, Learned, Vec<Row>)> {
-        // `known` is what the search has learned. `planned` has each (system, fault) that was in a plan, and
-        // `effective` each that had an effect.
-        let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
+        // `planned` has each (system, fault) that was in a plan, and `effective` each that had an effect.
+        let State { knowledge, sources, effective, planned, cut, .. } = &mut *self.state();
         let mut report = Exploration { cut: cut.clone(), ..Exploration::default() };
-        report.invalid_draws.extend(known.invalid_draws.iter().cloned());
+        report.invalid_draws.extend(knowledge.invalid_draws.iter().cloned());
 
         // Each cell has its sources of plans, which list their items as rows.
         let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
         let mut rows = Vec::new();
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
-            rows.extend(sources.iter_mut().flat_map(|source| source.rows(known, cell)));
+            rows.extend(sources.iter_mut().flat_map(|source| source.rows(knowledge, cell)));
         }
         let has_worklist = !rows.is_empty();
 
@@ -144,11 +139,11 @@ impl Searcher {
             report.workloads_not_run.extend(real.description.adapter.asks.iter().map(|name| name.get_ref().clone()));
         }
 
-        let mut learned = known.snapshot();
-        // Sum up the screening of this session's worklists. `left` counts the crash states not yet screened.
-        let left = known.screeners.values().map(|screener| screener.left()).sum();
-        report.screening = Screening::of(&learned, &known.screeners.keys().cloned().collect(), left);
-        learned.systems.retain(|name, _| cells.iter().any(|cell| name_of(cell) == *name));
+        let mut learned = knowledge.snapshot();
+        // Sum up the screening of this invocation's worklists. `left` counts the crash states not yet screened.
+        let left = knowledge.screeners.values().map(|screener| screener.left()).sum();
+        report.screening = Screening::of(&learned, &knowledge.screeners.keys().cloned().collect(), left);
+        learned.systems.retain(|name, _| cells.iter().any(|cell| memory_name(cell) == *name));
         Ok((report, learned, rows))
     }
 }
@@ -184,7 +179,7 @@ impl Exploration {
         all
     }
 
-    /// Keeps the faults that had no effect in another shard or session either. "Not tried" means that neither did.
+    /// Keeps the faults that had no effect in another shard or invocation either. "Not tried" means that neither did.
     fn merge_ineffective_faults(&mut self, other: &Self) {
         let ineffective_here = &self.without_effect | &self.faults_not_tried;
         let ineffective_there = &other.without_effect | &other.faults_not_tried;
@@ -206,7 +201,7 @@ impl Exploration {
         self.add_learned(learned);
 
         // Of the rows that several shards have for an item, keep the best: one that was tried, then one of this build
-        // (not `old`), then the most informative outcome. `sort_cold_by_key` is a stable sort.
+        // (not `old`), then the most informative outcome. The sort is stable.
         let mut seen = BTreeSet::new();
         rows.sort_cold_by_key(|row| (row.outcome == Outcome::NotTried, row.old, Reverse(row.outcome)));
         rows.retain(|row| seen.insert((row.system.clone(), row.situation.clone(), row.item.clone())));
@@ -226,9 +221,9 @@ impl Exploration {
             self.behaviours += memory.behaviours.len() as u64;
             self.pairs += memory.pairs.len() as u64;
             // `spot.tries` counts the faults that were aimed at a behaviour.
-            self.aimed_at += memory.behaviours.values().filter(|known| known.spot.tries > 0).count() as u64;
+            self.aimed_at += memory.behaviours.values().filter(|stats| stats.spot.tries > 0).count() as u64;
             let (_, runs_before_search) = memory.search;
-            let missed = memory.behaviours.iter().filter(|(_, known)| known.last_run <= runs_before_search);
+            let missed = memory.behaviours.iter().filter(|(_, stats)| stats.last_run <= runs_before_search);
             self.not_seen_again.extend(missed.map(|(name, _)| name.clone()));
         }
 
@@ -243,19 +238,19 @@ impl Exploration {
         self.files_not_hit = files.difference(&hit_files).copied().cloned().collect();
     }
 
-    /// Adds the runs of a journal, with the new behaviours of all its sessions on one time axis.
+    /// Adds the runs of a journal, with the new behaviours of all its invocations on one time axis.
     fn add_runs(&mut self, entries: &Entries) {
-        // The sessions of one shard follow each other, and shards run at the same time.
+        // The invocations of one shard follow each other, and shards run at the same time.
         let shards = entries.lines().iter().filter_map(|line| match line {
             Line::Began(began) => Some(began.shard.as_str()),
             _ => None,
         });
         let mut last_shard = "";
         let mut latest_ms = 0_u64;
-        // Sessions are numbered from 1. Number 0 has any runs that precede the first `Began`.
-        for (session, shard) in [""].into_iter().chain(shards).enumerate() {
+        // Invocations are numbered from 1. Number 0 has any runs that precede the first `Began`.
+        for (invocation, shard) in [""].into_iter().chain(shards).enumerate() {
             let before_ms = if shard == last_shard { latest_ms } else { 0 };
-            let timeline = entries.counts().sessions.get(&session).cloned().unwrap_or_default();
+            let timeline = entries.counts().invocations.get(&invocation).cloned().unwrap_or_default();
             last_shard = shard;
             latest_ms = before_ms.saturating_add(timeline.latest_ms);
             self.took_ms = self.took_ms.max(latest_ms);
@@ -272,8 +267,7 @@ impl Exploration {
                 let tries = item.episodes.unwrap_or(1) as u64;
                 self.item_tries = self.item_tries.saturating_add(tries.saturating_mul(count));
             }
-            // An idle run has tested nothing.
-            if run.mark != RunMark::Idle {
+            if run.mark != RunMark::HardlyTested {
                 self.workloads_not_run.retain(|name| *name != run.workload);
             }
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::{Chosen, Searcher, Turn};
+use super::{PlanRequest, PlannedRun, Searcher};
 use crate::campaign::records::draft::Draft;
 use crate::campaign::records::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::records::outline::Outline;
@@ -20,7 +20,7 @@ use crate::runner::engine::outcome::RunOutcome;
 /// The time of a start, and of each episode. Real clusters take several times as long.
 const START: Duration = Duration::from_millis(500);
 const EPISODE: Duration = Duration::from_millis(500);
-/// Each situation shows these calls on so many files. For etcd, that makes a list of the real one's size.
+/// Each situation shows these calls on this many files. For etcd, that makes a list of the real one's size.
 const CALLS: [&str; 4] = ["create", "write", "sync", "rename"];
 const FILES: usize = 4;
 
@@ -87,20 +87,21 @@ impl Simulation<'_> {
             // The first workload gets every other turn.
             let at = if k.is_multiple_of(2) { 0 } else { (k / 2) as usize % self.definition.cells.len() };
             let cell = &self.definition.cells[at];
-            let turn = Turn { cell, at, round: k, seed: k, left: Duration::from_secs(3_600), is_first: k == 0 };
+            let request =
+                PlanRequest { cell, at, round: k, seed: k, left: Duration::from_secs(3_600), is_first: k == 0 };
 
-            let may_run = self.searcher.has_time(at, cell, turn.left) && !self.searcher.awaits_recording(at);
-            let Some(chosen) = self.searcher.choose(&turn)?.filter(|_| may_run) else { continue };
+            let may_run = self.searcher.has_time(at, cell, request.left) && !self.searcher.awaits_recording(at);
+            let Some(planned) = self.searcher.choose(&request)?.filter(|_| may_run) else { continue };
             self.searcher.is_at_first_level();
 
-            let took = START + EPISODE * chosen.items.as_ref().map_or(1, |(items, _)| items.len() as u32);
+            let took = START + EPISODE * planned.items.as_ref().map_or(1, |(items, _)| items.len() as u32);
             thread::sleep(took);
             work.runs += 1;
             work.running += took;
 
-            let mut line = Draft::new(k, cell, &chosen.choice.plan, Class::new(RunOutcome::Held, "")).into_line();
+            let mut line = Draft::new(k, cell, planned.plan(), Class::new(RunOutcome::Held, "")).into_line();
             line.took_ms = took.as_millis() as u64;
-            self.searcher.learn(&turn, &chosen, Some(observed(&chosen)), &mut line);
+            self.searcher.learn(&request, &planned, Some(observed(&planned)), &mut line);
             self.searcher.save_if_due(self.definition, self.folder)?;
         }
         work.scheduling = begun.elapsed().saturating_sub(work.running);
@@ -109,8 +110,8 @@ impl Simulation<'_> {
 }
 
 /// What a run shows in which all goes according to plan.
-fn observed(chosen: &Chosen) -> Observed {
-    let plan = &chosen.choice.plan;
+fn observed(planned: &PlannedRun) -> Observed {
+    let plan = planned.plan();
     let mut observed = Observed {
         effective: plan.faults.iter().map(|fault| fault.id).collect(),
         start_us: Some(START.as_micros() as u64),
@@ -121,7 +122,7 @@ fn observed(chosen: &Chosen) -> Observed {
         observed.served.extend(plan.nodes.iter().map(|node| (scene, node.clone())));
     }
 
-    let Some((items, drawn)) = chosen.items.as_ref().filter(|(items, _)| items[0].is_recording()) else {
+    let Some((items, drawn)) = planned.items.as_ref().filter(|(items, _)| items[0].is_recording()) else {
         return observed;
     };
     // A situation only gets items if it has a call of its own.

@@ -1,4 +1,5 @@
-//! The interface of all sources of plans.
+//! The interface between a search and its sources of plans. The search sends a [`PlanRequest`] to each [`Source`] of a
+//! cell, until one answers with a [`PlannedRun`].
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -11,10 +12,10 @@ use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shorter_chains;
 
+use super::failed_recoveries::Goal;
 use super::learned::Learned;
+use super::occurrences::{FailureOccurrences, Faults};
 use super::ownership::Ownership;
-use super::sightings::{Faults, Sightings};
-use super::suspects::Goal;
 use super::{InvalidDraw, chains};
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
@@ -22,40 +23,46 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::executor::processes::Capture;
 use crate::run::coverage::behaviours::Observed;
-use crate::runner::sources::feedback::{Choice, Memory};
-use crate::runner::sources::screening::{Recording, Screener, Site};
+use crate::runner::sources::feedback::{GeneratedPlan, Memory};
+use crate::runner::sources::screening::{CapturedRun, Screener, ScreeningContext};
 use crate::runner::sources::worklist::Row;
 
-/// Where the plans of one combination come from. Each source hears of all its runs.
+/// Where the plans of one cell come from. Each source is notified of all runs of its cell.
 pub(super) trait Source: Send {
-    /// How long its shortest run probably takes.
+    /// How long the source's shortest run probably takes.
     fn shortest(&self, cell: &Cell) -> Duration;
 
-    /// Its next plan; `None` leaves the turn to the next source.
-    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>>;
+    /// The source's next plan; `None` passes the request on to the next source.
+    fn next(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>>;
 
-    /// Whether the sources after it should leave the machine to a recording.
+    /// Whether the later sources should wait, to leave the host to a recording.
     fn holds_back(&self, _known: &Knowledge) -> bool {
         false
     }
 
-    /// Whether it has a run that the search must not end without.
+    /// Whether the source has a run that the search must not end without.
     fn owes_run(&mut self, _known: &mut Knowledge, _cell: &Cell) -> bool {
         false
     }
 
-    /// A run begins.
-    fn begin(&mut self, _known: &mut Knowledge, _chosen: &Chosen) {}
+    /// Notes that a run begins.
+    fn begin(&mut self, _known: &mut Knowledge, _chosen: &PlannedRun) {}
 
-    /// It has ended with this result, or was cut short.
-    fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>);
+    /// Notes that a run has ended. It has no `result` if it was cut short.
+    fn end(
+        &mut self,
+        knowledge: &mut Knowledge,
+        cell: &Cell,
+        planned: &PlannedRun,
+        result: Option<(&RunLine, &Observed)>,
+    );
 
-    /// What screens the crash states of its recordings.
+    /// The screener for the crash states of the source's recordings.
     fn screener(&self) -> Option<Arc<Screener>> {
         None
     }
 
-    /// Its items, if it works through a list.
+    /// The source's items, if it has a worklist.
     fn rows(&mut self, _known: &mut Knowledge, _cell: &Cell) -> Vec<Row> {
         Vec::new()
     }
@@ -67,16 +74,16 @@ pub(super) struct Knowledge {
     pub learned: Learned,
     /// What all shards knew when the search began; empty without shards.
     pub inherited: Learned,
-    /// By the names of the worklists.
+    /// The state of each worklist, by its name.
     pub lists: BTreeMap<String, ListState>,
-    /// How many recordings this session has made.
+    /// How many recordings this invocation has made.
     pub recorded: u64,
-    /// By worklist.
+    /// The screener of each worklist, and how its items are split among the shards.
     pub screeners: BTreeMap<String, Arc<Screener>>,
     pub ownerships: BTreeMap<String, Arc<Ownership>>,
-    /// The draws that this session avoids.
+    /// The draws that this invocation avoids.
     pub invalid_draws: Vec<InvalidDraw>,
-    pub sightings: Sightings,
+    pub occurrences: FailureOccurrences,
 }
 
 /// What the workloads of one worklist share during a search. None of it is saved.
@@ -88,7 +95,7 @@ pub(super) struct ListState {
     pub spent: BTreeMap<Work, Duration>,
     /// The keys of the items that need a plan of their own, because it is unclear which of a chain has failed.
     pub alone: HashSet<String, RandomState>,
-    /// Whether some pair of a step and a fault had yet to be tried with the default settings, at the last turn.
+    /// Whether some pair of a step and a fault had yet to be tried with the default settings, at the last request.
     pub is_at_first_level: bool,
 }
 
@@ -102,38 +109,41 @@ pub(crate) enum Work {
     Values,
 }
 
-/// The request for a plan.
-pub(crate) struct Turn<'a> {
-    /// The combination, and its position.
+/// A worker's request for the plan of its next run.
+pub(crate) struct PlanRequest<'a> {
+    /// The cell of the run, and its position in the campaign.
     pub cell: &'a Cell,
     pub at: usize,
+    /// The round of the campaign, which selects the workload.
     pub round: u64,
     pub seed: u64,
+    /// The time that the search has left.
     pub left: Duration,
-    /// Whether the run has to be made, even if it does not fit.
+    /// Whether this is the first run of its system, which is made even if it does not fit the time.
     pub is_first: bool,
 }
 
-/// The plan of a run.
-pub(crate) struct Chosen {
-    pub choice: Choice,
+/// The plan of a search's next run, with what the search means to test with it.
+pub(crate) struct PlannedRun {
+    pub generated: GeneratedPlan,
     pub work: Work,
-    /// Whether it is a first recording with a short prelude.
+    /// Whether the run is a first recording with a short prelude.
     pub is_shared_recording: bool,
     /// Whether the system is meant to get more requests than it can serve.
     pub saturates: bool,
     /// How long the run probably takes.
     pub expected: Duration,
-    /// Whether an earlier run of it was cut short. Then it gets the time for a verdict.
+    /// Whether an earlier run of the plan was cut short. This one then gets the time for a verdict.
     pub was_cut: bool,
-    /// The items that it tries.
+    /// The items that the run tries, and where they are in its plan.
     pub items: Option<(Vec<Item>, ItemPlan)>,
     /// The value of a drawn variant whose worklist has these items: `batch-limit=1`.
     pub value: Option<String>,
-    /// The kind of recovery that it is for, and whether it has brought that about, if that is known.
+    /// The failed recovery that the run has to reproduce, if screening has added its item.
     pub goal: Option<Goal>,
+    /// Whether the run has reproduced that kind of recovery, once that is known.
     pub has_met_goal: Option<bool>,
-    /// What is kept of its victim's disk.
+    /// The copies of the victim's disk that the run makes for screening.
     pub capture: RefCell<Option<Capture>>,
 }
 
@@ -142,39 +152,41 @@ impl Knowledge {
     pub fn snapshot(&self) -> Learned {
         let mut learned = self.learned.clone();
         for (name, screener) in &self.screeners {
-            learned.worklists.entry(name.clone()).or_default().screening = screener.with_findings(|of| of.clone());
+            learned.worklists.entry(name.clone()).or_default().screening =
+                screener.with_findings(|findings| findings.clone());
         }
         learned
     }
 
-    /// Whether the run of an item failed for a known cause that needs no such fault. A suspect has evidence of its own.
-    pub fn is_blocked(&self, cell: &Cell, chosen: &Chosen, episode: usize, line: &RunLine) -> bool {
-        let Some((items, drawn)) = &chosen.items else { return false };
-        let faults = Faults::of(&chosen.choice.plan, items.get(episode), |id| drawn.faults[episode].contains(&id));
-        chosen.goal.is_none() && self.sightings.explain(&cell.system.name(), line, &faults)
+    /// Whether the run of an item failed for a known cause that needs no such fault. An item that screening has added
+    /// has evidence of its own.
+    pub fn is_blocked(&self, cell: &Cell, planned: &PlannedRun, episode: usize, line: &RunLine) -> bool {
+        let Some((items, drawn)) = &planned.items else { return false };
+        let faults = Faults::of(planned.plan(), items.get(episode), |id| drawn.faults[episode].contains(&id));
+        planned.goal.is_none() && self.occurrences.have_occurred_without(&cell.system.name(), line, &faults)
     }
 
     /// Notes under which faults a run of a real system has failed, if it has.
-    pub fn add_sighting(&mut self, cell: &Cell, chosen: &Chosen, line: &RunLine) {
+    pub fn add_occurrence(&mut self, cell: &Cell, planned: &PlannedRun, line: &RunLine) {
         if cell.system.real().is_some() && line.mark == RunMark::Violation {
             let episode = line.item().and_then(|item| item.episode).unwrap_or(0);
-            let item = chosen.items.as_ref().and_then(|(items, _)| items.get(episode));
-            let shorter = shorter_chains(&chosen.choice.plan, episode);
-            let plan = shorter.as_ref().map_or(&*chosen.choice.plan, |[_, beginning]| &beginning.plan);
-            self.sightings.add(&cell.system.name(), line, &Faults::of(plan, item, |_| true));
+            let item = planned.items.as_ref().and_then(|(items, _)| items.get(episode));
+            let shorter = shorter_chains(planned.plan(), episode);
+            let plan = shorter.as_ref().map_or(planned.plan(), |[_, beginning]| &beginning.plan);
+            self.occurrences.add(&cell.system.name(), line, &Faults::of(plan, item, |_| true));
         }
     }
 
     pub fn memory(&mut self, cell: &Cell) -> &mut Memory {
-        self.learned.systems.entry(name_of(cell)).or_default()
+        self.learned.systems.entry(memory_name(cell)).or_default()
     }
 }
 
-impl Chosen {
-    pub(super) fn new(choice: Choice, overhead: Duration) -> Self {
+impl PlannedRun {
+    pub(super) fn new(generated: GeneratedPlan, overhead: Duration) -> Self {
         Self {
-            expected: Duration::from_micros(choice.plan.length_us) + overhead,
-            choice,
+            expected: Duration::from_micros(generated.plan.length_us) + overhead,
+            generated,
             work: Work::RandomPlans,
             is_shared_recording: false,
             saturates: false,
@@ -187,23 +199,27 @@ impl Chosen {
         }
     }
 
-    /// Takes what its run has kept of its victim's disk.
-    pub(super) fn take_recording(&self, cell: &Cell) -> Option<Recording> {
+    pub(crate) fn plan(&self) -> &Plan {
+        &self.generated.plan
+    }
+
+    /// Takes the copies of the victim's disk that the run has made.
+    pub(super) fn take_recording(&self, cell: &Cell) -> Option<CapturedRun> {
         let (items, _) = self.items.as_ref()?;
-        Some(Recording::new(
+        Some(CapturedRun::new(
             items[0].clone(),
             cell.settings(),
-            Plan::clone(&self.choice.plan),
+            Plan::clone(self.plan()),
             self.capture.take()?.captured?,
         ))
     }
 
-    /// Finds out whether its run has brought about the kind of recovery that it was for.
-    pub(crate) fn check_goal(&mut self, cell: &Cell, screener: &Screener, site: &Site<'_>) {
+    /// Finds out whether the run has brought about the kind of recovery that it was for.
+    pub(crate) fn check_goal(&mut self, cell: &Cell, screener: &Screener, context: &ScreeningContext<'_>) {
         if let Some(goal) = &self.goal {
             self.has_met_goal = self
                 .take_recording(cell)
-                .map_or(Some(false), |run| screener.is_of_kind(&run, &goal.state, goal.id, site));
+                .map_or(Some(false), |run| screener.is_of_kind(&run, &goal.state, goal.id, context));
         }
     }
 
@@ -213,12 +229,13 @@ impl Chosen {
         (self.is_shared_recording || self.work == Work::Values) && !is_of_calls
     }
 
-    /// Whether it is the first full run of a suspect, which the deadline does not cut short.
+    /// Whether this is the first full run for a failed recovery, which the deadline does not cut short.
     pub(crate) fn is_owed(&self) -> bool {
         self.goal.as_ref().is_some_and(Goal::is_owed)
     }
 
-    /// Its item, for the journal. That of a chain is the one in whose episode a violation showed, or else the first.
+    /// The run's item, for the journal. That of a chain is the one in whose episode a violation showed, or else the
+    /// first.
     pub(super) fn item(&self, observed: Option<&Observed>) -> Option<RunItem> {
         let (items, drawn) = self.items.as_ref()?;
         let of_chain = observed.filter(|_| items.len() > 1);
@@ -244,7 +261,7 @@ impl Chosen {
 
     /// The moving average of how much longer than their plans runs take, with this run in it.
     pub(super) fn overhead(&self, so_far: Option<Duration>, line: &RunLine) -> Duration {
-        let own = Duration::from_millis(line.took_ms).saturating_sub(Duration::from_micros(self.choice.plan.length_us));
+        let own = Duration::from_millis(line.took_ms).saturating_sub(Duration::from_micros(self.plan().length_us));
         // A run that hangs says little about the next one.
         so_far.map_or(own, |so_far| (3 * so_far + own.min(4 * so_far + Duration::from_secs(4))) / 4)
     }
@@ -255,14 +272,14 @@ pub(super) fn with_value(situation: &str, value: Option<&str>) -> String {
     value.map_or(situation.to_owned(), |value| format!("{situation}, with {value}"))
 }
 
-/// The name of a combination's memory. It has no path and no program, so another version finds it.
-pub(super) fn name_of(cell: &Cell) -> String {
+/// The name of a cell's memory. It has no path and no program, so another version finds it.
+pub(super) fn memory_name(cell: &Cell) -> String {
     let name = cell.system.name();
     let parts = name.rsplit('/').next().into_iter().chain(cell.system.bug()).chain(cell.system.served());
     parts.collect::<Vec<_>>().join(" ")
 }
 
-/// The name under which the progress of a combination is kept.
+/// The name under which the progress of a cell is kept.
 pub(super) fn progress_name(cells: &[Cell], cell: &Cell, planner: Option<&ItemPlanner>) -> String {
     // Another program is another build of the same system, unless one campaign has both.
     let has_rival =
@@ -278,8 +295,8 @@ pub(super) fn progress_name(cells: &[Cell], cell: &Cell, planner: Option<&ItemPl
     if planner.is_some_and(ItemPlanner::has_only_calls) { format!("{name}, {}", cell.workloads[0]) } else { name }
 }
 
-/// A plan with the settings of its combination. The search as a whole has to have each named fault, not each run.
-pub(super) fn finished(cell: &Cell, mut plan: Plan) -> Plan {
+/// Applies the settings of a cell to a plan. The search as a whole has to have each named fault, not each run.
+pub(super) fn with_cell_settings(cell: &Cell, mut plan: Plan) -> Plan {
     let search = cell.system.search.as_ref().expect("the combination is searched");
     plan.topology = cell.topology;
     plan.limit_clients(search.concurrency.map(|clients| clients.of(cell.system.main_size(&plan.nodes))));

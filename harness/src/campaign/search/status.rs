@@ -7,12 +7,12 @@ use crate::campaign::records::reached::in_brief;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::sources::explore::Explored;
+use crate::runner::sources::explore::ExplorationCounts;
 
 /// The interval between two lines, if they go to a file.
-const TELLING: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The counts of all sessions.
+/// The counts of all invocations.
 #[derive(Debug)]
 pub(crate) struct Status {
     runs: u64,
@@ -21,12 +21,12 @@ pub(crate) struct Status {
     expected: u64,
     /// The causes of the other failures.
     failures: Vec<Cause>,
-    told: Instant,
+    last_logged: Instant,
 }
 
 impl Status {
     pub(crate) fn new() -> Self {
-        Self { runs: 0, faults: 0, new_behaviours: 0, expected: 0, failures: Vec::new(), told: Instant::now() }
+        Self { runs: 0, faults: 0, new_behaviours: 0, expected: 0, failures: Vec::new(), last_logged: Instant::now() }
     }
 
     pub(crate) fn add(&mut self, Runs { line: run, count }: Runs<'_>) {
@@ -43,23 +43,23 @@ impl Status {
     }
 
     /// Shows the line on a terminal; elsewhere only if it is time.
-    pub(crate) fn show(&mut self, left: Option<Duration>, explored: Option<&Explored>) {
+    pub(crate) fn show(&mut self, left: Option<Duration>, explored: Option<&ExplorationCounts>) {
         if can_show_status() {
             status(&self.line(left, explored));
-        } else if self.told.elapsed() >= TELLING {
-            self.told = Instant::now();
+        } else if self.last_logged.elapsed() >= LOG_INTERVAL {
+            self.last_logged = Instant::now();
             progress(&self.line(left, explored));
         }
     }
 
-    /// Takes it off the terminal.
+    /// Removes the status line from the terminal.
     pub(crate) fn hide() {
         if can_show_status() {
             status("");
         }
     }
 
-    fn line(&self, left: Option<Duration>, explored: Option<&Explored>) -> String {
+    fn line(&self, left: Option<Duration>, explored: Option<&ExplorationCounts>) -> String {
         let counts = match explored {
             Some(explored) => vec![in_brief(explored)],
             None => vec![
@@ -69,7 +69,7 @@ impl Status {
             ],
         };
         let failures =
-            counted(self.failures.len().max(explored.map_or(0, |of| of.failures.len())), "failure", "failures");
+            counted(self.failures.len().max(explored.map_or(0, |counts| counts.failures.len())), "failure", "failures");
         let expected = if self.expected > 0 { format!(", {} expected", self.expected) } else { String::new() };
         let time = left.map_or(String::new(), |left| match left.as_secs() {
             0 => "waiting for the last runs: ".to_owned(),
@@ -81,7 +81,8 @@ impl Status {
 
 /// `4:05`, or `1:02:03`.
 pub(super) fn clock(time: Duration) -> String {
-    let (minutes, seconds) = (time.as_secs() / 60, time.as_secs() % 60);
+    let minutes = time.as_secs() / 60;
+    let seconds = time.as_secs() % 60;
     if minutes < 60 {
         format!("{minutes}:{seconds:02}")
     } else {

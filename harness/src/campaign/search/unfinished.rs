@@ -1,4 +1,5 @@
-//! The random plans that a search had to cut short, as a source for the next one. Failing runs wait longest, so they get cut.
+//! The random plans that a search had to cut short, as a source of plans for the next search. Failing runs wait
+//! longest, so they are the likeliest to be cut short.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,45 +10,45 @@ use temblor_workloads::plan::{Plan, Selection};
 use temblor_workloads::validity;
 
 use super::items::{now, planner};
-use super::ownership::Part;
-use super::source::{Chosen, Knowledge, Source, Turn, finished, progress_name};
+use super::ownership::ShardShare;
+use super::source::{Knowledge, PlanRequest, PlannedRun, Source, progress_name, with_cell_settings};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::run::coverage::behaviours::Observed;
-use crate::runner::sources::feedback::Choice;
-use crate::runner::sources::worklist::{Context, Outcome};
+use crate::runner::sources::feedback::GeneratedPlan;
+use crate::runner::sources::worklist::{Outcome, SearchContext};
 use crate::systems::upgrade::upgrades;
 
 /// The most plans that are kept for the next search, and the most requests of all of them.
 const PLANS_MAX: usize = 128;
 const REQUESTS_MAX: usize = 320_000;
-/// How much longer than its plan such a run is expected to take.
+/// How much longer than its plan a run is expected to take.
 const OVERHEAD: Duration = Duration::from_secs(1);
 
-/// Those of one combination.
+/// The unfinished plans of one cell.
 pub(super) struct Unfinished {
     name: String,
-    part: Part,
+    share: ShardShare,
     /// The faults that a real system may get.
     allowed: Option<Vec<&'static str>>,
-    /// The keys of those that this search has begun.
+    /// The keys of the plans that this search has begun.
     taken: BTreeSet<String>,
 }
 
 impl Unfinished {
-    /// Those of the combination at this position.
-    pub fn of(cells: &[Cell], at: usize, part: Part) -> Result<Self> {
+    /// The unfinished plans of the cell at this position.
+    pub fn of(cells: &[Cell], at: usize, share: ShardShare) -> Result<Self> {
         let cell = &cells[at];
         let planner = cell.system.real().map(|_| planner(cell)).transpose()?;
         Ok(Self {
             name: progress_name(cells, cell, planner.as_ref()),
-            part,
+            share,
             allowed: planner.map(|planner| planner.faults()),
             taken: BTreeSet::new(),
         })
     }
 
-    /// The plan for this combination, unless its system claims less by now.
+    /// Adapts a saved plan to this cell; `None` if its system no longer allows the plan.
     fn adapted(&self, plan: &Plan, cell: &Cell) -> Option<Plan> {
         let is_real = cell.system.real().is_some();
         // Its draw may have chosen the number of nodes.
@@ -65,56 +66,62 @@ impl Unfinished {
             && upgrades(&plan) == cell.has_upgrade()
             && plan.faults.iter().all(|fault| is_allowed(name_of(&fault.fault)))
             && validity::check(&plan).and_then(|()| validity::check_against(&plan, &setting)).is_ok();
-        is_valid.then(|| finished(cell, plan))
+        is_valid.then(|| with_cell_settings(cell, plan))
     }
 
     /// Removes a plan. Its result keeps the copies in other files from bringing it back.
-    fn settle(&self, known: &mut Knowledge, key: &str) {
-        let progress = known.learned.worklists.entry(self.name.clone()).or_default();
+    fn settle(&self, knowledge: &mut Knowledge, key: &str) {
+        let progress = knowledge.learned.worklists.entry(self.name.clone()).or_default();
         progress.unfinished.remove(key);
-        progress.results.record(key, &Context::default(), Outcome::NotMet, now());
+        progress.results.record(key, &SearchContext::default(), Outcome::NotMet, now());
     }
 }
 
 impl Source for Unfinished {
     fn shortest(&self, _: &Cell) -> Duration {
-        // A search doesn't go on for their sake.
+        // A search doesn't continue for their sake.
         Duration::MAX
     }
 
-    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
+    fn next(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>) -> Result<Option<PlannedRun>> {
         // A short random plan gives the first verdict.
-        if turn.is_first {
+        if request.is_first {
             return Ok(None);
         }
-        let Some(progress) = known.learned.worklists.get(&self.name) else { return Ok(None) };
+        let Some(progress) = knowledge.learned.worklists.get(&self.name) else { return Ok(None) };
         let next = progress.unfinished.iter().find(|(key, plan)| {
             !self.taken.contains(*key)
-                && self.part.has(key)
-                && turn.cell.workloads.contains(&&*plan.workload)
-                && Duration::from_micros(plan.length_us) < turn.left
+                && self.share.has(key)
+                && request.cell.workloads.contains(&&*plan.workload)
+                && Duration::from_micros(plan.length_us) < request.left
         });
         let Some((key, plan)) = next else { return Ok(None) };
         let key = key.clone();
-        let Some(plan) = self.adapted(plan, turn.cell) else {
-            self.settle(known, &key);
+        let Some(plan) = self.adapted(plan, request.cell) else {
+            self.settle(knowledge, &key);
             return Ok(None);
         };
         self.taken.insert(key);
-        Ok(Some(Chosen { was_cut: true, ..Chosen::new(Choice::new(plan, Vec::new()), OVERHEAD) }))
+        Ok(Some(PlannedRun { was_cut: true, ..PlannedRun::new(GeneratedPlan::new(plan, Vec::new()), OVERHEAD) }))
     }
 
-    fn end(&mut self, known: &mut Knowledge, _: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        let plan = &chosen.choice.plan;
+    fn end(
+        &mut self,
+        knowledge: &mut Knowledge,
+        _: &Cell,
+        planned: &PlannedRun,
+        result: Option<(&RunLine, &Observed)>,
+    ) {
+        let plan = planned.plan();
         let seed = format!("seed {}", plan.seed);
         match result {
-            _ if chosen.items.is_some() => {}
-            Some(_) if chosen.was_cut => {
+            _ if planned.items.is_some() => {}
+            Some(_) if planned.was_cut => {
                 let keys = self.taken.iter().filter(|key| key.split(',').next() == Some(&seed));
-                keys.for_each(|key| self.settle(known, key));
+                keys.for_each(|key| self.settle(knowledge, key));
             }
-            None if !chosen.was_cut => {
-                let kept = &mut known.learned.worklists.entry(self.name.clone()).or_default().unfinished;
+            None if !planned.was_cut => {
+                let kept = &mut knowledge.learned.worklists.entry(self.name.clone()).or_default().unfinished;
                 let requests: usize = kept.values().map(|plan| plan.operations.len()).sum();
                 if kept.len() < PLANS_MAX && requests + plan.operations.len() <= REQUESTS_MAX {
                     // A search with a fixed seed can cut the same plan again.

@@ -1,4 +1,5 @@
-//! The sequence of a campaign: canaries, saved failures, new runs, the follow-up of new failures, and tidying up.
+//! One invocation of a campaign, whether it starts or resumes: runs the canaries, retries the regressions, makes new
+//! runs, follows up on new failures, and updates the regressions.
 
 mod saved_failures;
 #[cfg(test)]
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 
-use self::saved_failures::{deadlines, tidy, try_regressions};
+use self::saved_failures::{deadlines, try_regressions, update_regressions};
 use crate::campaign::canary;
 use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
@@ -35,13 +36,13 @@ use crate::runner::engine::settings::Runner;
 use crate::runner::pace;
 use crate::store::folder::stamp;
 
-/// A search may have so many times the usual number of runs at once, up to so many.
+/// A search may have this many times the usual number of runs at once, up to [`SEARCHES_MAX`].
 const GROWTH: usize = 6;
 const SEARCHES_MAX: usize = 128;
 
 /// Runs the rest of a campaign, within its budget, and saves what a search has learned.
 ///
-/// The outer error means that nothing ran. The inner one ended a session whose finished runs are in the journal.
+/// The outer error means that nothing ran. The inner one ended an invocation whose finished runs are in the journal.
 pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Result<(Entries, Option<anyhow::Error>)> {
     let CampaignContext { definition, folder, shard, .. } = context;
     // If another process holds the journal, nothing in the folder may be touched.
@@ -64,8 +65,8 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let begun = Instant::now();
     let earlier = journal.entries().clone();
     let lines = earlier.lines();
-    let (usual, mut width) = width(context.definition);
-    sweep(context, &earlier.counts().finished)?;
+    let (usual, mut width) = widths(context.definition);
+    remove_unfinished_runs(context, &earlier.counts().finished)?;
     let largest = context.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
     if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
         width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
@@ -82,7 +83,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     }
     let time = match context.definition.budget {
         Budget::Runs(_) => None,
-        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(&earlier))),
+        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(time_used(&earlier))),
     };
     let until = time.map(|time| begun + time);
     let share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
@@ -91,7 +92,8 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
     let at_once = if searcher.is_some() { usual } else { 1 };
-    let (deadlines, run_bytes) = (deadlines(context.definition, time), run_bytes(context.definition));
+    let deadlines = deadlines(context.definition, time);
+    let run_bytes = run_bytes(context.definition);
     let retries = RetryRunner { width: at_once, run_bytes, deadlines, fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
     let entries = journal.entries().clone();
@@ -105,7 +107,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
         .exploring()?;
     for line in lines {
         if let Line::Run(run) = line {
-            pool.look_into_run(run, context.definition.cell_of_run(run.k, &run.workload), lines)?;
+            pool.triage_run(run, context.definition.cell_of_run(run.k, &run.workload), lines)?;
         }
     }
     pool.end_if(has_returned && fails_fast);
@@ -119,7 +121,7 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
         interrupted: interrupted.clone(),
         at_once: outcome.at_once,
     }))?;
-    tidy(context, outcome.journal.entries(), lines.len())?;
+    update_regressions(context, outcome.journal.entries(), lines.len())?;
     if let Some(signal) = interrupted {
         let path = quoted_path(context.folder.path());
         note(&format!("interrupted by {signal}; continue with\n  temblor campaign --resume {path}"));
@@ -127,13 +129,20 @@ fn run_steps(context: &CampaignContext<'_>, searcher: Option<&Searcher>, mut jou
     Ok(outcome.journal.entries().clone())
 }
 
-/// The usual number of simultaneous runs, and the largest one: a search fills the machine.
-fn width(definition: &Definition) -> (usize, usize) {
+/// The usual number of simultaneous runs, and the largest one: a search fills the host.
+fn widths(definition: &Definition) -> (usize, usize) {
     let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
-    let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
+    let default_width = if real { pace::on_processes() } else { pace::in_virtual_time() };
     let grows = real && definition.cells.iter().any(Cell::chooses_its_plans);
     let chosen = definition.jobs.map(|jobs| jobs.max(1));
-    (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
+    (
+        chosen.unwrap_or(default_width),
+        chosen.unwrap_or(if grows {
+            default_width.max((GROWTH * default_width).min(SEARCHES_MAX))
+        } else {
+            default_width
+        }),
+    )
 }
 
 /// The number of simultaneous runs at first. Nobody knows yet how much a cluster of a real system needs.
@@ -142,22 +151,22 @@ fn first_width(definition: &Definition, usual: usize) -> usize {
     if definition.jobs.is_none() && definition.cells.iter().any(is_unknown) { pace::at_first() } else { usual }
 }
 
-/// The time of earlier sessions; for a killed one, until its last run.
-fn used(entries: &Entries) -> Duration {
-    let mut took_ms = BTreeMap::from_iter(entries.counts().sessions.iter().map(|(at, runs)| (*at, runs.latest_ms)));
-    let mut session = 0;
+/// The time of earlier invocations; for a killed one, until its last run.
+fn time_used(entries: &Entries) -> Duration {
+    let mut took_ms = BTreeMap::from_iter(entries.counts().invocations.iter().map(|(at, runs)| (*at, runs.latest_ms)));
+    let mut invocation = 0;
     for line in entries.lines() {
         match line {
-            Line::Began(_) => session += 1,
-            Line::Ended(ended) => _ = took_ms.insert(session, ended.took_ms),
+            Line::Began(_) => invocation += 1,
+            Line::Ended(ended) => _ = took_ms.insert(invocation, ended.took_ms),
             _ => {}
         }
     }
     Duration::from_millis(took_ms.into_values().fold(0, u64::saturating_add))
 }
 
-/// Deletes the files of unfinished runs from a killed session.
-fn sweep(context: &CampaignContext<'_>, done: &RunNumbers) -> Result<()> {
+/// Deletes the files of unfinished runs from a killed invocation.
+fn remove_unfinished_runs(context: &CampaignContext<'_>, done: &RunNumbers) -> Result<()> {
     context.folder.remove_scratch()?;
     let runs = context.folder.make("runs")?;
     let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;

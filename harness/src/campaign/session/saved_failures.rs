@@ -1,13 +1,8 @@
-//! Handles a campaign's *regressions*, the saved failures: retries them before its runs, and updates them afterwards.
+//! Retries a campaign's regressions before its runs, and updates them afterwards.
 //!
-//! A *try* is one run of a regression, and is *clean* if it passed and could have shown the failure. A *policy* chooses
-//! the tries of one regression, whose result is called `today`. A regression is in the *scope* of a *cell* (a system
-//! under a set of faults) if the cell could have found it. *Shards* are the machines that share the campaign.
-//!
-//! A *session* (one start or resumption) calls `deadlines` and `try_regressions` before its runs, and `tidy` after
-//! them. A *search* picks plans by what earlier runs have shown. `remembered::is_used` says whether the campaign uses
-//! the folder of regressions that all searches of its system share. A regression `is_real` if it only shows in real
-//! time.
+//! An invocation calls `deadlines` and `try_regressions` before its runs, and `update_regressions` after them. Each
+//! regression gets a [`RetryPolicy`], which chooses its tries. A regression is only tried if a cell could have found
+//! it, which its [`Scope`] says.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -47,17 +42,17 @@ use crate::store::record::RunRecord;
 /// Why an earlier failure was not tried again.
 const INTERRUPTED: &str = "the campaign was interrupted";
 const FAILED_FAST: &str = "--fail-fast stopped at an earlier one";
-/// In a search, the first clean tries of the open failures may take this multiple of the time share for retries.
+/// In a search, the first clean tries of the unfixed failures may take this multiple of the time share for retries.
 const REQUIRED_SHARES: u32 = 4;
 
-/// The part of a campaign's time in which *required* tries begin, in percent. Without those, nothing can be said about
-/// an *open* (not yet fixed) failure. All other tries are *optional*.
+/// The share of a campaign's time in which required tries begin, in percent. Without those, nothing can be said about a
+/// failure that is not fixed yet.
 fn required_percent(definition: &Definition) -> u32 {
     let share = u32::from(definition.regressions_share);
     if is_search(definition) { (share * REQUIRED_SHARES).min(100) } else { share }
 }
 
-/// Whether the campaign is a search. `temblor explore`, which tests the files left by crashes, counts as one.
+/// Whether the campaign is a search. An exploration counts as one.
 fn is_search(definition: &Definition) -> bool {
     definition.cells.iter().any(Cell::chooses_its_plans)
 }
@@ -72,8 +67,8 @@ pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Dead
     }
 }
 
-/// Tries the regressions in scope, and records a line for every regression. Returns whether one has *returned* (failed
-/// again), not counting those that the user has declared as *expected*. `lines` is the journal so far.
+/// Tries the regressions in scope, and records a line for every regression. Returns whether one has failed again, not
+/// counting those that the user has declared as expected. `lines` is the journal so far.
 pub(super) fn try_regressions(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
@@ -85,13 +80,13 @@ pub(super) fn try_regressions(
         .map(|(regression, cell)| (cell, policy(context, regression, cell, retries)))
         .unzip();
     // Run the tries; each policy records its own results. An error is returned only after those are in the journal.
-    let time_needed = retries.make(&mut policies);
+    let time_needed = retries.run_tries(&mut policies);
 
-    // Report the other failures that the tries showed (`beside`), unless a returned regression has the same property.
+    // Report the other failures that the tries showed, unless a returned regression has the same property.
     let returned = policies.iter().filter(|policy| policy.today() == Today::Fails && !policy.is_expected());
     let reported = Vec::from_iter(returned.map(|policy| policy.regression.property.clone()));
     for policy in &mut policies {
-        if policy.beside.iter().any(|other| !reported.contains(&other.property)) {
+        if policy.unrelated.iter().any(|other| !reported.contains(&other.property)) {
             policy.report_other_violation();
         }
     }
@@ -157,7 +152,7 @@ fn due<'a>(
     let Definition { cells, regressions: saved, name, .. } = context.definition;
     let mut all = regressions::load_for(cells, saved)?;
     // The regressions in scope are dealt out to the shards in turn, so all shards must see them in the same order.
-    all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
+    all.sort_cold_by_key(|regression| (regression.needs_real_time(), regression.plan.length_us));
 
     let mut turn = 0;
     let mut due = Vec::new();
@@ -295,8 +290,8 @@ fn unrun_line(regression: &Regression, today: Today, why: &str) -> RegressionLin
     }
 }
 
-/// Updates the regressions after the last run. The first `earlier_lines` of the journal are from earlier sessions.
-pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, earlier_lines: usize) -> Result<()> {
+/// Updates the regressions after the last run. The first `earlier_lines` of the journal are from earlier invocations.
+pub(super) fn update_regressions(context: &CampaignContext<'_>, entries: &Entries, earlier_lines: usize) -> Result<()> {
     let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, entries, &[context.shard]);
     let written = Vec::from_iter(entries.lines()[earlier_lines..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),
@@ -304,7 +299,7 @@ pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, earlier_lin
     }));
     add_seen_faults(context, &summary, &written)?;
 
-    // Each distinct failure keeps one regression. Delete the duplicates that this session has written.
+    // Each distinct failure keeps one regression. Delete the duplicates that this invocation has written.
     let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
     for name in written.into_iter().filter(|name| !kept.contains(name)) {
         regressions::forget(&context.definition.regressions, name)?;
@@ -333,7 +328,7 @@ pub(super) fn tidy(context: &CampaignContext<'_>, entries: &Entries, earlier_lin
 }
 
 /// Adds to each regression the faults under which this campaign has seen it, because a fix has to hold under all of
-/// them. `written` names the regressions that this session has created.
+/// them. `written` names the regressions that this invocation has created.
 fn add_seen_faults(context: &CampaignContext<'_>, summary: &Summary, written: &[&String]) -> Result<()> {
     let folder = &context.definition.regressions;
     for mut regression in regressions::load(folder)? {
@@ -369,7 +364,7 @@ fn save_from_retry(
         return Ok(None);
     };
     // Only failures on real processes need saving. In virtual time, the same retry shows the failure again.
-    let retried = saved.iter().find(|saved| saved.name() == line.name && saved.is_real());
+    let retried = saved.iter().find(|saved| saved.name() == line.name && saved.needs_real_time());
     // `other_symptom` is the different failure that the saved plan showed today.
     let Some((retried, symptom)) = retried.zip(line.other_symptom()) else { return Ok(None) };
 
@@ -422,7 +417,7 @@ fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[Re
     let run = failure.folder.as_ref().and_then(|run| PastRun::open(&context.folder.below(run)).ok());
     // A plan from virtual time may not run on real processes.
     if let Some((saved, run)) = saved.zip(run)
-        && (!saved.is_real() || run.executor == Executor::Processes)
+        && (!saved.needs_real_time() || run.executor == Executor::Processes)
     {
         situations::keep_latest(folder, name, &run.plan)?;
         progress.learn_from_run(&run.plan, &run.folder);

@@ -1,7 +1,8 @@
-//! A model of the nights after a find: random builds meet random commands, and a known bug has to stay red until it is fixed.
+//! A model of the nights after a find: random builds meet random commands, and a known bug has to stay red until it is
+//! fixed.
 //!
-//! Only the runs are made up. The judge, the saved files, the scope, the retries and the summary are the real ones. The search's own
-//! plans never find the bug again, so everything depends on the saved failure.
+//! Only the runs are made up. The judge, the saved files, the scope, the retries and the summary are the real ones. The
+//! search's own plans never find the bug again, so everything depends on the saved failure.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::Plan;
 use tempfile::TempDir;
 
-use super::saved_failures::{deadlines, tidy, try_regressions};
+use super::saved_failures::{deadlines, try_regressions, update_regressions};
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::identity::Tries;
@@ -47,7 +48,7 @@ const SAVED: &str = "search-ids.regressions";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Build {
-    /// It repeats an id in every run, if its nodes have machines, as they had when it was found.
+    /// It repeats an id in every run, if its nodes have hosts, as they had when it was found.
     Buggy,
     /// It does so in every third run.
     Intermittent,
@@ -208,14 +209,12 @@ impl Project {
             CampaignContext { definition, seed: 1, folder: &folder, shard, interrupts: retries.interrupts.clone() };
         let (mut journal, _) = Journal::open(&folder.journal()).unwrap();
         try_regressions(&context, &mut journal, &[], retries).unwrap();
-        let held = RunLine {
-            mark: RunMark::Held,
-            ..RunLine::failed(shard.number, &definition.cells[0], &Plan::default(), "")
-        };
+        let held =
+            RunLine { mark: RunMark::Ok, ..RunLine::failed(shard.number, &definition.cells[0], &Plan::default(), "") };
         journal.append(&Line::Run(Box::new(held))).unwrap();
         let interrupted = context.is_interrupted().then(|| "SIGINT".to_owned());
         journal.append(&Line::Ended(Ended { interrupted, ..Ended::default() })).unwrap();
-        tidy(&context, journal.entries(), 0).unwrap();
+        update_regressions(&context, journal.entries(), 0).unwrap();
         folder
     }
 

@@ -1,12 +1,8 @@
-//! *Cells*: the combinations of system, faults, cluster size and executor in a campaign, and the plans of their runs.
+//! The cells of a campaign, and the plans of their runs.
 //!
-//! The system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real* system such as
-//! etcd. In each *round*, every cell gets one run. A cell may be part of a *search*, which learns from earlier runs,
-//! or have a *planted* bug, which checks that temblor finds it.
-//!
-//! The *executor* runs the nodes: as processes in real time (`processes`) or virtual time (`lockstep`), or simulated
-//! (`sim`). A *plan* is the schedule of one run's requests and faults, *drawn* at random from a seed. A *scenario* is
-//! the section of the campaign file that a cell comes from.
+//! A cell is one system with one set of faults, a range of cluster sizes and an executor. It comes from a
+//! `[[scenario]]` of the campaign file. The system is a bundled algorithm, perhaps implemented by the user's own
+//! program, or a real system. In each round of the campaign, every cell gets one run.
 
 use std::ops::RangeInclusive;
 
@@ -34,7 +30,7 @@ use crate::systems::upgrade::VERSION;
 /// The column of the planted bugs in the matrix of results, whose other columns are sets of faults.
 const BUGS: &str = "bugs";
 /// Separates the random choice of a size from all others.
-const SIZES: u64 = 0x53_49_5A_45_53;
+const SIZE_SALT: u64 = 0x53_49_5A_45_53;
 /// The cluster sizes of a search, each with its odds. Three nodes have no spare one to cover for a mistake. Five are
 /// the fewest of which a leader and a follower are a minority.
 const SEARCHED_SIZES: [(u16, usize); 5] = [(3, 19), (4, 4), (5, 7), (6, 1), (7, 1)];
@@ -48,7 +44,7 @@ pub struct Cell {
     pub system: System,
     /// The command that starts its nodes.
     pub launch: Launch,
-    /// The user's own node, if there is one.
+    /// The user's own node program, if there is one.
     pub foreign: Option<NodeCommand>,
     /// The name of that node: its file or, if several have the same file name, the text from the campaign file.
     pub program: Option<String>,
@@ -186,7 +182,7 @@ impl Cell {
 
     /// The number of nodes in the run with this seed: weighted in a search with the default sizes, otherwise uniform.
     fn size(&self, seed: u64) -> u16 {
-        let random = mix(seed, &[SIZES]);
+        let random = mix(seed, &[SIZE_SALT]);
         if self.system.search.is_some() && self.nodes == (3..=7) {
             let sizes: Vec<u16> = SEARCHED_SIZES.iter().flat_map(|(size, odds)| vec![*size; *odds]).collect();
             return sizes[(random % sizes.len() as u64) as usize];
@@ -252,10 +248,15 @@ impl Cell {
     fn fault_class(&self, entry: &str) -> Option<&'static str> {
         // A fault may have a target: `kill:db.patroni`.
         let name = entry.split(':').next()?;
-        // An *action* is a fault that the system defines itself. Listing them needs no nodes, hence the empty list.
+        // Listing the system's actions needs no nodes, hence the empty list.
         let is_action = self.system.setting(Vec::new()).features.actions.iter().any(|action| action.name == name);
         let fault = faults::find(if is_action { "action" } else { name });
         fault.or_else(|| faults::FAULTS.iter().find(|fault| fault.class == name)).map(|fault| fault.class)
+    }
+
+    /// Whether the nodes run the user's own program, and not temblor's.
+    pub(crate) fn has_user_program(&self) -> bool {
+        self.foreign.is_some()
     }
 
     /// Whether the nodes are upgraded to another program during a run.

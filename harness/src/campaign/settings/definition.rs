@@ -1,11 +1,7 @@
-//! Turns a campaign file into its *definition*, checking all names in it so that nothing can fail later.
+//! Turns a campaign file into a [`Definition`], checking all names in it so that nothing can fail later.
 //!
-//! Each `[[scenario]]` of the file expands to *cells*: all combinations of its executors, systems, programs, cluster
-//! sizes and faults. A system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real*
-//! system such as etcd. A cell that can't run is *left out* with a reason. A *shard* is one machine's share of runs.
-//!
-//! A *search* picks plans by what earlier runs have shown, an *exploration* tests a store's crash states, and a
-//! *planted* bug is a deliberate one that temblor has to find.
+//! Each `[[scenario]]` of the file expands to cells: all combinations of its executors, systems, programs, cluster
+//! sizes and faults. A cell that can't run is left out, and the reason is recorded.
 
 mod builder;
 mod checks;
@@ -16,7 +12,7 @@ use temblor_workloads::chance::{mix, of_bytes};
 
 use self::builder::Builder;
 use super::cells::Cell;
-use super::file::{self, CampaignFile, LaterKeys, Mistake};
+use super::file::{self, CampaignFile, ExtraKeys, Mistake};
 use crate::config::options::Keep;
 
 /// The budget of a campaign.
@@ -32,13 +28,14 @@ pub enum Budget {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Run,
-    /// For the names of its combinations only, so the user's programs may be absent.
+    /// Only to name the cells, so the user's programs may be absent.
     Outline,
-    /// From a folder that may be a stranger's, so none of its programs starts before the user has consented.
+    /// To resume a campaign. Its folder may be a stranger's, so none of its programs starts before the user has
+    /// consented.
     Resume,
 }
 
-/// Changes or drops a combination before it is checked.
+/// Changes or drops a cell before it is checked.
 pub(crate) type Adapt = fn(Cell) -> Option<Cell>;
 
 /// A campaign, ready to be run.
@@ -64,9 +61,9 @@ pub struct Definition {
     pub shrink: u64,
     /// Which run folders to keep.
     pub keep: Keep,
-    /// All combinations, in the order of the file.
+    /// All cells, in the order of the file.
     pub cells: Vec<Cell>,
-    /// Why combinations are skipped, for example because the system does not claim to tolerate their faults.
+    /// Why cells are skipped, for example because the system does not claim to tolerate their faults.
     pub left_out: Vec<String>,
     /// A hash of the file, which is the same for all shards.
     pub hash: String,
@@ -87,7 +84,7 @@ impl Definition {
     }
 
     /// The positions of the cells that differ from the one at `at` only in their workloads, including `at`.
-    pub(crate) fn workloads_beside(&self, at: usize) -> Vec<usize> {
+    pub(crate) fn workload_siblings(&self, at: usize) -> Vec<usize> {
         let cell = &self.cells[at];
         // Only a real system with several workloads has a cell for each; `served` then names this cell's.
         let has_cell_per_workload = cell.system.served().is_some();
@@ -102,7 +99,7 @@ impl Definition {
     pub(crate) fn cell_of_run(&self, k: u64, workload: &str) -> &Cell {
         // The cells take turns: this is `k` modulo their number.
         let at = super::schedule::cell(k, self.cells.len());
-        let mut candidates = [at].into_iter().chain(self.workloads_beside(at)).map(|at| &self.cells[at]);
+        let mut candidates = [at].into_iter().chain(self.workload_siblings(at)).map(|at| &self.cells[at]);
         candidates.find(|cell| cell.workloads.contains(&workload)).unwrap_or(&self.cells[at])
     }
 
@@ -115,12 +112,12 @@ impl Definition {
         purpose: Purpose,
         adapt: Adapt,
     ) -> Result<Self, Mistake> {
-        // `LaterKeys` are the file's keys for searches and explorations, which `CampaignFile` leaves out.
-        let later = LaterKeys::parse(text)?;
+        // The keys for searches and explorations are parsed separately, because `CampaignFile` lacks them.
+        let extra_keys = ExtraKeys::parse(text)?;
         let mut cells = Vec::new();
         let mut left_out = Vec::new();
         for (at, scenario) in file.scenario.iter().enumerate() {
-            let explore = later.scenario.get(at).and_then(|keys| keys.explore.as_ref());
+            let explore = extra_keys.scenario.get(at).and_then(|keys| keys.explore.as_ref());
             let before = cells.len();
             let mut builder = Builder {
                 scenario: scenario.get_ref(),
@@ -131,7 +128,7 @@ impl Definition {
                 cells: &mut cells,
                 left_out: &mut left_out,
             };
-            // This appends each combination of the scenario to `cells` or to `left_out`.
+            // This appends each cell of the scenario to `cells` or to `left_out`.
             builder.expand()?;
             if cells.len() == before {
                 let why = left_out.last().map_or(String::new(), |last| format!(": {last}"));
@@ -140,7 +137,7 @@ impl Definition {
 
             // A cell with a planted bug always runs that bug's fixed plan, so it neither searches nor explores.
             for cell in cells[before..].iter_mut().filter(|cell| cell.planted.is_none()) {
-                super::search_settings::configure(cell, &later, scenario.get_ref())?;
+                super::search_settings::configure(cell, &extra_keys, scenario.get_ref())?;
                 if let Some(table) = explore {
                     super::explore_settings::configure(cell, table)?;
                 }

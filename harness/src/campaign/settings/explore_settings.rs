@@ -1,4 +1,4 @@
-//! What the table `explore` of a campaign file means for its combinations.
+//! Applies the table `explore` of a campaign file to its cells.
 
 use toml::Spanned;
 
@@ -9,13 +9,13 @@ use crate::config::search::ExploreTable;
 use crate::runner::sources::explore::Store;
 
 impl Cell {
-    /// Whether the combination is searched or explored, and so picks each plan by what earlier runs have shown.
+    /// Whether the cell is searched or explored, and so picks each plan by what earlier runs have shown.
     pub(crate) fn chooses_its_plans(&self) -> bool {
         self.system.search.is_some() || self.system.explore.is_some()
     }
 
-    /// What is explored, if it is.
-    pub(crate) fn store(&self) -> Option<Store<'_>> {
+    /// The store that the cell explores, if it explores one.
+    pub(crate) fn explored_store(&self) -> Option<Store<'_>> {
         let table = self.system.explore.as_ref()?;
         Some(Store {
             system: &self.system,
@@ -30,14 +30,16 @@ impl Cell {
     }
 }
 
-/// Makes a combination one that is explored.
+/// Makes a cell explore crash states.
 pub(crate) fn configure(cell: &mut Cell, table: &Spanned<ExploreTable>) -> Result<(), Mistake> {
-    (cell.system.explore, cell.system.search, cell.nodes) = (Some(table.get_ref().clone()), None, 1..=1);
+    cell.system.explore = Some(table.get_ref().clone());
+    cell.system.search = None;
+    cell.nodes = 1..=1;
     if cell.executor != Executor::Processes || cell.has_upgrade() {
         return Err(Mistake::at(
             table,
             "exploring crash states requires real processes, and can't be combined with an upgrade",
         ));
     }
-    cell.store().expect("it is explored").check().map_err(|error| Mistake::at(table, error.to_string()))
+    cell.explored_store().expect("it is explored").check().map_err(|error| Mistake::at(table, error.to_string()))
 }

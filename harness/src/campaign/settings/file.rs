@@ -16,7 +16,7 @@ use crate::host::size::parse_size;
 #[doc(hidden)]
 pub use crate::compat::nested::Keep;
 
-/// The default bound, in bytes.
+/// The default `disk` limit, in bytes.
 pub(crate) const DISK: u64 = 2_000_000_000;
 
 /// The most simultaneous runs, as on the command line.
@@ -26,11 +26,11 @@ const JOBS_MAX: usize = 256;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct CampaignFile {
-    /// Its name in reports; by default the name of the file.
+    /// The campaign's name in reports; by default the name of the file.
     pub name: Option<String>,
     /// The seed of all plans.
     pub seed: Option<u64>,
-    /// The number of runs; without this and `time`, one run of each combination.
+    /// The number of runs; without this and `time`, one run of each cell.
     pub runs: Option<u64>,
     /// How long, in us.
     #[serde(default, deserialize_with = "duration")]
@@ -63,7 +63,7 @@ pub struct CampaignFile {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Scenario {
-    /// Its name in reports.
+    /// The scenario's name in reports.
     pub name: Option<String>,
     /// Real systems, or algorithms such as `fifo over eager`; `all` means each algorithm over each layer.
     #[serde(rename = "systems", alias = "algorithms")]
@@ -165,25 +165,25 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     size.ok_or_else(|| serde::de::Error::custom("write a size with its unit, such as \"500MB\" or \"1.5GB\""))
 }
 
-/// The keys of a campaign file that [`CampaignFile`] lacks.
+/// The keys of a campaign file that [`CampaignFile`] lacks, because it is a public type that can't get new fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct LaterKeys {
+pub(crate) struct ExtraKeys {
     pub search: Option<Spanned<SearchTable>>,
     pub expected: Vec<Spanned<ExpectedFailure>>,
     #[serde(rename = "fail-unexercised")]
     pub fail_unexercised: bool,
-    pub scenario: Vec<LaterScenarioKeys>,
+    pub scenario: Vec<ExtraScenarioKeys>,
 }
 
 /// The keys of a scenario that [`Scenario`] lacks.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct LaterScenarioKeys {
+pub(crate) struct ExtraScenarioKeys {
     pub explore: Option<Spanned<ExploreTable>>,
 }
 
-impl LaterKeys {
+impl ExtraKeys {
     const NAMES: [&str; 3] = ["search", "expected", "fail-unexercised"];
 
     pub(crate) fn parse(text: &str) -> Result<Self, Mistake> {
@@ -199,10 +199,10 @@ fn mistake(error: toml::de::Error) -> Mistake {
 /// Reads a campaign file.
 ///
 /// # Errors
-/// It is no TOML, or something in it is unknown or of the wrong kind.
+/// The text is not TOML, or something in it is unknown or of the wrong kind.
 pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
     let mut table = DeTable::parse(text).map_err(mistake)?;
-    LaterKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
+    ExtraKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
     if let Some(DeValue::Array(scenarios)) = table.get_mut().get_mut("scenario").map(Spanned::get_mut) {
         for scenario in scenarios.iter_mut() {
             if let DeValue::Table(keys) = scenario.get_mut() {

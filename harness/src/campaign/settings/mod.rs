@@ -1,4 +1,4 @@
-//! What a campaign file says: its combinations, and the cell, seed and shard of each run.
+//! What a campaign file says: its cells, and the cell, seed and shard of each run.
 
 pub mod cells;
 pub mod definition;

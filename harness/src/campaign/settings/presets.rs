@@ -3,15 +3,15 @@
 /// A built-in campaign.
 #[derive(Clone, Copy, Debug)]
 pub struct Preset {
-    /// Its name on the command line.
+    /// The preset's name on the command line.
     pub name: &'static str,
-    /// Its purpose.
+    /// What the preset is for.
     pub what: &'static str,
-    /// Its file.
+    /// The text of the preset's campaign file.
     pub text: &'static str,
 }
 
-/// All of them.
+/// All built-in campaigns.
 pub const PRESETS: &[Preset] = &[
     Preset {
         name: "demo",

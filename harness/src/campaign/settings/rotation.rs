@@ -1,21 +1,21 @@
-//! Which combination each run of a shard has.
+//! Maps each run of a shard to its cell.
 //!
-//! Run k belongs to shard k mod n and to combination k mod c. If n and c have a common divisor, a shard meets only some
-//! combinations. That would leave a search without its other workloads, so its runs go round all workloads of their system.
+//! Run k belongs to shard k mod n and to cell k mod c. If n and c have a common divisor, a shard meets only some cells.
+//! That would leave a search without its other workloads, so its runs go round all workloads of their system.
 
 use super::definition::Definition;
 use super::schedule;
 use super::shard::Shard;
 
-/// The combinations of one shard's runs.
+/// The cells of one shard's runs.
 pub(crate) struct Rotation {
-    /// By the positions of the combinations.
+    /// For each cell, those that differ from it only in their workloads.
     workloads: Vec<Workloads>,
-    /// After so many run numbers, the shard has met each of its combinations once.
+    /// After this many run numbers, the shard has met each of its cells once.
     period: u64,
 }
 
-/// The positions of the combinations that differ only in their workloads.
+/// The positions of the cells that differ only in their workloads.
 struct Workloads {
     all: Vec<usize>,
     /// Whether the shard's run numbers lead to each of them anyway.
@@ -27,7 +27,7 @@ impl Rotation {
         let cells = definition.cells.len();
         let mut workloads = Vec::new();
         for (at, cell) in definition.cells.iter().enumerate() {
-            let all = if cell.system.search.is_some() { definition.workloads_beside(at) } else { vec![at] };
+            let all = if cell.system.search.is_some() { definition.workload_siblings(at) } else { vec![at] };
             let are_all_met = all.iter().all(|other| shard.has_cell(*other, cells));
             workloads.push(Workloads { all, are_all_met });
         }
@@ -36,7 +36,7 @@ impl Rotation {
         Self { workloads, period: shard.of * met as u64 }
     }
 
-    /// The position of the combination of run `k`.
+    /// The position of the cell of run `k`.
     pub fn cell(&self, k: u64) -> usize {
         let at = schedule::cell(k, self.workloads.len());
         let Workloads { all, are_all_met } = &self.workloads[at];
@@ -80,7 +80,7 @@ mod tests {
                 let mut counts = [0; 4];
                 for k in (0..of * 8).filter(|k| shard.has(*k)) {
                     counts[rotation.cell(k)] += 1;
-                    // The first runs, and all without a common divisor, have the combination of their number.
+                    // The first runs, and all without a common divisor, have the cell of their number.
                     assert!(of % 2 == 0 && k >= 4 || rotation.cell(k) as u64 == k % 4, "run {k} of {shard}");
                 }
                 assert_eq!(counts, [2; 4], "{shard}");

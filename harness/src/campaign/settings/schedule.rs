@@ -1,11 +1,11 @@
-//! The schedule: run k of a campaign, from 0. Its cell and its seed depend only on the campaign and on k.
+//! Maps the number `k` of a run, from 0, to its cell and its seed. Both depend only on the campaign and on `k`.
 
 use temblor_workloads::chance::mix;
 
 /// Seeds have at most twelve digits, because people copy them.
 const SEEDS: u64 = 1_000_000_000_000;
-/// The purpose of this random choice: the seeds of runs.
-const PURPOSE: u64 = 0x43_41_4D_50;
+/// Mixed into the campaign's seed, to make the seeds of runs independent of all other random choices.
+const SALT: u64 = 0x43_41_4D_50;
 
 /// The cell of run `k`; the cells take turns.
 pub fn cell(k: u64, cells: usize) -> usize {
@@ -19,11 +19,11 @@ pub fn round(k: u64, cells: usize) -> u64 {
 
 /// The seed of run `k` in a campaign with this seed, for this attempt, from 0.
 pub fn seed(campaign: u64, k: u64, attempt: u64) -> u64 {
-    let purpose = [PURPOSE, k, attempt];
+    let purpose = [SALT, k, attempt];
     mix(campaign, if attempt == 0 { &purpose[..2] } else { &purpose }) % SEEDS
 }
 
-/// The seed for a day, such as `20261124`: the same on every machine, and different tomorrow.
+/// The seed for a day, such as `20261124`: the same on every host, and different tomorrow.
 pub fn seed_of_day(moment: std::time::SystemTime) -> u64 {
     let stamp = crate::store::folder::stamp(moment);
     stamp[..8].parse().expect("a stamp begins with eight digits")

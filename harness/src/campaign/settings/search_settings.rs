@@ -1,15 +1,15 @@
-//! What the table `[search]` of a campaign file means for its combinations.
+//! Applies the table `[search]` of a campaign file to its cells.
 
 use temblor_checkers::options::Options;
 
 use super::cells::Cell;
-use super::file::{LaterKeys, Mistake, Scenario};
+use super::file::{ExtraKeys, Mistake, Scenario};
 use crate::config::options::parse_concurrency;
 use crate::config::search::Search;
 use crate::runner::sources::generator;
 
-/// Gives a combination what the later keys of its file say.
-pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) -> Result<(), Mistake> {
+/// Applies `[search]`, `[[expected]]` and `fail-unexercised` to a cell.
+pub(crate) fn configure(cell: &mut Cell, keys: &ExtraKeys, scenario: &Scenario) -> Result<(), Mistake> {
     cell.system.expected = keys.expected.iter().map(|entry| entry.get_ref().clone()).collect();
     cell.system.fails_unexercised = keys.fail_unexercised;
     let Some(spanned) = &keys.search else {
@@ -24,10 +24,12 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
         }
         return Ok(());
     };
+
     let mut table = spanned.get_ref().clone();
     // Where workloads take turns, each is judged by the required properties that it can feed.
-    let feeds =
-        |workload: &str, property: &str| cell.system.clone().serving(workload).is_ok_and(|of| of.can_feed(property));
+    let feeds = |workload: &str, property: &str| {
+        cell.system.clone().serving(workload).is_ok_and(|system| system.can_feed(property))
+    };
     let is_for_another = |property: &str| {
         !cell.system.can_feed(property) && scenario.workloads.iter().any(|name| feeds(name.get_ref(), property))
     };
@@ -37,26 +39,31 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     cell.system
         .check_required(cell.executor, table.require.as_deref())
         .map_err(|error| Mistake::at(spanned, error.to_string()))?;
-    let mut shape = temblor_workloads::workloads::Transactions::default();
-    (shape.keys, shape.writes_per_key) = (table.key_count.map(u32::from), table.max_writes_per_key.map(u32::from));
-    (shape.length_min, shape.length_max) =
-        (table.min_txn_length.map(|of| of.get().into()), table.max_txn_length.map(|of| of.get().into()));
-    if shape.length_min.zip(shape.length_max).is_some_and(|(least, most)| least > most) {
+
+    let mut transactions = temblor_workloads::workloads::Transactions::default();
+    transactions.keys = table.key_count.map(u32::from);
+    transactions.writes_per_key = table.max_writes_per_key.map(u32::from);
+    transactions.length_min = table.min_txn_length.map(|length| length.get().into());
+    transactions.length_max = table.max_txn_length.map(|length| length.get().into());
+    if transactions.length_min.zip(transactions.length_max).is_some_and(|(least, most)| least > most) {
         return Err(Mistake::at(spanned, "min-txn-length is greater than max-txn-length"));
     }
-    shape.blind_writes = table.blind_writes;
-    (cell.wishes.latency, cell.wishes.requests) = (table.latency_dist, table.requests.map(u64::from));
+    transactions.blind_writes = table.blind_writes;
+
+    cell.wishes.latency = table.latency_dist;
+    cell.wishes.requests = table.requests.map(u64::from);
     name_nodes(cell, &table.node_names, scenario).map_err(|why| Mistake::at(spanned, why))?;
-    cell.system = cell.system.clone().with_transactions(shape);
+    cell.system = cell.system.clone().with_transactions(transactions);
     cell.launch.in_machines |= table.machines;
-    let (varies_rate, varies_length, varies_latency) = (
-        scenario.rate.is_none() && table.requests.is_none(),
-        scenario.time_limit.is_none(),
-        scenario.latency.is_none(),
-    );
+
+    // A search only varies what the file leaves open.
+    let varies_rate = scenario.rate.is_none() && table.requests.is_none();
+    let varies_length = scenario.time_limit.is_none();
+    let varies_latency = scenario.latency.is_none();
     let concurrency = scenario.concurrency.as_ref().and_then(|text| parse_concurrency(text.get_ref()).ok());
     let is_sized = !scenario.nodes.is_empty() || !table.node_names.is_empty();
     cell.system.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency, is_sized });
+
     // A mistake in a drawn variant must not wait for the run that draws it.
     for choices in cell.system.real().map(|real| real.description.single_values(is_sized)).unwrap_or_default() {
         let varied = cell.with_choices(choices).map_err(|error| Mistake { message: error.to_string(), span: None })?;
@@ -68,12 +75,16 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     if cell.wishes.requests.is_some() || !spanned.get_ref().node_names.is_empty() {
         cell.plan(0, 0).map_err(|error| Mistake::at(spanned, error.to_string()))?;
     }
-    let is_own = cell.system.real().is_some_and(|real| !real.description.workload.is_empty());
+
+    let has_own_workload = cell.system.real().is_some_and(|real| !real.description.workload.is_empty());
     let judge = temblor_checkers::judge::Judge::new(None, &options(cell));
-    judge.err().filter(|_| !is_own).map_or(Ok(()), |error| Err(Mistake::at(spanned, error.to_string())))
+    match judge {
+        Err(error) if !has_own_workload => Err(Mistake::at(spanned, error.to_string())),
+        _ => Ok(()),
+    }
 }
 
-/// Gives a combination as many nodes as there are names, if there are any.
+/// Gives a cell as many nodes as there are names, if there are any.
 fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<(), String> {
     let count = match names.len() {
         0 => return Ok(()),
@@ -83,14 +94,14 @@ fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<
     if !scenario.nodes.is_empty() && cell.nodes != (count..=count) {
         return Err(format!("node-names has {count} names, but a scenario has {}", cell.sizes()));
     }
-    if cell.foreign.is_none() && cell.system.real().is_none() {
+    if !cell.has_user_program() && cell.system.real().is_none() {
         cell.system.simulated(names).map_err(|error| error.to_string())?;
     }
     cell.nodes = count..=count;
     generator::check_names(names)
 }
 
-/// How the runs of a combination are judged.
+/// How the runs of a cell are judged.
 pub(crate) fn options(cell: &Cell) -> Options {
     Options {
         require: cell.system.search.as_ref().and_then(|search| search.table.require.clone()),

@@ -1,7 +1,7 @@
-//! Shards: the part of a campaign's runs that this machine makes.
+//! Shards: the part of a campaign's runs that this host makes.
 //!
-//! Run k belongs to shard k mod n, and its plan depends only on the campaign and on k. So any number of shards makes the same
-//! runs, and a lost shard can be repeated alone.
+//! Run k belongs to shard k mod n, and its plan depends only on the campaign and on k. So any number of shards makes
+//! the same runs, and a lost shard can be repeated alone.
 
 use anyhow::Result;
 
@@ -13,9 +13,9 @@ const SHARDS_MAX: u64 = 100_000;
 /// One part of a campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Shard {
-    /// Its number, from 1.
+    /// The shard's number, from 1.
     pub number: u64,
-    /// Of how many.
+    /// The number of shards.
     pub of: u64,
 }
 
@@ -26,42 +26,49 @@ impl Default for Shard {
     }
 }
 
-/// Environments with the shard's number: its variable, the smallest value (or its variable, if it can differ), the variable
-/// with the number of shards, and the name of the environment.
-struct Engine {
-    whose: &'static str,
+/// A CI service or batch system that puts the shard's number into environment variables.
+struct CiEnvironment {
+    name: &'static str,
+    /// The variable with the shard's index.
     number: &'static str,
-    least: Least,
+    /// The index of the first shard, or the variable that has it.
+    first_index: FirstIndex,
+    /// The variable with the number of shards.
     of: &'static [&'static str],
 }
 
-enum Least {
+enum FirstIndex {
     Is(u64),
     Variable(&'static str),
 }
 
-const ENGINES: &[Engine] = &[
-    Engine { whose: "GitLab", number: "CI_NODE_INDEX", least: Least::Is(1), of: &["CI_NODE_TOTAL"] },
-    Engine {
-        whose: "a Kubernetes indexed Job",
+const CI_ENVIRONMENTS: &[CiEnvironment] = &[
+    CiEnvironment { name: "GitLab", number: "CI_NODE_INDEX", first_index: FirstIndex::Is(1), of: &["CI_NODE_TOTAL"] },
+    CiEnvironment {
+        name: "a Kubernetes indexed Job",
         number: "JOB_COMPLETION_INDEX",
-        least: Least::Is(0),
+        first_index: FirstIndex::Is(0),
         of: &["SHARD_TOTAL"],
     },
-    Engine {
-        whose: "a Slurm array job",
+    CiEnvironment {
+        name: "a Slurm array job",
         number: "SLURM_ARRAY_TASK_ID",
-        least: Least::Variable("SLURM_ARRAY_TASK_MIN"),
+        first_index: FirstIndex::Variable("SLURM_ARRAY_TASK_MIN"),
         of: &["SLURM_ARRAY_TASK_COUNT"],
     },
-    Engine { whose: "GNU parallel", number: "PARALLEL_SEQ", least: Least::Is(1), of: &["SHARD_TOTAL"] },
+    CiEnvironment {
+        name: "GNU parallel",
+        number: "PARALLEL_SEQ",
+        first_index: FirstIndex::Is(1),
+        of: &["SHARD_TOTAL"],
+    },
 ];
 
 impl Shard {
     /// Parses `2/7`, or `auto` for the numbers in the environment.
     ///
     /// # Errors
-    /// It is neither, or the environment says nothing, or nonsense.
+    /// The text has neither form, or the environment variables are missing or invalid.
     pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         if text == "auto" {
             return Self::of_environment(variable);
@@ -77,27 +84,29 @@ impl Shard {
     }
 
     fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
-        let Some(engine) = ENGINES.iter().find(|engine| variable(engine.number).is_some()) else {
-            let known: Vec<&str> = ENGINES.iter().map(|engine| engine.number).collect();
+        let Some(environment) = CI_ENVIRONMENTS.iter().find(|environment| variable(environment.number).is_some())
+        else {
+            let known: Vec<&str> = CI_ENVIRONMENTS.iter().map(|environment| environment.number).collect();
             return Err(usage(format!("--shard auto: none of {} is set; use --shard i/n", known.join(", "))));
         };
         let number_of = |name: &str| -> Result<u64> {
             let text = variable(name).ok_or_else(|| {
-                usage(format!("--shard auto: {} gives {}, but {name} is not set", engine.whose, engine.number))
+                usage(format!("--shard auto: {} gives {}, but {name} is not set", environment.name, environment.number))
             })?;
             text.parse().map_err(|_| usage(format!("--shard auto: {name} is {text:?}, not a number")))
         };
-        let least = match engine.least {
-            Least::Is(least) => least,
-            Least::Variable(name) => number_of(name)?,
+        let first_index = match environment.first_index {
+            FirstIndex::Is(first_index) => first_index,
+            FirstIndex::Variable(name) => number_of(name)?,
         };
-        let (index, of) = (number_of(engine.number)?, number_of(engine.of[0])?);
-        let number = index.checked_sub(least).map(|number| number + 1);
+        let index = number_of(environment.number)?;
+        let of = number_of(environment.of[0])?;
+        let number = index.checked_sub(first_index).map(|number| number + 1);
         match number {
             Some(number) if (Self { number, of }).is_sound() => Ok(Self { number, of }),
             _ => Err(usage(format!(
-                "--shard auto: {} is {index} and {} is {of}, but numbers go from {least} to the number of shards",
-                engine.number, engine.of[0]
+                "--shard auto: {} is {index} and {} is {of}, but numbers go from {first_index} to the number of shards",
+                environment.number, environment.of[0]
             ))),
         }
     }
@@ -112,9 +121,10 @@ impl Shard {
         runs / self.of + u64::from(runs % self.of >= self.number)
     }
 
-    /// Whether it has any run of the combination at this position, of so many.
+    /// Whether the shard has any run of the cell at this position, in a campaign with this many cells.
     pub(crate) fn has_cell(self, at: usize, cells: usize) -> bool {
-        let (mut divisor, mut rest) = (self.of, cells as u64);
+        let mut divisor = self.of;
+        let mut rest = cells as u64;
         while rest > 0 {
             (divisor, rest) = (rest, divisor % rest);
         }

@@ -1,15 +1,12 @@
-//! Groups the failures of a campaign by bug, together with the *regressions* (saved failures) that failed again.
+//! Groups the failures of a campaign by bug, together with the regressions that failed again.
 //!
-//! Failures are compared by their *identity*: the system, the violated properties (*symptoms*), and the kinds of fault
-//! needed. An identity is *small* if its plan was shrunk, and *explains* another with its symptom and at least its
-//! faults. Failures of real systems are compared by their *cause* instead, which includes the error of a crash or test.
+//! Failures are compared by their [`Identity`]: the system, the violated properties, and the kinds of fault needed. A
+//! shrunk failure explains another that has its violation and at least its faults. Failures of real systems are
+//! compared by their `Cause` instead, which includes the error of a crash or test. An exploration names the causes of
+//! its failures itself.
 //!
-//! A *triage* is the result of replaying and shrinking a failure. A *repeat* is a run with a frequent failure that got
-//! none. An *exploration* tests a store's crash states, and names the causes of its failures itself.
-//!
-//! The input is the campaign's journal (`Entries`), in which runs are numbered by `k`. `groups` does the grouping, and
-//! `group.rs` summarizes each group. A regression's `today` is the result of its retry; `FailsOtherwise` means that its
-//! plan now shows another failure. A *real system* is an external one, such as etcd.
+//! The input is the campaign's journal. `groups` does the grouping, and `group.rs` summarizes each group. A run that
+//! repeated a frequent failure has had no triage, so it joins a group last.
 
 mod group;
 
@@ -59,9 +56,8 @@ struct Group<'a> {
     regressions: Vec<&'a RegressionLine>,
 }
 
-/// The distinct failures: new ones first, then those that are *back* (they resemble a regression whose plan passed),
-/// and last those that only their old plan shows. Each part ends with its crashes and outages, and is otherwise in the
-/// order of the runs.
+/// The distinct failures: new ones first, then those that resemble a regression whose plan passed, and last those that
+/// only their old plan shows. Each part ends with its crashes and outages, and is otherwise in the order of the runs.
 pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
     let runs = Vec::from_iter(runs.iter().map(|line| Runs { line, count: 1 }));
     distinct_failures(&runs, &migration::entries(lines), regressions).failures
@@ -86,10 +82,10 @@ pub(crate) struct Example<'a> {
     pub state: &'a TriageState,
     /// Set only by `outliers`: the classes of faults that explain the known bug. If the run fails without them, it has
     /// another bug.
-    pub known_causes: Vec<String>,
+    pub explaining_classes: Vec<String>,
 }
 
-/// Like [`failures`], with the items that showed them, their further wordings, and how far their examination has got.
+/// Like [`failures`], with the items that showed them, their further wordings, and how far their triage has got.
 pub(crate) fn distinct_failures(
     runs: &[Runs<'_>],
     entries: &Entries,
@@ -106,7 +102,7 @@ pub(crate) fn distinct_failures(
     let mut distinct = DistinctFailures::default();
     for (at, (position, shown_with)) in by_step(&steps).into_iter().enumerate() {
         let (failure, group) = all[position].clone();
-        // For a known failure, `items` also marks the situations (states of the cluster) in which it is new.
+        // For a known failure, `items` also marks the situations in which it is new.
         let items = group.items(at, !failure.is_new).into_iter();
         distinct.items.extend(items.map(|items| FailedItems { shown_with, ..items }));
         distinct.wordings.extend(group.wordings(at, &failure.sentence));
@@ -131,8 +127,8 @@ pub(crate) fn distinct_failures(
     distinct
 }
 
-/// Orders failures so that those at the same step (the call or log line at which a fault struck) follow the first.
-/// Returns the old position of each, with the new position of the failure that it follows.
+/// Orders failures so that those at the same step follow the first. Returns the old position of each, with the new
+/// position of the failure that it follows.
 fn by_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
     let mut order = Vec::new();
     let mut open = VecDeque::from_iter(0..steps.len());
@@ -147,14 +143,14 @@ fn by_step<T: Ord>(steps: &[BTreeSet<T>]) -> Vec<(usize, Option<usize>)> {
     order
 }
 
-/// The example of each distinct failure that has been examined.
+/// The example of each distinct failure that has had its triage.
 pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
     let first = groups(&entries.runs(), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
     first.filter_map(Case::into_example).collect()
 }
 
-/// The next *outlier* of each failure: a run that may fail without a fault that the failure was shown to need, and so
-/// may have another bug.
+/// The next outlier of each failure: a run that may fail without a fault that the failure was shown to need, and so may
+/// have another bug.
 pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
     if entries.triages().all(|(_, state)| state.needed_faults.is_empty()) {
         return Vec::new();
@@ -163,8 +159,8 @@ pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
     let mut all = Vec::new();
     for group in groups(&entries.runs(), entries, &[]) {
         if let Some(case) = group.next_outlier() {
-            let known_causes = group.explaining_classes(case);
-            all.extend(case.clone().into_example().map(|example| Example { known_causes, ..example }));
+            let explaining_classes = group.explaining_classes(case);
+            all.extend(case.clone().into_example().map(|example| Example { explaining_classes, ..example }));
         }
     }
     all
@@ -172,8 +168,8 @@ pub(crate) fn outliers(entries: &Entries) -> Vec<Example<'_>> {
 
 /// Each failure of each run.
 fn cases<'a>(runs: &[Runs<'a>], entries: &'a Entries) -> Vec<Case<'a>> {
-    // A run's failures differ by the error at the end of their `shape`, the text that says how the property broke. A
-    // later line about the same failure replaces the earlier one.
+    // A run's failures differ by the error at the end of their `shape`. A later line about the same failure replaces
+    // the earlier one.
     let mut triages = BTreeMap::new();
     for (triage, state) in entries.triages() {
         let (_, error) = split_error(&triage.shape);
@@ -241,13 +237,14 @@ fn regression_identity(line: &RegressionLine, cases: &[Case<'_>]) -> Identity {
     {
         return case.identity();
     }
-    line.shown()
+    line.failure_today()
 }
 
 /// Adds a failure to the first group that is the same bug, or else to a new group.
 fn add_occurrence<'a>(groups: &mut Vec<Group<'a>>, identity: Identity, occurrence: Occurrence<'a>) {
     let explored_cause = occurrence.explored_cause();
-    let by_cause = identity.error().is_some() || matches!(&occurrence, Occurrence::Run(case) if case.has_cause());
+    let by_cause =
+        identity.error().is_some() || matches!(&occurrence, Occurrence::Run(case) if case.has_recorded_causes());
     let existing = groups.iter().position(|group| {
         explored_cause.is_none_or(|cause| !group.has_other_explored_cause(cause))
             && is_same(&group.identity, &identity, by_cause)
@@ -341,11 +338,11 @@ impl<'a> Case<'a> {
             cause: self.cause,
             line: self.triage?,
             state: self.state?,
-            known_causes: Vec::new(),
+            explaining_classes: Vec::new(),
         })
     }
 
-    /// Whether a fault of each of these classes had an effect. `bites` counts the effects by class.
+    /// Whether a fault of each of these classes had an effect.
     fn has_all(&self, classes: &[String]) -> bool {
         classes.iter().all(|class| self.run.bites.contains_key(class))
     }
@@ -359,10 +356,9 @@ impl<'a> Case<'a> {
         self.state.is_some_and(|state| state.is_isolated)
     }
 
-    /// The name that an exploration gave this failure (`run.cause()`), unlike its property, shape and error
-    /// (`self.cause`). `None` for a crash, since crashes differ only by their errors.
+    /// The name that an exploration gave this failure. `None` for a crash, since crashes differ only by their errors.
     fn explored_cause(&self) -> Option<&str> {
-        let cause = self.run.cause()?;
+        let cause = self.run.explored_cause()?;
         if self.cause.crash().is_some() { None } else { Some(cause) }
     }
 
@@ -372,7 +368,7 @@ impl<'a> Case<'a> {
     }
 
     /// Whether the run's causes were recorded, as they are for real systems and the user's programs.
-    fn has_cause(&self) -> bool {
+    fn has_recorded_causes(&self) -> bool {
         !self.run.recorded_causes().is_empty()
     }
 
@@ -402,7 +398,7 @@ impl RegressionLine {
     }
 
     /// The failure that the regression's plan shows today.
-    fn shown(&self) -> Identity {
+    fn failure_today(&self) -> Identity {
         let symptom = self.other_symptom().unwrap_or(&self.identity.symptom).clone();
         Identity { symptom, ..self.identity.clone() }
     }

@@ -1,5 +1,5 @@
-//! The smallest failing plan so far, in the folder of the original run. Shrinking a real system can take an hour, and a search
-//! that is killed meanwhile must not lose it. `temblor shrink` reads and writes the same file.
+//! The smallest failing plan so far, in the folder of the original run. Shrinking a real system can take an hour, and a
+//! search that is killed meanwhile must not lose it. `temblor shrink` reads and writes the same file.
 
 use temblor_workloads::plan::Plan;
 
@@ -28,7 +28,7 @@ impl<'a> Checkpoint<'a> {
         self.past?.shrunk_plan(system)
     }
 
-    /// An error is only a warning, because shrinking can go on without the file.
+    /// Saves a plan. An error is only a warning, because shrinking can continue without the file.
     pub fn save(&self, plan: &Plan, progress: &Progress) {
         let Some(past) = self.past else { return };
         if let Err(error) = Shrunk::write(&past.folder, plan, &self.property, progress) {

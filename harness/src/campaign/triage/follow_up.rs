@@ -1,12 +1,12 @@
-//! Follows up on new failures that only real processes show: replays them to learn how often they fail, and in a
-//! *search* (a campaign that learns from its runs) also shrinks them. All failures share the time, stage by stage.
+//! Follows up on new failures that only real processes show: replays them to learn how often they fail, and in a search
+//! also shrinks them. All failures share the time, stage by stage.
 //!
-//! Each distinct failure has an *example* run and a *regression*, its saved plan. An *outlier* is a further run that
-//! may fail without a fault that the example needs. A search's plan may be a *chain* of *episodes*, each of which tries
-//! one fault. A *cell* is a system under a set of faults. Each result is saved as a triage line of the journal.
+//! Each distinct failure has a run that is its [`Example`], and a regression. An *outlier* is a further run that may
+//! fail without a fault that the example needs, and so may have another bug. Each result is saved as a triage line of
+//! the journal.
 //!
-//! `follow_up` runs one `Stage`. Stages pass on their progress only through the journal (the campaign's log of results)
-//! and the regressions' files, so each begins by reading both. `Open::shrink` is in `shrinking.rs`.
+//! [`follow_up`] runs one [`Stage`]. Stages pass on their progress only through the journal and the regressions' files,
+//! so each begins by reading both. `PendingFailure::shrink` is in `shrinking.rs`.
 
 mod counts;
 mod shrinking;
@@ -61,7 +61,7 @@ impl Stage {
 }
 
 /// A failure that has yet to be replayed or shrunk.
-struct Open<'a> {
+struct PendingFailure<'a> {
     context: &'a CampaignContext<'a>,
     /// The journal's line for the failed run, whose number is `k`.
     run: &'a RunLine,
@@ -71,12 +71,12 @@ struct Open<'a> {
     /// Which stages are done, and their notes.
     state: TriageState,
     /// The saved failure. Its `found` has the counts of the replays, once any has had a verdict. `percent()` is the
-    /// share that failed, and `adopted(plan)` returns `plan` with the regression's system and settings.
+    /// share that failed.
     regression: Regression,
     /// Whether the run is an outlier, and so may have another bug. The regression then belongs to the example.
     is_outlier: bool,
     /// For an outlier: the fault classes that explain the known failure. Failing without them shows another bug.
-    known_causes: Vec<String>,
+    explaining_classes: Vec<String>,
 }
 
 /// Writes a regression and appends its line, while nothing else changes either.
@@ -105,7 +105,7 @@ pub(crate) fn follow_up_rest(
     Ok(())
 }
 
-/// Replays or shrinks the new failures among these entries until this time, in the places of this pool.
+/// Replays or shrinks the new failures among these entries until this time, in the slots of this pool.
 pub(crate) fn follow_up(
     context: &CampaignContext<'_>,
     stage: Stage,
@@ -114,83 +114,88 @@ pub(crate) fn follow_up(
     until: Option<Instant>,
     pool: &Pool,
 ) -> Result<()> {
-    let mut all = open_failures(context, stage, entries)?;
+    let mut all = pending_failures(context, stage, entries)?;
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
 
     // With a deadline, the next two stages catch up on replays, since earlier failures may have used up their time.
     if stage == Stage::Replay || stage < Stage::ShrinkOutages && until.is_some() {
         let (replayed, mut new): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|open| open.state.is_replayed || open.is_outlier);
-        new.sort_by_key(|open| is_outage(&open.cause.property));
-        in_batches(&mut new, pool, &|open, pool, _| {
-            if open.try_again(until, pool)? { open.save(save) } else { Ok(()) }
+            all.into_iter().partition(|failure| failure.state.is_replayed || failure.is_outlier);
+        new.sort_by_key(|failure| is_outage(&failure.cause.property));
+        in_batches(&mut new, pool, &|failure, pool, _| {
+            if failure.try_again(until, pool)? { failure.save(save) } else { Ok(()) }
         })?;
         all = replayed.into_iter().chain(new).collect();
     }
 
     if stage == Stage::Replay {
-        all.retain(Open::needs_longer_wait);
-        return in_batches(&mut all, pool, &|open, pool, _| {
-            if open.wait_longer(until, pool)? { open.save(save) } else { Ok(()) }
+        all.retain(PendingFailure::needs_longer_wait);
+        return in_batches(&mut all, pool, &|failure, pool, _| {
+            if failure.wait_longer(until, pool)? { failure.save(save) } else { Ok(()) }
         });
     }
 
     // Shrinking needs a deadline. Each batch gets an equal share of the time that is left.
     let Some(until) = until else { return Ok(()) };
-    all.retain(|open| open.can_shrink(stage));
-    all.sort_by_key(|open| (open.is_outlier, is_outage(&open.cause.property)));
-    in_batches(&mut all, pool, &|open, pool, batches_left| {
+    all.retain(|failure| failure.can_shrink(stage));
+    all.sort_by_key(|failure| (failure.is_outlier, is_outage(&failure.cause.property)));
+    in_batches(&mut all, pool, &|failure, pool, batches_left| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / batches_left);
-        open.shrink(stage, budget, pool);
-        open.save(save)
+        failure.shrink(stage, budget, pool);
+        failure.save(save)
     })
 }
 
 /// The failures in a journal that a stage may have work for.
-fn open_failures<'a>(context: &'a CampaignContext<'a>, stage: Stage, entries: &'a Entries) -> Result<Vec<Open<'a>>> {
+fn pending_failures<'a>(
+    context: &'a CampaignContext<'a>,
+    stage: Stage,
+    entries: &'a Entries,
+) -> Result<Vec<PendingFailure<'a>>> {
     let saved = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
     let mut all = Vec::new();
     for example in examples(entries) {
         let state = example.state;
         // The failure still waits for its replays, or has had them and waits to be shrunk.
         if state.replays == Replays::Pending || state.is_replayed && state.shrinking == Shrinking::Pending {
-            all.extend(Open::new(context, example, &saved));
+            all.extend(PendingFailure::new(context, example, &saved));
         }
     }
 
     match stage {
         Stage::Replay => {}
         Stage::Isolate => {
-            let outliers = outliers(entries).into_iter().filter_map(|outlier| Open::new(context, outlier, &saved));
-            all.extend(outliers.map(|open| Open { is_outlier: true, ..open }));
+            let outliers =
+                outliers(entries).into_iter().filter_map(|outlier| PendingFailure::new(context, outlier, &saved));
+            all.extend(outliers.map(|failure| PendingFailure { is_outlier: true, ..failure }));
         }
-        Stage::ShrinkAnomalies => all.retain(|open| !is_outage(&open.cause.property)),
-        Stage::ShrinkOutages => all.retain(|open| is_outage(&open.cause.property)),
+        Stage::ShrinkAnomalies => all.retain(|failure| !is_outage(&failure.cause.property)),
+        Stage::ShrinkOutages => all.retain(|failure| is_outage(&failure.cause.property)),
     }
     Ok(all)
 }
 
-/// The work on one failure. It gets its share of the places, and the number of batches left, including its own.
-type Work<'w> = dyn Fn(&mut Open<'_>, &Pool, u32) -> Result<()> + Sync + 'w;
+/// The work on one failure. It gets its share of the slots, and the number of batches left, including its own.
+type Work<'w> = dyn Fn(&mut PendingFailure<'_>, &Pool, u32) -> Result<()> + Sync + 'w;
 
-/// Works on as many failures at a time as there are places. The failures of a batch share those.
-fn in_batches(all: &mut [Open<'_>], pool: &Pool, work: &Work<'_>) -> Result<()> {
+/// Works on as many failures at a time as there are slots. The failures of a batch share those.
+fn in_batches(all: &mut [PendingFailure<'_>], pool: &Pool, work: &Work<'_>) -> Result<()> {
     let width = pool.width();
     let batches = all.len().div_ceil(width) as u32;
     for (batch, batches_left) in all.chunks_mut(width).zip((1..=batches).rev()) {
-        let places = width / batch.len();
+        let slots = width / batch.len();
         // `|| true` tells the pool never to stop early.
         let results =
-            pool.map(Vec::from_iter(batch), places, &|| true, &|open, place| work(open, &place.pool, batches_left))?;
+            pool.map(Vec::from_iter(batch), slots, &|| true, &|failure, slot| work(failure, &slot.pool, batches_left))?;
         results.into_iter().collect::<Result<()>>()?;
     }
     Ok(())
 }
 
-impl<'a> Open<'a> {
+impl<'a> PendingFailure<'a> {
     /// Pairs an example with its regression; `None` if that is not among the `saved` ones.
     fn new(context: &'a CampaignContext<'a>, example: Example<'a>, saved: &[Regression]) -> Option<Self> {
-        let Example { run, cause, line, state, known_causes } = example;
+        let Example { run, cause, line, state, explaining_classes } = example;
         let regression = saved.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
         Some(Self {
             context,
@@ -200,7 +205,7 @@ impl<'a> Open<'a> {
             state: state.clone(),
             regression,
             is_outlier: false,
-            known_causes,
+            explaining_classes,
         })
     }
 
@@ -279,7 +284,7 @@ impl<'a> Open<'a> {
         if self.regression.percent() == 0
             && let Some(plan) = plan
         {
-            self.regression.plan = self.regression.adopted(plan);
+            self.regression.plan = self.regression.with_own_settings(plan);
         }
         Ok(true)
     }
@@ -296,7 +301,7 @@ impl<'a> Open<'a> {
         let cell = self.cell();
         // No try begins that would probably end after `until`. A search also stops the running ones at that time.
         let search_deadline = if cell.system.search.is_some() { until } else { None };
-        let time = TimeLeft::new(until, took).bounded(search_deadline);
+        let time = TimeLeft::new(until, took).with_hard_deadline(search_deadline);
         if self.context.is_interrupted() || !time.is_enough() {
             return Ok(None);
         }
@@ -304,7 +309,7 @@ impl<'a> Open<'a> {
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
         let mut tried = self.regression.clone();
         if let Some(plan) = plan {
-            tried.plan = tried.adopted(plan);
+            tried.plan = tried.with_own_settings(plan);
             // The plan comes from this cell, so it is judged with the cell's checker options.
             tried.judged_by = options(cell);
         }

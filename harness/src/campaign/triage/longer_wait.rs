@@ -10,7 +10,7 @@ use temblor_checkers::op::Kind;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
-use crate::campaign::regression::try_result::{Needed, Probe, TryResult};
+use crate::campaign::regression::try_result::{Needed, TryJudge, TryResult};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool::Pool;
@@ -20,9 +20,9 @@ use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::record::events::{self, Event};
 
-/// The wait is so many times as long as it was, or at least the second number if time is short.
-const TIMES: u32 = 6;
-const TIMES_MIN: u32 = 2;
+/// The wait is this many times as long as it was, or at least [`FACTOR_MIN`] times if time is short.
+const FACTOR: u32 = 6;
+const FACTOR_MIN: u32 = 2;
 /// The shape of a node that does not finish its restart. It has a bound of its own.
 const NEVER_READY: &str = "never-ready";
 
@@ -30,16 +30,16 @@ pub(super) struct LongerWait<'a> {
     pub settings: RunSettings,
     pub cause: &'a Cause,
     pub scratch: &'a Path,
-    /// So many runs are made in parallel, since not each may have the failure.
+    /// This many runs are made in parallel, since not each may have the failure.
     pub runs: usize,
     pub pool: &'a Pool,
     pub until: Option<Instant>,
     pub goes_on: &'a dyn Fn() -> bool,
 }
 
-/// What became of a run after its heal, the worst last.
+/// How soon the system recovered in a run, the worst case last.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Course {
+enum Recovery {
     InTime,
     Slow(Duration),
     Stuck(Duration),
@@ -56,48 +56,50 @@ impl LongerWait<'_> {
     pub fn run(mut self, past: &PastRun) -> Result<String> {
         let (before, waited) = wait_in(&events::read(&History::open(&past.folder)?)?, self.cause)?;
         let left = self.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
-        let times = (TIMES_MIN..=TIMES).rfind(|times| before + waited * *times < left).context("there was no time")?;
+        let factor =
+            (FACTOR_MIN..=FACTOR).rfind(|factor| before + waited * *factor < left).context("there was no time")?;
         let settle = Duration::from_millis(self.settings.system.bound_ms(&past.plan));
-        let plan = Plan { settle_us: Some((settle * times).as_micros() as u64), ..past.plan.clone() };
+        let plan = Plan { settle_us: Some((settle * factor).as_micros() as u64), ..past.plan.clone() };
         let ready_us = self.settings.init_timeout_us.max(self.settings.system.ready_us());
-        self.settings.init_timeout_us = ready_us.saturating_mul(times.into());
+        self.settings.init_timeout_us = ready_us.saturating_mul(factor.into());
         let (bound, longer, since) = if self.cause.shape == NEVER_READY {
             (Duration::from_micros(ready_us), Duration::MAX, "restart")
         } else if let Some(real) = self.settings.system.real().filter(|_| self.cause.property == copies::PROPERTY) {
             (Duration::from_micros(real.description.agreement_us(settle.as_micros() as u64)), Duration::MAX, "heal")
         } else {
-            (settle, settle * times, "heal")
+            (settle, settle * factor, "heal")
         };
         let runner = self.settings.runner()?;
-        let probe = Probe { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &Needed::AnyFault };
+        let judge = TryJudge { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &Needed::AnyFault };
         let goes_on = || (self.goes_on)() && self.until.is_none_or(|until| Instant::now() < until);
-        let courses = self.pool.map(vec![(); self.runs], 1, &goes_on, &|(), place| {
-            let finished = place.run(&runner, &plan, self.scratch);
+        let recoveries = self.pool.map(vec![(); self.runs], 1, &goes_on, &|(), slot| {
+            let finished = slot.run(&runner, &plan, self.scratch);
             let run = finished.execution.ok().filter(|_| !finished.is_stopped)?;
-            course(&probe, &run, bound, longer)
+            recovery(&judge, &run, bound, longer)
         })?;
-        let courses = Vec::from_iter(courses.into_iter().flatten());
-        Ok(match courses.iter().max().context("no run had a verdict")? {
-            Course::Stuck(time) => {
+        let recoveries = Vec::from_iter(recoveries.into_iter().flatten());
+        Ok(match recoveries.iter().max().context("no run had a verdict")? {
+            Recovery::Stuck(time) => {
                 format!("stuck: with a longer wait, it had not recovered {:.1} s after the {since}", time.as_secs_f64())
             }
-            Course::Slow(time) => {
+            Recovery::Slow(time) => {
                 format!("slow: with a longer wait, it recovered within {:.1} s of the {since}", time.as_secs_f64())
             }
             // These runs needed no extra time, so they don't show that the failure would have ended.
-            Course::InTime => {
-                format!("it did not occur in {} with a longer wait", counted(courses.len(), "run", "runs"))
+            Recovery::InTime => {
+                format!("it did not occur in {} with a longer wait", counted(recoveries.len(), "run", "runs"))
             }
         })
     }
 }
 
-/// The course of a run that had the time `longer` in place of `bound`; `None` if it shows nothing.
-fn course(probe: &Probe<'_>, run: &ExecutedRun, bound: Duration, longer: Duration) -> Option<Course> {
-    let (heal, waited) = wait_in(run.record.events().ok()?, probe.saved).ok()?;
-    match probe.evidence(run) {
-        TryResult::Returned(_) => return Some(Course::Stuck(waited)),
-        TryResult::Hidden(_) | TryResult::Undecided(_) => return None,
+/// How soon the system recovered in a run that had the time `longer` in place of `bound`; `None` if the run does not
+/// show that.
+fn recovery(judge: &TryJudge<'_>, run: &ExecutedRun, bound: Duration, longer: Duration) -> Option<Recovery> {
+    let (heal, waited) = wait_in(run.record.events().ok()?, judge.saved).ok()?;
+    match judge.result_of(run) {
+        TryResult::Returned(_) => return Some(Recovery::Stuck(waited)),
+        TryResult::Hidden(_) | TryResult::NoVerdict(_) => return None,
         _ => {}
     }
     let outages = run.record.facts().outages.iter().flatten();
@@ -105,10 +107,11 @@ fn course(probe: &Probe<'_>, run: &ExecutedRun, bound: Duration, longer: Duratio
         outages.map(|outage| Duration::from_micros(outage.from_us + outage.length_us).saturating_sub(heal)).max();
     // A run ends once nothing is owed. If nothing shows that moment, it takes all its time.
     let back = served.filter(|time| *time > bound).unwrap_or(waited);
-    Some(if back > bound && waited < longer || served > Some(bound) { Course::Slow(back) } else { Course::InTime })
+    Some(if back > bound && waited < longer || served > Some(bound) { Recovery::Slow(back) } else { Recovery::InTime })
 }
 
-/// When a run began to wait for the system, and for how long: after its heal or, for this cause, during its longest restart.
+/// When a run began to wait for the system, and for how long: after its heal or, for this cause, during its longest
+/// restart.
 fn wait_in(events: &[Event], cause: &Cause) -> Result<(Duration, Duration)> {
     let awaits_restart = cause.shape == NEVER_READY;
     let wait = |begun_ns: u64, ended_ns: u64| {

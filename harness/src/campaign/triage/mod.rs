@@ -1,13 +1,9 @@
-//! Triage: finds the smallest plan that fails like a given run, and turns it into a *regression*, a saved failure.
+//! Triage: finds the smallest plan that fails like a given run, and turns it into a regression.
 //!
 //! For a run on real processes, temblor tries the plan in virtual time (`lockstep`), first as it is and then with the
 //! recorded fate of each message. Smaller plans of temblor's own nodes run in `sim`, the fastest executor; those of
-//! other programs in `lockstep`. The budget is a number of plans, so the result is the same on every machine unless a
+//! other programs in `lockstep`. The budget is a number of plans, so the result is the same on every host unless a
 //! deadline cuts it short. A failure that virtual time can't show is saved with its whole plan, and replayed later.
-//!
-//! A *cell* is one system under one set of faults. A failure's *shape* is the way in which its property broke. A *real
-//! system* is an existing one, such as etcd, which only runs on real processes. The *journal* is the campaign's log of
-//! results; the field `unshrunk` of its triage lines is a note for the reports.
 
 pub mod causes;
 mod checkpoint;
@@ -56,7 +52,7 @@ const UNFINISHED: &str = "shrinking stopped early";
 /// Begins the note on a failure whose plan has not run again.
 pub(crate) const UNREPLAYED: &str = "not replayed yet; ";
 
-/// The result of examining a failure.
+/// The result of a failure's triage.
 pub struct Triaged {
     /// The line for the journal.
     pub line: TriageLine,
@@ -64,11 +60,10 @@ pub struct Triaged {
     pub regression: Regression,
 }
 
-/// The result of retrying each regression in this campaign, by its name. With `FailsOtherwise`, the plan now fails even
-/// without its faults, so another failure may *hide* the old one. With `NotSeen`, a flaky plan has passed.
+/// The result of retrying each regression in this campaign, by its name.
 pub type Earlier = BTreeMap<String, Today>;
 
-/// Examines the failure of run `k`, which must have a folder.
+/// Triages the failure of run `k`, which must have a folder.
 ///
 /// # Errors
 /// The run's folder can't be read or written.
@@ -89,7 +84,7 @@ pub(crate) fn of_cause(
     (k, cell): (u64, &Cell),
     failed: &Cause,
     earlier: &Earlier,
-    bound: Option<Instant>,
+    deadline: Option<Instant>,
 ) -> Result<(Triaged, TriageState)> {
     let folder = context.folder.below(&CampaignFolder::run(k));
     let past = PastRun::open(&folder)?;
@@ -102,12 +97,13 @@ pub(crate) fn of_cause(
     };
     let mut state = TriageState::default();
 
-    let limit = Limit { plans: Some(context.definition.shrink), until: bound, interrupts: context.interrupts.clone() };
+    let limit =
+        Limit { plans: Some(context.definition.shrink), until: deadline, interrupts: context.interrupts.clone() };
     let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
         VirtualPlan::Found(executor, plan) => {
             let mut regression = run_smallest(context, cell, failed, executor, *plan, &mut line)?;
             // Only finished shrinking shows that the remaining faults are needed.
-            if bound.is_none_or(|bound| Instant::now() < bound) {
+            if deadline.is_none_or(|deadline| Instant::now() < deadline) {
                 regression.needs_faults = !regression.plan.faults.is_empty();
                 state.set_shrinking(Shrinking::Finished, "");
             } else {
@@ -118,7 +114,7 @@ pub(crate) fn of_cause(
         }
         VirtualPlan::None(obstacle) => {
             let regression = new_regression(context, cell, failed, Executor::Processes, past.plan.clone());
-            let regression = known(context, cell, &regression, earlier)?.unwrap_or(regression);
+            let regression = find_saved(context, cell, &regression, earlier)?.unwrap_or(regression);
             state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
             line.unshrunk = failure_rate_note(&regression) + &state.shrinking_note;
             regression
@@ -198,7 +194,7 @@ fn pick_free_name(
     // Also avoid the names of other systems' regressions.
     let Definition { cells, regressions, .. } = context.definition;
     let mut kept = regressions::load_for(cells, regressions)?;
-    kept.retain(|one| !is_of_system(context, one, cell));
+    kept.retain(|saved| !is_of_system(context, saved, cell));
     while kept.iter().any(|other| other.name() == regression.name()) {
         regression.before += 1;
     }
@@ -232,8 +228,8 @@ fn replays(regression: &Regression) -> Replays {
     }
 }
 
-/// Whether a cell's new failures are shrunk on real processes, after the other runs. That takes a search (a campaign
-/// that learns from its runs) with a time limit, and a budget of plans for shrinking.
+/// Whether a cell's new failures are shrunk on real processes, after the other runs. That takes a search with a time
+/// limit, and a budget of plans for shrinking.
 pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> bool {
     cell.system.search.is_some()
         && context.definition.shrink > 0
@@ -309,7 +305,7 @@ fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &C
 }
 
 /// The existing regression of the same failure as `new`, if any. Its failure rate then need not be measured again.
-fn known(
+fn find_saved(
     context: &CampaignContext<'_>,
     cell: &Cell,
     new: &Regression,
@@ -322,8 +318,7 @@ fn known(
         .find(|saved| is_same_failure(context, cell, saved, &identity, earlier) && is_of_system(context, saved, cell)))
 }
 
-/// Whether a saved regression is not fixed yet, and is the failure `new`. An `Identity` has a failure's system, its
-/// violations, the kinds of faults in its plan, and whether that plan was shrunk (`is_small`).
+/// Whether a saved regression is not fixed yet, and is the failure `new`.
 fn is_same_failure(
     context: &CampaignContext<'_>,
     cell: &Cell,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Earlier, known, pick_free_name};
+use super::{Earlier, find_saved, pick_free_name};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::with_error;
@@ -18,8 +18,8 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
 use crate::store::folder::move_run;
 
-/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns `None`
-/// if the failure is known.
+/// Saves the failure of a replay of run `k` as a regression, and moves the replay into the folder of that run. Returns
+/// `None` if the failure is known.
 pub(super) fn save(
     context: &CampaignContext<'_>,
     k: u64,
@@ -37,7 +37,7 @@ pub(super) fn save(
 
     let entries = journal::read_entries(&context.folder.journal())?;
     let earlier = Earlier::from_iter(entries.regressions().map(|(line, _)| (line.name.clone(), line.today)));
-    if known(context, cell, &regression, &earlier)?.is_some() {
+    if find_saved(context, cell, &regression, &earlier)?.is_some() {
         return Ok(None);
     }
     pick_free_name(context, cell, &mut regression, &earlier)?;

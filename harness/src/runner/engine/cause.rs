@@ -1,14 +1,13 @@
 //! Decides whether two violations are the same failure, so that commands can group runs and recognise a bug again.
 //!
-//! A violation has a property and a *witness*: its proof, with a sentence and a *shape* (the way in which the property
-//! broke). A [`Cause`] keeps what stays the same between runs. Crashes and failed tests differ by their own message,
-//! with its data masked, and all others by property and shape.
+//! A [`Cause`] keeps the parts of a violation that stay the same between runs. Crashes and failed tests differ by their
+//! own message, with its data masked, and all others by property and shape.
 //!
 //! Some properties have rules of their own: `survives` (no node crashes or logs a forbidden line), [`copies::PROPERTY`]
 //! (replicas end up equal), and those in [`OF_SERVICE`] (the system keeps serving).
 //!
-//! For example, a panic may have the property `survives`, the shape `exit` and the error `MESSAGE, raised in PLACE`. A
-//! *regression* is a failure that was saved to be tested again, perhaps by an earlier release of temblor.
+//! For example, a panic may have the property `survives`, the shape `exit` and the error `MESSAGE, raised in LOCATION`.
+//! The cause of a regression may have been saved by an earlier release of temblor.
 
 mod masking;
 
@@ -35,15 +34,15 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 /// The properties whose witnesses report what the program itself said or did.
 const WITH_SIGNATURE: [&str; 3] = [TESTS_PASS, ASSERTIONS_HOLD, "survives"];
 /// The properties whose shapes name a test or an assertion, so that another shape is another failure.
-const NAMING: [&str; 2] = [TESTS_PASS, ASSERTIONS_HOLD];
+const NAMED_BY_SHAPE: [&str; 2] = [TESTS_PASS, ASSERTIONS_HOLD];
 /// How many words of a test's message are compared. A witness cuts the message at a place that depends on the length
 /// of its numbers.
 const TEST_WORDS: usize = 12;
 /// What a process logs within this time after a forbidden line, and its exit, belong to the same crash, in ns.
-const DYING_NS: u64 = 3_000_000_000;
+const SAME_CRASH_NS: u64 = 3_000_000_000;
 
-/// Separates the error of a crash from its place. Regressions store both as one text.
-const PLACE: &str = ", raised in ";
+/// Separates the error of a crash from its location in the source code. Regressions store both as one text.
+const LOCATION_SEPARATOR: &str = ", raised in ";
 
 /// One failure of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,7 +129,7 @@ impl Cause {
         // `without_data` masks numbers, ids, folders, and whatever stands between the given brackets.
         let error = match crash {
             Some(Crash { error: Some(error), place: Some(place), .. }) => {
-                Some(format!("{}{PLACE}{place}", without_data(error, "[", "]")))
+                Some(format!("{}{LOCATION_SEPARATOR}{place}", without_data(error, "[", "]")))
             }
             Some(Crash { error: Some(error), .. }) => Some(without_data(error, "[", "]")),
             Some(Crash { status: Some(status), .. }) => Some(format!("no message, {status}")),
@@ -179,18 +178,18 @@ impl Cause {
         let shapes_match = self.shape == now.shape
             || has_random_shape(&self.property)
             || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
-        if !shapes_match && NAMING.contains(&&*self.property) {
+        if !shapes_match && NAMED_BY_SHAPE.contains(&&*self.property) {
             return Likeness::Different;
         }
         if shapes_match && self.has_signature_of(now) { Likeness::Same } else { Likeness::Similar }
     }
 
-    /// Whether both have the same error apart from its place, or both have none.
+    /// Whether both have the same error apart from its location, or both have none.
     fn has_error_of(&self, other: &Self) -> bool {
         match (&self.error, &other.error) {
             // The names of fields are no numbers.
             (Some(error), Some(other)) if self.property != copies::PROPERTY => {
-                differ_only_in_numbers(split_place(error).0, split_place(other).0)
+                differ_only_in_numbers(split_location(error).0, split_location(other).0)
             }
             (error, other) => error == other,
         }
@@ -243,25 +242,25 @@ fn compare_crashes(known: &str, new: &str) -> Likeness {
         // in another function each time.
         return if known == SEGFAULT { Likeness::Same } else { Likeness::Similar };
     }
-    compare_places(known, new)
+    compare_locations(known, new)
 }
 
-/// Compares the errors of two crashes that differ, perhaps only in their places.
-fn compare_places(error: &str, other: &str) -> Likeness {
-    match (split_place(error), split_place(other)) {
+/// Compares the errors of two crashes that differ, perhaps only in their locations.
+fn compare_locations(error: &str, other: &str) -> Likeness {
+    match (split_location(error), split_location(other)) {
         ((message, _), (other, _)) if !differ_only_in_numbers(message, other) => Likeness::Different,
-        // Two places in one Rust file are similar, because lines move as a file is edited.
+        // Two locations in one Rust file are similar, because lines move as a file is edited.
         ((_, Some(place)), (_, Some(other))) => match (place.split_once(".rs:"), other.split_once(".rs:")) {
             (Some((file, _)), Some((other, _))) if file == other => Likeness::Similar,
             _ => Likeness::Different,
         },
-        // Earlier releases saved no places, and a log may lack its backtrace.
+        // Earlier releases saved no locations, and a log may lack its backtrace.
         _ => Likeness::Same,
     }
 }
 
-fn split_place(error: &str) -> (&str, Option<&str>) {
-    error.rsplit_once(PLACE).map_or((error, None), |(message, place)| (message, Some(place)))
+fn split_location(error: &str) -> (&str, Option<&str>) {
+    error.rsplit_once(LOCATION_SEPARATOR).map_or((error, None), |(message, place)| (message, Some(place)))
 }
 
 /// The fields in which replicas differ, each once, and without digits: a field may be named after a key.
@@ -308,8 +307,7 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
 /// Whether a crash is a failure of its own, given the `earlier` crashes of the same node.
 fn is_separate_crash<'a>(property: &str, crash: &Crash, mut earlier: impl Iterator<Item = &'a Crash>) -> bool {
     if property == "survives" {
-        // `life` identifies the process: a node gets a new one with each start.
-        return !earlier.any(|known| known.life == crash.life && known.time_ns.abs_diff(crash.time_ns) < DYING_NS);
+        return !earlier.any(|known| known.life == crash.life && known.time_ns.abs_diff(crash.time_ns) < SAME_CRASH_NS);
     }
 
     // The node must have exited with an error. One that only hangs may be waiting for another that has crashed.
@@ -331,7 +329,6 @@ fn is_anomaly((judged, witness): Violation<'_>, run: &RunRecord) -> bool {
 
 /// The failures of a whole run, without those that the user expects.
 pub(crate) fn causes_in(run: &RunRecord, system: &System) -> Vec<Cause> {
-    // `sort` divides the violations into the expected ones and the `others`.
     causes(&sort(&system.expected_failures(), &run.judged, run.path()).others, run)
 }
 

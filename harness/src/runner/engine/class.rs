@@ -11,11 +11,12 @@ use crate::store::ranking::names;
 use crate::store::record::RunRecord;
 use crate::systems::System;
 
+/// What a run proved, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Class {
     pub outcome: RunOutcome,
     pub why: String,
-    /// The label of the entry in `[[expected]]` that accepts its lack of a verdict.
+    /// The label of the entry in `[[expected]]` that accepts the run's lack of a verdict.
     pub declared_by: Option<String>,
 }
 
@@ -24,8 +25,8 @@ impl Class {
         Self { outcome, why: why.into(), declared_by: None }
     }
 
-    /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its `files`,
-    /// the reason for a missing verdict is less precise.
+    /// The class of a run of this system, whose violations are sorted by whether they are expected. Without its
+    /// `files`, the reason for a missing verdict is less precise.
     pub fn of(judged: &TypedVerdict, sorted: &Sorted<'_>, files: Option<&RunRecord>, system: &System) -> Self {
         if sorted.are_all_expected() {
             // The run is still no pass if a test or a checker has left something open.
@@ -55,7 +56,7 @@ impl Class {
         Self::new(outcome, why)
     }
 
-    /// The class of the same run, if it was meant to test these classes of faults.
+    /// Makes a run hardly tested if it was meant to test these classes of faults, and one had no effect.
     pub fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
         let has_no_effect = |class: &&&str| verdict.counts.bites.get(**class).is_none_or(|bites| *bites == 0);
         match (&self.outcome, classes.iter().find(has_no_effect)) {

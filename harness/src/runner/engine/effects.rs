@@ -39,7 +39,7 @@ impl Effects {
         Self { faults }
     }
 
-    /// The faults of its plan that did not happen.
+    /// The faults of the run's plan that did not happen.
     pub fn missed<'p>(&self, plan: &'p Plan) -> Vec<&'p Fault> {
         // A fault that a scene may skip is only there in case it is needed.
         let is_optional = |fault: &Fault| plan.scenes.iter().any(|scene| scene.skips.contains(&fault.id));
@@ -63,7 +63,7 @@ pub(crate) fn described(fault: &Fault) -> String {
     }
 }
 
-/// Says that a fault did not happen.
+/// A sentence saying that a fault did not happen.
 pub(crate) fn miss_in_words(fault: &Fault) -> String {
     format!("{} {}", described(fault), if fault.step().is_some() { "never came" } else { "had no effect" })
 }

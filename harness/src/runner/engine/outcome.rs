@@ -1,4 +1,5 @@
-//! What one run proved. Every command classifies its runs here; [`super::tally::Tolerance`] has the ways in which commands differ.
+//! What one run proved. Every command classifies its runs here; [`super::tally::Tolerance`] has the ways in which
+//! commands differ.
 
 use serde::{Deserialize, Serialize};
 use temblor_checkers::reason::Reason;
@@ -12,18 +13,19 @@ use crate::report::unexercised::IMPLIED;
 /// What one run proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RunOutcome {
-    /// Every promise held, and some could have been broken.
+    /// OK: every promise held, and some could have been broken.
     Held,
+    /// The run has a violation.
     Failed,
-    /// It has violations, and the user expects all of them.
+    /// The run has violations, and the user expects all of them.
     Expected,
-    /// Too little happened. Other plans can make up for that.
+    /// The run is untested or hardly tested, depending on its gap. Other plans can make up for that.
     Untested {
         gap: Gap,
         /// The requested faults that had no effect.
         missed: Vec<String>,
     },
-    /// It may hide a violation. No other plan makes up for that.
+    /// The run has no verdict, and may hide a violation. No other plan makes up for that.
     Undecided(Doubt),
 }
 
@@ -36,7 +38,7 @@ pub(crate) enum Gap {
     Promises,
     /// The verdict is OK, but the system promises only to survive and to recover.
     AllButSurvival,
-    /// A search ran it without faults, only to record steps or calls.
+    /// A search made the run without faults, only to record steps or calls.
     Recording,
     /// The planted bug did not show.
     PlantedBug,
@@ -68,7 +70,7 @@ pub(crate) enum Doubt {
     NeverStarted,
     /// The host was late or suspended.
     Host,
-    /// The user has declared its reason.
+    /// The user has declared the reason in `[[expected]]`.
     Expected,
 }
 
@@ -180,7 +182,7 @@ fn has_recovered(verdict: &Verdict) -> bool {
     })
 }
 
-/// Why a run is untested or undecided, in the checker's words.
+/// Why a run tested too little or has no verdict, in the checker's words.
 pub(crate) fn reason(verdict: &Verdict) -> String {
     match &verdict.outcome {
         Outcome::Clean | Outcome::Violation => String::new(),

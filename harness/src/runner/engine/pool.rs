@@ -1,9 +1,9 @@
 //! Executes the commands of a [`Scheduler`], and gives it the time and the host's measurements.
 //!
-//! A [`Source`] offers jobs and gets their results, on the caller's thread. Each job has a thread to itself, so that judging one
-//! run never delays the controller of another. A job runs its plans through its [`Place`].
+//! A [`Source`] offers jobs and gets their results, on the caller's thread. Each job has a thread to itself, so that
+//! judging one run never delays the controller of another. A job runs its plans through its [`Slot`].
 
-mod place;
+mod slot;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,20 +14,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use self::place::Reply;
-pub(crate) use self::place::{Place, Repeated};
+use self::slot::Reply;
+pub(crate) use self::slot::{Repeated, Slot};
 use super::scheduler::{Command, Input, JobId, Limits, Pace, Resource, Scheduler};
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, Stopper};
 use crate::host::limits::Meter;
 
 /// How often the pool consults its source while no job ends.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A job gets as much stack as the main thread usually has.
 const STACK_BYTES: usize = 8 << 20;
-/// The bytes that a run is taken to need at least.
+/// The bytes that a run is assumed to need at least.
 pub(crate) const RUN_BYTES_MIN: u64 = 100_000_000;
-/// Under a limit, a run is taken to need so much until one has ended. Exceeding a limit may end the whole command.
+/// Under a limit, a run is assumed to need this much until one has ended. Exceeding a limit may end the whole command.
 const LIMITED_RUN_BYTES: u64 = 2_000_000_000;
 const LIMITED_RUN_TASKS: u64 = 1_000;
 
@@ -35,39 +35,39 @@ const LIMITED_RUN_TASKS: u64 = 1_000;
 pub(crate) trait Source<'a> {
     type Output: Send + 'a;
 
-    /// The job to begin now, when so many places are free.
+    /// The job to begin now, when this many slots are free.
     fn next(&mut self, free: usize) -> Option<Job<'a, Self::Output>>;
 
     /// Whether a running job is still needed. If not, the pool interrupts it.
     fn wants(&self, id: u64) -> bool;
 
-    /// Takes the result of a job, even of an interrupted one.
+    /// Receives the result of a job, even of an interrupted one.
     fn finished(&mut self, id: u64, output: Self::Output);
 
-    /// Does what is due, such as showing a status. The pool calls it many times a second.
-    fn look(&mut self) {}
+    /// Does periodic work, such as showing a status. The pool calls it many times a second.
+    fn poll(&mut self) {}
 }
 
 /// Work for one thread.
 pub(crate) struct Job<'a, T> {
     id: u64,
-    places: usize,
-    work: Box<dyn FnOnce(&Place) -> T + Send + 'a>,
+    slots: usize,
+    work: Box<dyn FnOnce(&Slot) -> T + Send + 'a>,
 }
 
 impl<'a, T> Job<'a, T> {
     /// A job with an id that no running one of its source has.
-    pub fn new(id: u64, work: impl FnOnce(&Place) -> T + Send + 'a) -> Self {
-        Self { id, places: 1, work: Box::new(work) }
+    pub fn new(id: u64, work: impl FnOnce(&Slot) -> T + Send + 'a) -> Self {
+        Self { id, slots: 1, work: Box::new(work) }
     }
 
-    /// The same with places for so many jobs of its own. They start their runs as the host gets room for them.
-    pub fn with_places(self, places: usize) -> Self {
-        Self { places, ..self }
+    /// Gives the job slots for this many jobs of its own. They start their runs as the host gets room for them.
+    pub fn with_slots(self, slots: usize) -> Self {
+        Self { slots, ..self }
     }
 }
 
-/// The places of a whole command, or those of one job.
+/// The slots of a whole command, or those of one job.
 #[derive(Clone)]
 pub(crate) struct Pool {
     shared: Arc<Shared>,
@@ -88,7 +88,7 @@ struct State {
     next_job: JobId,
 }
 
-/// The ends by which the scheduler's commands reach a job.
+/// The handles by which the scheduler's commands reach a job.
 struct Handles {
     job: Stopper,
     attempt: Option<Stopper>,
@@ -99,15 +99,15 @@ struct Handles {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub pace: Pace,
-    /// How many runs may hang while others take their places.
+    /// How many runs may hang while others take their slots.
     pub spares: usize,
     pub deadline: Option<Instant>,
-    /// The bytes that a run is taken to need until one has ended; `None` if the runs start no processes.
+    /// The bytes that a run is assumed to need until one has ended; `None` if the runs start no processes.
     pub run_bytes: Option<u64>,
 }
 
 impl Settings {
-    /// For at most so many runs at once, without a deadline.
+    /// The settings for at most `width` runs at once, without a deadline.
     pub fn new(width: usize, executor: Executor) -> Self {
         let run_bytes = (executor == Executor::Processes && width > 1).then_some(RUN_BYTES_MIN);
         Self { pace: Pace::new(width), spares: 0, deadline: None, run_bytes }
@@ -125,12 +125,12 @@ impl Pool {
         Self { shared: Arc::new(Shared { state, replied: Condvar::new() }), parent: None }
     }
 
-    /// A pool for at most so many runs at once.
+    /// A pool for at most this many runs at once.
     pub fn of_width(width: usize, executor: Executor) -> Self {
         Self::new(Settings::new(width, executor))
     }
 
-    /// The number of its places.
+    /// The number of the pool's slots.
     pub fn width(&self) -> usize {
         self.state().scheduler.width(self.parent)
     }
@@ -141,7 +141,7 @@ impl Pool {
 
     /// Reports the share of the processors that was busy lately, in percent, and whether most runs are still starting.
     pub fn report_load(&self, busy: u64, are_starting: bool) {
-        self.tell(Input::Load { busy, are_starting });
+        self.send(Input::Load { busy, are_starting });
     }
 
     /// Runs all jobs of a source. If the host allows few threads, fewer jobs run at once.
@@ -159,7 +159,7 @@ impl Pool {
             let mut running: BTreeMap<u64, JobId> = BTreeMap::new();
             let mut workers = 0;
             loop {
-                source.look();
+                source.poll();
                 while let free @ 1.. = self.vacancies() {
                     if workers == running.len() {
                         let worker = thread::Builder::new().stack_size(STACK_BYTES);
@@ -170,15 +170,15 @@ impl Pool {
                         }
                     }
                     let Some(job) = source.next(free) else { break };
-                    let place = self.begin(job.places);
-                    assert!(running.insert(job.id, place.id).is_none(), "two running jobs have the same id");
-                    queue.send((job, place)).expect("the receiver outlives this scope");
+                    let slot = self.begin(job.slots);
+                    assert!(running.insert(job.id, slot.id).is_none(), "two running jobs have the same id");
+                    queue.send((job, slot)).expect("the receiver outlives this scope");
                 }
                 if running.is_empty() {
                     return Ok(());
                 }
 
-                if let Ok((id, output)) = ended.recv_timeout(LOOK) {
+                if let Ok((id, output)) = ended.recv_timeout(POLL_INTERVAL) {
                     self.finish(running.remove(&id).expect("it was running"));
                     source.finished(id, output.unwrap_or_else(|panic| self.abandon(&running, panic)));
                 }
@@ -192,28 +192,28 @@ impl Pool {
         })
     }
 
-    /// Applies a function to each item in a job with so many places, and returns the results in the order of the items. Once
-    /// `goes_on` refuses, it interrupts the running jobs and leaves out the rest.
+    /// Applies a function to each item in a job with this many slots, and returns the results in the order of the
+    /// items. Once `goes_on` refuses, it interrupts the running jobs and leaves out the rest.
     ///
     /// # Errors
     /// The host allows no thread at all.
     pub fn map<I: Send, T: Send>(
         &self,
         items: Vec<I>,
-        places: usize,
+        slots: usize,
         goes_on: &dyn Fn() -> bool,
-        work: &(dyn Fn(I, &Place) -> T + Sync),
+        work: &(dyn Fn(I, &Slot) -> T + Sync),
     ) -> Result<Vec<T>> {
-        let mut source = Items { items: items.into_iter(), begun: 0, places, goes_on, work, results: BTreeMap::new() };
+        let mut source = Items { items: items.into_iter(), begun: 0, slots, goes_on, work, results: BTreeMap::new() };
         self.run(&mut source)?;
         Ok(source.results.into_values().collect())
     }
 
     /// Does a job on the caller's thread, however many there are already. Only its runs may have to wait.
-    pub fn run_here<T>(&self, work: impl FnOnce(&Place) -> T) -> T {
-        let place = self.begin(1);
-        let output = catch_unwind(AssertUnwindSafe(|| work(&place)));
-        self.finish(place.id);
+    pub fn run_here<T>(&self, work: impl FnOnce(&Slot) -> T) -> T {
+        let slot = self.begin(1);
+        let output = catch_unwind(AssertUnwindSafe(|| work(&slot)));
+        self.finish(slot.id);
         output.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
@@ -221,7 +221,7 @@ impl Pool {
         self.state().scheduler.vacancies(self.parent)
     }
 
-    fn begin(&self, places: usize) -> Place {
+    fn begin(&self, slots: usize) -> Slot {
         let (interrupts, stopper) = Interrupts::stoppable();
         let mut state = self.state();
         let job = state.next_job;
@@ -229,17 +229,17 @@ impl Pool {
         state.jobs.insert(job, Handles { job: stopper, attempt: None, reply: None });
         drop(state);
 
-        self.tell(Input::Begun { job, parent: self.parent, places });
-        Place { id: job, pool: Self { shared: Arc::clone(&self.shared), parent: Some(job) }, interrupts }
+        self.send(Input::Begun { job, parent: self.parent, slots });
+        Slot { id: job, pool: Self { shared: Arc::clone(&self.shared), parent: Some(job) }, interrupts }
     }
 
     fn cancel(&self, job: JobId) {
         self.state().jobs[&job].job.stop();
-        self.tell(Input::Cancelled { job });
+        self.send(Input::Cancelled { job });
     }
 
     fn finish(&self, job: JobId) {
-        self.tell(Input::Finished { job });
+        self.send(Input::Finished { job });
         self.state().jobs.remove(&job);
     }
 
@@ -259,7 +259,7 @@ impl Pool {
         self.execute(&mut state, Input::Tick { now, room });
     }
 
-    fn tell(&self, input: Input) {
+    fn send(&self, input: Input) {
         self.execute(&mut self.state(), input);
     }
 
@@ -285,7 +285,7 @@ impl Pool {
     }
 }
 
-/// The limits before any run, which is taken to need so many bytes.
+/// The limits before any run, which is assumed to need this many bytes.
 fn first_limits(meter: &mut Meter, run_bytes: u64) -> Limits {
     let room = meter.measure();
     let guess = if meter.has_memory_limit() { LIMITED_RUN_BYTES } else { run_bytes };
@@ -295,11 +295,11 @@ fn first_limits(meter: &mut Meter, run_bytes: u64) -> Limits {
     )
 }
 
-fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Place)>>, results: &Sender<(u64, thread::Result<T>)>) {
+fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Slot)>>, results: &Sender<(u64, thread::Result<T>)>) {
     loop {
         let next = jobs.lock().expect("waiting for a job can't panic").recv();
-        let Ok((job, place)) = next else { return };
-        let output = catch_unwind(AssertUnwindSafe(|| (job.work)(&place)));
+        let Ok((job, slot)) = next else { return };
+        let output = catch_unwind(AssertUnwindSafe(|| (job.work)(&slot)));
         results.send((job.id, output)).expect("the receiver outlives the workers");
     }
 }
@@ -307,9 +307,9 @@ fn work<T>(jobs: &Mutex<Receiver<(Job<'_, T>, Place)>>, results: &Sender<(u64, t
 struct Items<'a, I, T> {
     items: std::vec::IntoIter<I>,
     begun: u64,
-    places: usize,
+    slots: usize,
     goes_on: &'a dyn Fn() -> bool,
-    work: &'a (dyn Fn(I, &Place) -> T + Sync),
+    work: &'a (dyn Fn(I, &Slot) -> T + Sync),
     results: BTreeMap<u64, T>,
 }
 
@@ -323,7 +323,7 @@ impl<'a, I: Send, T: Send> Source<'a> for Items<'a, I, T> {
         let item = self.items.next()?;
         let work = self.work;
         self.begun += 1;
-        Some(Job::new(self.begun, move |place| work(item, place)).with_places(self.places))
+        Some(Job::new(self.begun, move |slot| work(item, slot)).with_slots(self.slots))
     }
 
     fn wants(&self, _: u64) -> bool {

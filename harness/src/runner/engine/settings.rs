@@ -50,7 +50,7 @@ pub(crate) struct Runner {
 /// The end of a run that may have been stopped.
 pub(crate) struct Finished {
     pub execution: Result<ExecutedRun>,
-    /// How long it took, with the judgement.
+    /// How long the run took, including its check.
     pub took: Duration,
     pub is_stopped: bool,
     pub attempt: Attempt,
@@ -64,12 +64,12 @@ impl RunSettings {
         settings
     }
 
-    /// For runs that keep their files.
+    /// A runner with these settings, for runs that keep their files.
     pub fn runner(self) -> Result<Runner> {
         Ok(Runner { program: info::program(&self.launch.program)?, settings: self })
     }
 
-    /// For runs in virtual time that keep none. The nodes' files go to `scratch`.
+    /// Trials with these settings, for runs in virtual time that keep no files. The nodes' files go to `scratch`.
     pub fn trials<'a>(&'a self, scratch: &'a Path) -> Result<Trials<'a>> {
         let Self { system, launch, foreign: _, executor, init_timeout_us, options } = self;
         let trials = Trials::new(Subject { system, launch }, *executor, scratch)?;
@@ -78,7 +78,7 @@ impl RunSettings {
 }
 
 impl Runner {
-    /// The order for a run whose folder is created in `results`.
+    /// The specification of a run whose folder is created in `results`.
     pub fn spec<'a>(&'a self, plan: &'a Plan, results: &'a Path) -> RunSpec<'a> {
         let RunSettings { system, launch, foreign, executor, init_timeout_us, options } = &self.settings;
         RunSpec {
@@ -161,7 +161,7 @@ pub(crate) fn attempt(execution: &Result<ExecutedRun>, system: &System, plan: &P
     attempt
 }
 
-/// The same for a run whose outcome is known.
+/// Like [`attempt`], for a run whose outcome is known.
 pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &System, plan: &Plan) -> Attempt {
     let record = &run.record;
     let has_checker_failed = record.judged.checker_error.is_some() && !outcome.never_started();
@@ -175,14 +175,15 @@ pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &Syst
     }
 }
 
-/// The same for a run that ended with an error.
+/// Like [`attempt`], for a run that ended with an error.
 pub(crate) fn broken_attempt(error: &anyhow::Error) -> Attempt {
     let outcome = RunOutcome::Undecided(Doubt::Harness);
     Attempt { is_aborted: true, limit: limit_behind_error(error), ..Attempt::new(outcome) }
 }
 
-/// How long a run of a plan may take to reach its verdict, even if the system hangs. A run that takes longer is stopped.
-pub(crate) fn patience(system: &System, init_timeout_us: u64, plan: &Plan) -> Duration {
+/// How long a run of a plan may take to reach its verdict, even if the system hangs. A run that takes longer is
+/// stopped.
+pub(crate) fn run_timeout(system: &System, init_timeout_us: u64, plan: &Plan) -> Duration {
     let tests = system.real().into_iter().flat_map(|real| real.tests(plan.seed)).flatten();
     let limits = tests.filter(|test| !test.until_end).map(|test| Duration::from_micros(test.limit));
     let settle = Duration::from_millis(system.bound_ms(plan));
@@ -194,7 +195,8 @@ pub(crate) fn patience(system: &System, init_timeout_us: u64, plan: &Plan) -> Du
     if plan.surroundings.faulty_return && !plan.faulty.is_empty() {
         for_return = start + 2 * settle + 3 * Duration::from_micros(agreement_us);
     }
-    // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host was busy.
+    // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host
+    // was busy.
     2 * Duration::from_micros(plan.length_us)
         + 4 * (start + 2 * settle + limits.sum::<Duration>())
         + 9 * Duration::from_micros(agreement_us)

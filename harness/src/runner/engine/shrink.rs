@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Step, shrink, shrink_step};
 
 use super::cause::Cause;
-use super::real_shrink::{Confirmed, Milestone, Needs, RealSearch};
+use super::real_shrink::{Confirmed, Milestone, NeededChoices, RealSearch};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::runner::replay::PastRun;
@@ -33,8 +33,8 @@ pub(crate) struct Smallest {
     /// On real processes, if the plan is smaller: the folder of a failing run, and how often the plan failed again.
     pub evidence: Option<(PathBuf, Confirmed)>,
     /// The drawn variants and background requests that it still has.
-    pub needs: Needs,
-    /// Whether it fails reliably, and passes without any one of its faults.
+    pub needs: NeededChoices,
+    /// Whether the plan fails reliably, and passes without any one of its faults.
     pub is_proven: bool,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Smallest {
 pub(crate) enum Depth {
     /// Only try the best suspects, alone and in pairs.
     Suspects,
-    /// Do all that comes after that.
+    /// Do all that comes after trying the suspects.
     Rest,
     Full,
 }
@@ -78,7 +78,14 @@ pub(crate) fn in_virtual_time(
     let plan = shrink(plan, &mut oracle);
     // Shrinking ends by itself only after it has tried the plan without each fault.
     let is_proven = goes_on();
-    Smallest { plan, tried: oracle.tried, lacked_time: !has_time(), evidence: None, needs: Needs::default(), is_proven }
+    Smallest {
+        plan,
+        tried: oracle.tried,
+        lacked_time: !has_time(),
+        evidence: None,
+        needs: NeededChoices::default(),
+        is_proven,
+    }
 }
 
 /// Shrinks a failing plan on real processes, and confirms the result of each step. An error stays in `search`.
@@ -110,7 +117,7 @@ pub(crate) fn on_processes(search: &mut RealSearch<'_>, plan: Plan, depth: Depth
 
     let Milestone { mut plan, evidence, mut confirmed, is_proven, .. } = current;
     search.evidence = evidence;
-    let mut needs = Needs::default();
+    let mut needs = NeededChoices::default();
     if proves_choices && search.evidence.is_some() {
         needs = search.prove_choices(&mut plan, &mut confirmed);
     }

@@ -1,4 +1,5 @@
-//! The rule for failed starts. Over thousands of runs some starts fail by chance, but a crash or a pattern is a finding.
+//! The rule for failed starts. Over thousands of runs some starts fail by chance, but a crash or a pattern is a
+//! finding.
 
 use std::fmt;
 
@@ -7,10 +8,10 @@ use crate::host::exit::Exit;
 use crate::host::text::counted;
 
 /// Fewer failed starts than this may be chance, unless there was no other start.
-const FEW: u64 = 3;
-/// At most one start in so many may fail.
+const BY_CHANCE: u64 = 3;
+/// At most one start in this many may fail.
 const ONE_IN: u64 = 10;
-/// After so many failed starts in a row, the system has stopped starting.
+/// After this many failed starts in a row, the system has stopped starting.
 const IN_A_ROW_MAX: u64 = 5;
 
 /// The starts of one system, in the order of its runs.
@@ -50,14 +51,14 @@ impl Starts {
         self.has_stopped |= self.in_a_row >= IN_A_ROW_MAX;
     }
 
-    /// Takes a successful start that is counted elsewhere.
+    /// Notes a successful start that is counted elsewhere.
     pub fn end_streak(&mut self) {
         self.in_a_row = 0;
     }
 
     /// Whether more runs would only fail to start too.
     pub fn is_hopeless(&self) -> bool {
-        self.has_stopped || self.failed == self.all && self.failed >= FEW
+        self.has_stopped || self.failed == self.all && self.failed >= BY_CHANCE
     }
 
     /// The gravest problem, if there is one.
@@ -75,9 +76,9 @@ impl Starts {
     }
 }
 
-/// Whether so many mishaps among all runs are more than chance.
+/// Whether this many mishaps among all runs are more than chance.
 pub(crate) fn is_too_often(mishaps: u64, all: u64) -> bool {
-    mishaps >= FEW && mishaps.saturating_mul(ONE_IN) > all
+    mishaps >= BY_CHANCE && mishaps.saturating_mul(ONE_IN) > all
 }
 
 impl StartProblem {

@@ -8,7 +8,7 @@ use super::starts::{StartProblem, Starts, is_too_often};
 use crate::host::exit::Exit;
 use crate::host::text::counted;
 
-/// At most one run in so many may lack a verdict because the host was late.
+/// At most one run in this many may lack a verdict because the host was late.
 const LATE_ONE_IN: u64 = 100;
 /// The gaps of runs whose verdict is OK.
 const OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::AllButSurvival];
@@ -16,13 +16,14 @@ const OF_OK_RUNS: [Gap; 3] = [Gap::LeaderUnderFaults, Gap::Promises, Gap::AllBut
 /// What a command accepts among runs without a violation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tolerance {
-    /// The gaps with which a run still counts as held.
+    /// The gaps with which a run still counts as OK.
     accepted_gaps: &'static [Gap],
-    /// At most one run in so many may be untested. `None`: any number, as long as one run tested something.
+    /// At most one run in this many may be untested. `None`: any number, as long as one run tested something.
     untested_one_in: Option<u64>,
-    /// Whether failed starts fall under the rule of [`Starts`]. Otherwise each is undecided.
+    /// Whether failed starts fall under the rule of [`Starts`]. Otherwise each is a run without a verdict.
     excuses_failed_starts: bool,
-    /// Whether a run holds however few requests it had, as long as the system came back. It is undecided if even that is not shown.
+    /// Whether a run is OK however few requests it had, as long as the system came back. It has no verdict if even that
+    /// is not shown.
     needs_only_recovery: bool,
 }
 
@@ -40,7 +41,8 @@ impl Tolerance {
     pub const SEARCH: Self = Self { accepted_gaps: &[Gap::LeaderUnderFaults], untested_one_in: None, ..Self::RUNS };
     /// For `Check`, which has tried a start again before it counts the run.
     pub const CHECK: Self = Self { untested_one_in: None, ..Self::HUNT };
-    /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test something.
+    /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test
+    /// something.
     pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::CHECK };
 
     /// What an outcome counts as in a command with this tolerance.
@@ -252,7 +254,7 @@ mod tests {
     const HELD: RunOutcome = RunOutcome::Held;
     const UNSTARTED: RunOutcome = RunOutcome::Undecided(Doubt::NeverStarted);
 
-    /// The tally of so many runs with each outcome, in this order.
+    /// The tally of this many runs with each outcome, in this order.
     fn tally(tolerance: Tolerance, runs: &[(u64, RunOutcome)]) -> Tally {
         let mut tally = Tally::new(tolerance);
         for (count, outcome) in runs {

@@ -42,18 +42,20 @@ pub(crate) struct Undecided {
     /// The label of the entry in `[[expected]]` that matches it.
     #[serde(skip)]
     pub expected: Option<String>,
-    /// Whether the host was busy during its failed start. That varies from run to run, so it is not a part of the reason.
+    /// Whether the host was busy during its failed start. That varies from run to run, so it is not a part of the
+    /// reason.
     #[serde(skip)]
     pub was_host_busy: bool,
 }
 
-/// The counts of such runs by their reasons, the gravest first.
+/// The counts of runs without a verdict by their reasons, the gravest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UndecidedRuns(Vec<Group>);
 
+/// The runs that lack a verdict for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
-    /// That of its first run. The group that counts all those for which there is no room has no words.
+    /// The reason of the group's first run. It is empty in the group that counts all runs for which there is no room.
     #[serde(flatten)]
     reason: Undecided,
     count: u64,
@@ -70,40 +72,41 @@ impl Undecided {
         Self { doubt, why: why.to_owned(), expected: None, was_host_busy: false }
     }
 
-    /// Looks into a run of this system; `None` if it has a verdict, or only tested too little.
+    /// Finds out why a run of this system has no verdict; `None` if it has one, or only tested too little.
     pub(super) fn of(run: &RunRecord, system: &System) -> Option<Self> {
         let RunOutcome::Undecided(doubt) = RunOutcome::of(&run.judged) else { return None };
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
-        let mut found = Self::new(doubt, &reason(run.verdict()));
+        let mut missing_verdict = Self::new(doubt, &reason(run.verdict()));
         if doubt == Doubt::NeverStarted {
             let mut errors = errors();
             errors.extend(logged_panic(run.path()));
             let crash = errors.iter().find(|error| error.is_crash);
-            found.doubt = if crash.is_some() { Doubt::CrashedAtStart } else { doubt };
-            found.why += &quote(crash.or(errors.first()));
-            return Some(found);
+            missing_verdict.doubt = if crash.is_some() { Doubt::CrashedAtStart } else { doubt };
+            missing_verdict.why += &quote(crash.or(errors.first()));
+            return Some(missing_verdict);
         }
         let mut quoted = String::new();
         let may_be_late = run.judged.checker_error.is_none() && run.judged.reasons().iter().all(may_come_from_lateness);
         match &run.facts().blame {
-            Some(Blame::Host) if may_be_late => found.doubt = Doubt::Host,
+            Some(Blame::Host) if may_be_late => missing_verdict.doubt = Doubt::Host,
             Some(Blame::ExitsOf(node)) => quoted = quote(errors().iter().rfind(|error| error.node == *node)),
             _ => {}
         }
-        found.why += &quoted;
+        missing_verdict.why += &quoted;
         let reasons = run.judged.reasons().iter().filter(|reason| RunOutcome::gap_of(reason, run.verdict()).is_none());
-        found.expect(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
-        Some(found)
+        missing_verdict.expect(&Vec::from_iter(reasons.map(|reason| format!("{reason}{quoted}"))), system);
+        Some(missing_verdict)
     }
 
-    /// For a run whose violations are all expected, and which leaves something else open.
+    /// The reason for a run whose violations are all expected, and which leaves something else open.
     pub(super) fn beside_violations(why: &str, system: &System) -> Self {
-        let mut found = Self::new(Doubt::Unchecked, why);
-        found.expect(&[why.to_owned()], system);
-        found
+        let mut missing_verdict = Self::new(Doubt::Unchecked, why);
+        missing_verdict.expect(&[why.to_owned()], system);
+        missing_verdict
     }
 
-    /// Marks it as expected if each of its reasons is. So one entry can't hide a new reason beside the known one.
+    /// Marks the lack of a verdict as expected if each of its reasons is. So one entry can't hide a new reason beside
+    /// the known one.
     fn expect(&mut self, reasons: &[String], system: &System) {
         let entries = system.expected_undecided();
         let entry_for = |why: &String| {
@@ -116,7 +119,7 @@ impl Undecided {
         }
     }
 
-    /// What tells it apart from others: its words without numbers.
+    /// What distinguishes this reason from others: its words without numbers.
     pub fn key(&self) -> String {
         format!("{:?} {}", self.doubt, template(&self.why))
     }
@@ -205,7 +208,7 @@ impl UndecidedRuns {
         }
     }
 
-    /// Each in words, with the folder of its run. A relative folder is below `base`.
+    /// Each group in words, with the folder of its run. A relative folder is below `base`.
     pub fn listed(&self, base: &Path) -> Vec<(String, Option<String>)> {
         let folder = |run: &String| harmless(&base.join(run).display().to_string()).to_string();
         self.0.iter().map(|group| (group.in_words(), group.run.as_ref().map(folder))).collect()

@@ -1,4 +1,5 @@
-//! The clock of a search. If all nodes are in this process, it shows processor time, so the machine's load does not matter.
+//! The clock of a search. If all nodes are in this process, it shows processor time, so the host's load does not
+//! matter.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -18,12 +19,12 @@ pub enum SearchClock {
 }
 
 impl SearchClock {
-    /// Begins now.
+    /// Starts the clock.
     pub fn begin(executor: Executor, who: UsageWho) -> Self {
         if executor == Executor::Sim { Self::Processor(who, processor_time(who)) } else { Self::Wall(Instant::now()) }
     }
 
-    /// The time since then.
+    /// The time since the clock was started.
     pub fn spent(&self) -> Duration {
         match self {
             Self::Processor(who, before) => processor_time(*who).saturating_sub(*before),

@@ -1,13 +1,13 @@
 //! Prepares the replay of a run that came in an archive, perhaps from another computer.
 //!
-//! The run names paths that only its sender has. An archive may hold the system's files, such as its *description*
-//! (how to start it), in the folder [`SYSTEM`], listed in a *manifest*. This module points the run at those, and finds
-//! local stand-ins for the programs that were not packed. In a [`PastRun`], the paths are in `plan.algorithm` (the
-//! description), `foreign` (the programs of `--bin`) and `script` (the user's command that injected faults).
+//! The run names paths that only its sender has. An archive may hold the system's files, such as its description, in
+//! the folder [`SYSTEM`], listed in a [`Manifest`]. This module points the run at those, and finds local replacements
+//! for the programs that were not packed. In a [`PastRun`], the paths are in `plan.algorithm` (the description),
+//! `foreign` (the programs of `--bin`) and `script` (the user's command that injected faults).
 //!
 //! `open_to_repeat` is the entry point. The parent module calls `relocate` whenever it opens a run, and
-//! `start_of_packed` when it enters the run's working directory. The user gives *consent* to start a stranger's
-//! programs with `--trust`.
+//! `start_of_packed` when it enters the run's working directory. The user consents to start a stranger's programs with
+//! `--trust`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -71,11 +71,11 @@ impl PastRun {
     fn was_made_here(run: &Path) -> Result<bool> {
         let mut past = Self::open_with(run, Files::Original)?;
 
-        let here = std::env::current_dir()?;
+        let working_dir = std::env::current_dir()?;
         // The clone is a dummy for the output path that `enter_working_directory` makes absolute.
         let is_trusted =
-            past.enter_working_directory(&mut here.clone()).is_ok() && past.check_already_trusted().is_ok();
-        std::env::set_current_dir(here)?;
+            past.enter_working_directory(&mut working_dir.clone()).is_ok() && past.check_already_trusted().is_ok();
+        std::env::set_current_dir(working_dir)?;
         Ok(is_trusted)
     }
 
@@ -126,7 +126,8 @@ fn absolute_if_present(file: &Path) -> PathBuf {
     absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned())
 }
 
-/// The path to use for a program: `file` if it is in one of `places` or in `PATH`, and else a stand-in if there is one.
+/// The path to use for a program: `file` if it is in one of `places` or in `PATH`, and else a replacement if there is
+/// one.
 fn find_program(file: &Path, places: &[&Path]) -> PathBuf {
     let exists = places.iter().any(|place| place.join(file).exists()) || searched(file).exists();
     // A name with a tag refers to an image.
@@ -134,9 +135,9 @@ fn find_program(file: &Path, places: &[&Path]) -> PathBuf {
         return file.to_owned();
     }
 
-    if let Some(own) = find_by_name(file) {
-        report_stand_in(&own, file);
-        return own;
+    if let Some(replacement) = find_by_name(file) {
+        report_replacement(&replacement, file);
+        return replacement;
     }
 
     let advice = format!("the run is missing {}; put your copy in this directory, or use --bin", file.display());
@@ -171,7 +172,7 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
         // Never write outside `system`: a folder that was unpacked by another tool may have symbolic links.
         let existing = parent.ancestors().find_map(|folder| folder.canonicalize().ok());
         anyhow::ensure!(
-            existing.is_some_and(|it| system.canonicalize().is_ok_and(|ours| it.starts_with(ours))),
+            existing.is_some_and(|folder| system.canonicalize().is_ok_and(|ours| folder.starts_with(ours))),
             "{} points outside its directory",
             place.display()
         );
@@ -179,10 +180,10 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
         // `root` is the sender's folder that was packed, which may exist here too.
         let original = manifest.root.join(program);
         match find_by_name(program).or(original.exists().then_some(original)) {
-            Some(own) => {
-                report_stand_in(&own, program);
+            Some(replacement) => {
+                report_replacement(&replacement, program);
                 let _ = fs::remove_file(&place);
-                symlink(own, &place).with_context(|| format!("failed to create {}", place.display()))?;
+                symlink(replacement, &place).with_context(|| format!("failed to create {}", place.display()))?;
             }
             None => {
                 let name = quoted_path(Path::new(program.file_name().unwrap_or_default()));
@@ -203,6 +204,6 @@ fn find_by_name(file: &Path) -> Option<PathBuf> {
     absolute(searched(Path::new(file.file_name()?))).ok().filter(|found| found.exists())
 }
 
-fn report_stand_in(own: &Path, original: &Path) {
-    note(&wrap(&format!("using {} in place of the run's {}", own.display(), original.display()), 0));
+fn report_replacement(replacement: &Path, original: &Path) {
+    note(&wrap(&format!("using {} in place of the run's {}", replacement.display(), original.display()), 0));
 }

@@ -24,11 +24,11 @@ pub(crate) struct Returns<'a> {
     pub failure: Option<Cause>,
     pub runs: u64,
     /// The replays with the same failure.
-    pub same: Runs,
+    pub same: ReplayCount,
     /// The replays that violated the same property in another way.
-    pub alike: Runs,
+    pub alike: ReplayCount,
     /// The replays that violated another property first.
-    pub other: Runs,
+    pub other: ReplayCount,
     /// How many replays had neither a violation nor an OK.
     pub without_verdict: u64,
     /// For each aimed fault that hit its step in the past run, in words: the replays that passed without it.
@@ -37,7 +37,7 @@ pub(crate) struct Returns<'a> {
 
 /// A count of replays, and the folder of the first one.
 #[derive(Default)]
-pub(crate) struct Runs {
+pub(crate) struct ReplayCount {
     pub count: u64,
     pub first: Option<PathBuf>,
 }
@@ -55,9 +55,9 @@ impl<'a> Returns<'a> {
             expected,
             failure: main_cause(record, system),
             runs: 0,
-            same: Runs::default(),
-            alike: Runs::default(),
-            other: Runs::default(),
+            same: ReplayCount::default(),
+            alike: ReplayCount::default(),
+            other: ReplayCount::default(),
             without_verdict: 0,
             missed: BTreeMap::new(),
         }
@@ -71,10 +71,10 @@ impl<'a> Returns<'a> {
         }
 
         let unexpected = sort(&self.expected, &replay.judged, replay.path()).others;
-        let closest = self.failure.as_ref().and_then(|then| then.find_in(&unexpected, replay));
+        let closest = self.failure.as_ref().and_then(|original| original.find_in(&unexpected, replay));
         match (first_failure(replay.verdict()), &self.failure) {
             _ if matches!(closest, Some((_, Likeness::Same))) => self.same.add(replay.path()),
-            (Some(now), Some(then)) if now.property == then.property => self.alike.add(replay.path()),
+            (Some(now), Some(original)) if now.property == original.property => self.alike.add(replay.path()),
             (Some(_), _) => self.other.add(replay.path()),
             (None, Some(_)) => {
                 for miss in self.missed_steps(replay).unwrap_or_default() {
@@ -92,13 +92,13 @@ impl<'a> Returns<'a> {
 
     /// A sentence for each aimed fault that hit its step in the past run, but not in this replay.
     fn missed_steps(&self, replay: &RunRecord) -> Result<BTreeSet<String>> {
-        let then = Effects::read(&self.past.folder)?;
+        let original = Effects::read(&self.past.folder)?;
         let missed = Effects::of(replay)?.missed(&self.past.plan).into_iter();
-        Ok(missed.filter(|fault| fault.step().is_some() && then.has(fault)).map(miss_in_words).collect())
+        Ok(missed.filter(|fault| fault.step().is_some() && original.has(fault)).map(miss_in_words).collect())
     }
 }
 
-impl Runs {
+impl ReplayCount {
     fn add(&mut self, run: &Path) {
         self.count += 1;
         self.first.get_or_insert_with(|| run.to_owned());

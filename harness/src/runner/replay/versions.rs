@@ -1,4 +1,4 @@
-//! A past run with other programs than its own: those of `--bin` and `--upgrade-to`.
+//! Replaces the programs of a past run by those of `--bin` and `--upgrade-to`.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -19,23 +19,32 @@ impl PastRun {
             let why = "so the --upgrade-to program would not run; use --bin to run its plan on another version";
             return Err(usage(format!("{} has no upgrade, {why}", self.origin.display())));
         }
-        let placed = |file: &Path| absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
-        Ok(NodeCommand::of(bin, upgrade_to).map(|typed| typed.with_paths(placed)))
+        let absolute_if_present =
+            |file: &Path| absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
+        Ok(NodeCommand::of(bin, upgrade_to).map(|typed| typed.with_paths(absolute_if_present)))
     }
 
-    /// Lets these programs take the place of the run's own. They need no consent, but whatever still comes from the run does: their
-    /// arguments, the description, or the other version.
+    /// Lets these programs take the place of the run's own. They need no consent, but whatever still comes from the run
+    /// does: their arguments, the description, or the other version.
     pub(crate) fn replace_programs(&mut self, typed: NodeCommand, consent: Consent) -> Result<()> {
-        let (system, then) = (self.system()?, self.foreign.clone().unwrap_or_default());
+        let system = self.system()?;
+        let original = self.foreign.clone().unwrap_or_default();
         let was_trusted = self.launch(&system, consent).is_ok();
-        let is_plain = then.args.is_empty() && then.env.is_empty() && !system.real().is_some_and(Real::is_own);
-        let are_typed = [typed.named_bin().is_some() || then.named_bin().is_none(), typed.upgrade_to.is_some()];
-        let (bin, upgrade_to) = (typed.named_bin().unwrap_or(then.bin), typed.upgrade_to.or(then.upgrade_to));
-        (self.foreign, self.bug) = (Some(NodeCommand { bin, upgrade_to, ..then }), None);
+        let is_bare_program =
+            original.args.is_empty() && original.env.is_empty() && !system.real().is_some_and(Real::is_own);
+        let are_typed = [typed.named_bin().is_some() || original.named_bin().is_none(), typed.upgrade_to.is_some()];
+
+        let bin = typed.named_bin().unwrap_or(original.bin);
+        let upgrade_to = typed.upgrade_to.or(original.upgrade_to);
+        self.foreign = Some(NodeCommand { bin, upgrade_to, ..original });
+        self.bug = None;
+
         let launch = self.system()?.untrusted_launch(self.foreign.as_ref())?;
-        let of_run = launch.versions().zip(are_typed).filter(|(_, is_typed)| !(was_trusted || is_plain && *is_typed));
-        let of_run: Vec<Launch> = of_run.map(|(version, _)| Launch { upgrade: None, ..version.clone() }).collect();
-        admit(&of_run, &self.origin, consent)?;
+        let needing_consent =
+            launch.versions().zip(are_typed).filter(|(_, is_typed)| !(was_trusted || is_bare_program && *is_typed));
+        let needing_consent: Vec<Launch> =
+            needing_consent.map(|(version, _)| Launch { upgrade: None, ..version.clone() }).collect();
+        admit(&needing_consent, &self.origin, consent)?;
         self.is_admitted = true;
         Ok(())
     }

@@ -1,16 +1,15 @@
-//! Creates the *plan* (the requests and faults of a run) that the user asked for: *drawn* at random from a seed, or
-//! read from a file. All commands get their plans here. `run` sets their size and length; searches vary those too.
+//! Creates the plan that the user asked for: drawn from a seed, or read from a file. All commands get their plans here.
+//! `run` sets their size and length; searches vary those too.
 //!
-//! The planner in `temblor_workloads` takes the user's options ([`Wishes`]) and what the system allows ([`Setting`]).
-//! Its plans consist of *scenes*: short sequences of related faults. A *real* system is a set of daemons from a
-//! description file, as opposed to a bundled algorithm. A *machine* is a node's own sandbox, which some faults need.
+//! The planner in `temblor_workloads` takes the user's plan options ([`Wishes`]) and what the system allows
+//! ([`Setting`]).
 //!
-//! A run is inconclusive if a fault that the user requested has no effect. So a short plan for a bundled algorithm is
+//! A run is hardly tested if a fault that the user requested has no effect. So a short plan for a bundled algorithm is
 //! simulated first, and replaced if that would happen.
 //!
-//! `drawn` (from the command line), `varied` (for searches) and `read` (from a file) are the main entry points.
-//! `Executor::Processes` runs in real time, and the other executors in virtual time. A plan's `requested` lists the
-//! faults that must have an effect, and its `surroundings` are settings such as the nodes' disks.
+//! [`drawn`] (from the command line), [`varied`] (for searches) and [`read`] (from a file) are the main entry points. A
+//! plan's `requested` lists the faults that must have an effect, and its `surroundings` are settings such as the nodes'
+//! disks.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -126,7 +125,7 @@ fn setting_for(system: &System, nodes: Vec<String>, options: &Wishes) -> Result<
 
 /// Adds what the planner doesn't know of the system and the executor.
 fn adapt_to_system(mut plan: Plan, executor: Executor, system: &System) -> Plan {
-    // A simulated disk gets its *profile*, the file system that it imitates, from the description or the default.
+    // A simulated disk gets its profile, the file system that it imitates, from the description or the default.
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
     // A plan without `disk` may still need one in real time, as for a power failure of a user's node. Virtual time
     // would refuse a plan with `disk`, so only the profile is recorded.
@@ -441,7 +440,8 @@ mod tests {
     fn the_plan_of_a_seed_is_the_same_with_and_without_a_bug() {
         for entry in BUGS {
             let args = SystemArgs { algorithm: entry.algorithm.to_owned(), over: None, fanout: None, http: false };
-            let (sound, planted) = (System::find(&args, None).unwrap(), System::find(&args, Some(entry.name)).unwrap());
+            let sound = System::find(&args, None).unwrap();
+            let planted = System::find(&args, Some(entry.name)).unwrap();
             for workload in workloads::of(sound.asks()) {
                 let plan = |system| drawn(system, &options(workload.name), Executor::Sim, 7).unwrap();
                 assert_eq!(plan(&sound), plan(&planted), "{}", entry.name);

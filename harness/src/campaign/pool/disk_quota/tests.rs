@@ -4,8 +4,8 @@ use super::*;
 use crate::campaign::records::journal;
 use crate::host::size::parse_size;
 
-/// A campaign with this bound. Each run has 1,000 bytes of history and 10,000 of data; runs 0, 2 and 3 break the same promise, run 4
-/// another one, and run 1 holds. Returns what is left of each run, and the sentence.
+/// A campaign with this bound. Each run has 1,000 bytes of history and 10,000 of data; runs 0, 2 and 3 break the same
+/// promise, run 4 another one, and run 1 holds. Returns what is left of each run, and the sentence.
 fn left(disk: &str) -> (Vec<&'static str>, Option<String>) {
     let results = tempfile::tempdir().unwrap();
     let invocation = json!({ "format": 1, "temblor": "", "name": "night", "hash": "", "runs": 5, "cells": [], "left_out": [],

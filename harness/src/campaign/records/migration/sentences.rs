@@ -1,5 +1,5 @@
-//! Recovers typed state from the sentences of releases up to 0.5, which stored no other. The public functions that take plain lines
-//! use it too.
+//! Recovers typed state from the sentences of releases up to 0.5, which stored no other. The public functions that take
+//! plain lines use it too.
 //!
 //! The phrases are copies on purpose: they have to keep matching what those releases wrote.
 
@@ -118,7 +118,8 @@ pub(crate) fn signature(property: &str, shape: &str, sentence: &str) -> Option<S
     }
 }
 
-/// The error of a saved failure. 0.5 cut that of a test out of the wrong place if the name of its case looked like a quote or a status.
+/// The error of a saved failure. 0.5 cut that of a test out of the wrong place if the name of its case looked like a
+/// quote or a status.
 pub(crate) fn error(property: &str, shape: &str, sentence: &str, stored: &str) -> String {
     if property == TESTS_PASS && signature_of_test(sentence).test_error() == stored {
         signature_of_test(without_case(shape, sentence)).test_error()

@@ -1,19 +1,15 @@
-//! What the tries of a saved failure prove: whether it is back, fixed or unclear, in words and as the state for the next search.
+//! Concludes from the tries of a saved failure whether it is back, fixed or unclear. Gives that in words, and saves the
+//! progress for the next campaign.
 //!
-//! A *try* is one run. It is *clean* if it passed and could have shown the failure. After a fix, a saved plan may pass without being
-//! clean: it tests too little, or its fault waits for a *step* (a disk call, remote call or log line) that no longer comes. Such passes
-//! count only with further evidence:
-//!
-//! - *Substitutes* are new random plans with the same faults, which have to be clean.
-//! - If a step is gone, the fault is tried at each step that the run has now. Such a try is *open* until it has passed.
-//! - If the step still comes, the fault is also tried at its *neighbours*, the occurrences just before and after it.
+//! After a fix, a saved plan may pass without being a clean try: it tests too little, or its fault waits for a step
+//! that no longer comes. Such passes count only with the further evidence that the parent module describes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Build, Priority, Purpose, RetryPolicy, Saved, Try};
+use super::{Build, Priority, Purpose, RetryPolicy, SavedPlan, Try};
 use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::regression::situations;
@@ -23,19 +19,21 @@ use crate::config::options::Executor;
 use crate::host::text::counted;
 
 impl RetryPolicy {
-    /// The tries of a saved plan that count towards a fix: the clean ones, or all passes once a substitute and the other steps have passed.
-    fn credit(&self, saved: &Saved) -> u32 {
+    /// The tries of a saved plan that count towards a fix: the clean ones, or all passes once a substitute and the
+    /// other steps have passed.
+    fn credit(&self, saved: &SavedPlan) -> u32 {
         let has_open_steps = saved.steps.as_ref().is_some_and(|steps| steps.open > 0);
         if self.new.clean == 0 || has_open_steps { saved.clean } else { saved.passes() }
     }
 
     /// The credit of a saved plan, with that of earlier searches.
-    fn total(&self, saved: &Saved) -> u32 {
+    fn total(&self, saved: &SavedPlan) -> u32 {
         self.earlier_passes(saved) + self.credit(saved)
     }
 
-    /// The first saved plan that still needs a clean try. One that had no turn now may have had it in an earlier search.
-    fn unproven(&self) -> Option<&Saved> {
+    /// The first saved plan that still needs a clean try. One that had no turn now may have had it in an earlier
+    /// search.
+    fn unproven(&self) -> Option<&SavedPlan> {
         self.saved.iter().find(|saved| self.total(saved) == 0 || saved.begun() > 0 && self.credit(saved) == 0)
     }
 
@@ -51,8 +49,8 @@ impl RetryPolicy {
 
     /// How many plans that are out of scope still lack the passes for a fix.
     fn skipped_unproven(&self) -> usize {
-        let passes = |key: &String| self.earlier.clean.get(key).copied().unwrap_or(0);
-        self.skipped.iter().filter(|key| passes(key) < self.enough()).count()
+        let passes = |key: &String| self.earlier.clean_tries.get(key).copied().unwrap_or(0);
+        self.skipped.iter().filter(|key| passes(key) < self.passes_needed()).count()
     }
 
     /// How many more runs it takes at least to say anything.
@@ -65,7 +63,7 @@ impl RetryPolicy {
         plans + steps + usize::from(self.lacks_new_plan(Priority::Required))
     }
 
-    /// Whether it has returned, but the user expects that.
+    /// Whether the failure has returned, but the user expects that.
     pub fn is_expected(&self) -> bool {
         self.returned.as_ref().is_some_and(|(_, now)| now.is_expected)
             && self.hidden_by.is_none()
@@ -74,7 +72,7 @@ impl RetryPolicy {
 
     /// Counts a violation of another property as one that may hide this failure, so that it is reported.
     pub fn report_other_violation(&mut self) {
-        self.hidden_by = self.hidden_by.take().or(self.beside.first().cloned());
+        self.hidden_by = self.hidden_by.take().or(self.unrelated.first().cloned());
     }
 
     /// What became of the failure.
@@ -86,7 +84,8 @@ impl RetryPolicy {
         if self.without_faults.is_some() || self.hidden_by.is_some() {
             return Today::FailsOtherwise;
         }
-        // A fixed failure is only tried to notice a reverted fix. Without the time for that, it doesn't make the search inconclusive.
+        // A fixed failure is only tried to notice a reverted fix. Without the time for that, it doesn't make the search
+        // inconclusive.
         if self.earlier.fixed {
             return match self.saved.iter().any(|saved| saved.clean > 0) {
                 _ if self.was_cut => Today::Unclear,
@@ -102,8 +101,9 @@ impl RetryPolicy {
         if !self.has_clean_try() {
             return if self.required_runs() > 0 { Today::Untried } else { Today::Unclear };
         }
-        // It has not been seen again. It is fixed only if each saved plan has passed often enough, and all further evidence is in.
-        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.enough());
+        // The failure has not been seen again. It is fixed only if each saved plan has passed often enough, and all
+        // further evidence is in.
+        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.passes_needed());
         let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
         let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
         if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() && self.skipped_unproven() == 0 {
@@ -113,7 +113,8 @@ impl RetryPolicy {
         }
     }
 
-    /// The result for the journal. Its identity describes what failed today, so that the summary can group it with today's runs.
+    /// The result for the journal. Its identity describes what failed today, so that the summary can group it with
+    /// today's runs.
     pub fn line(&self) -> RegressionLine {
         let today = self.today();
         let mut identity = self.regression.identity();
@@ -128,7 +129,8 @@ impl RetryPolicy {
                 if identity.is_small {
                     identity.shows.clone_from(&now.symptoms);
                 }
-                // Earlier releases saved crashes without their errors. Failures in `sim` are never told apart by errors.
+                // Earlier releases saved crashes without their errors. Failures in `sim` are never told apart by
+                // errors.
                 if now.cause.error.is_some()
                     && identity.error().is_none()
                     && self.regression.executor != Executor::Sim.name()
@@ -149,24 +151,24 @@ impl RetryPolicy {
     }
 
     fn return_in_words(&self, tried: &Try, now: &Return) -> String {
-        let place = match &tried.purpose {
-            Purpose::Saved(at) => match &self.saved[*at].file {
+        let location = match &tried.purpose {
+            Purpose::SavedPlan(at) => match &self.saved[*at].file {
                 Some(file) if self.saved[0].passes() > 0 => format!("its first plan passes, but in {file}: "),
                 _ => String::new(),
             },
             Purpose::Step { fault, is_neighbour: true, .. } => format!("the saved plan passes, but with {fault}: "),
-            Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].doubt),
+            Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].why_unproven),
             Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
             Purpose::WithoutFaults => String::new(),
         };
-        let news = if self.earlier.fixed { "it was marked as fixed, but is back: " } else { "" };
-        format!("{news}{place}{}", now.cause.sentence)
+        let prefix = if self.earlier.fixed { "it was marked as fixed, but is back: " } else { "" };
+        format!("{prefix}{location}{}", now.cause.sentence)
     }
 
     fn absence_in_words(&self, today: Today) -> String {
-        let doubt = self.unproven().map_or(String::new(), |saved| match &saved.file {
-            Some(file) if !saved.doubt.is_empty() => format!("in {file}, {}", saved.doubt),
-            _ => saved.doubt.clone(),
+        let why_unproven = self.unproven().map_or(String::new(), |saved| match &saved.file {
+            Some(file) if !saved.why_unproven.is_empty() => format!("in {file}, {}", saved.why_unproven),
+            _ => saved.why_unproven.clone(),
         });
         match (today, &self.unusable, &self.new.error) {
             _ if self.was_cut => "a run of its plan was stopped before it had a verdict".to_owned(),
@@ -175,14 +177,18 @@ impl RetryPolicy {
             (Today::Fixed | Today::NotSeen, ..) => self.passes_in_words(today),
             (_, Some(why), _) => why.clone(),
             (_, _, Some(why)) => format!("the saved plan passes, but new plans did not run: {why}"),
-            (Today::Untried, ..) if doubt.is_empty() => "time ran out".to_owned(),
-            (Today::Untried, ..) => format!("{doubt}, and time ran out for other plans"),
+            (Today::Untried, ..) if why_unproven.is_empty() => "time ran out".to_owned(),
+            (Today::Untried, ..) => format!("{why_unproven}, and time ran out for other plans"),
             _ if self.new.begun > 0 && self.new.clean == 0 => {
-                let why = if self.new.doubt == doubt { String::new() } else { format!(": {}", self.new.doubt) };
+                let why = if self.new.why_unproven == why_unproven {
+                    String::new()
+                } else {
+                    format!(": {}", self.new.why_unproven)
+                };
                 let new = counted(self.new.begun, "new plan", "new plans");
-                format!("no run could have shown it: {doubt}; {new} proved nothing either{why}")
+                format!("no run could have shown it: {why_unproven}; {new} proved nothing either{why}")
             }
-            _ => format!("it could not be checked: {doubt}"),
+            _ => format!("it could not be checked: {why_unproven}"),
         }
     }
 
@@ -191,7 +197,7 @@ impl RetryPolicy {
         let passes = self.saved.iter().map(|saved| self.total(saved)).min().unwrap_or(0);
         let runs = counted(passes, "run", "runs");
         let mut parts = vec![match regression.found {
-            _ if !regression.is_real() => format!("its plan now passes in {}", regression.executor),
+            _ if !regression.needs_real_time() => format!("its plan now passes in {}", regression.executor),
             Some(then) => format!("0 of {runs} failed, {} of {} before", then.failed, then.of),
             None => format!("0 of {runs} failed, its earlier rate is unknown"),
         }];
@@ -199,7 +205,10 @@ impl RetryPolicy {
             parts.push("nothing has changed in the files that temblor fingerprints".to_owned());
         }
         if let Some(saved) = self.saved.iter().find(|saved| saved.clean == 0 && saved.untested > 0) {
-            parts.push(format!("this rests on new plans, because the saved one proved nothing ({})", saved.doubt));
+            parts.push(format!(
+                "this rests on new plans, because the saved one proved nothing ({})",
+                saved.why_unproven
+            ));
         }
         if self.saved.len() > 1 {
             parts
@@ -207,42 +216,47 @@ impl RetryPolicy {
         }
         if let Some((saved, steps)) = self.saved.iter().find_map(|saved| Some((saved, saved.steps.as_ref()?))) {
             parts.push(match steps.count {
-                0 => format!("{}, and no such step is left", saved.doubt),
-                count => format!("{}, so it was tried at {}", saved.doubt, counted(count, "other step", "other steps")),
+                0 => format!("{}, and no such step is left", saved.why_unproven),
+                count => format!(
+                    "{}, so it was tried at {}",
+                    saved.why_unproven,
+                    counted(count, "other step", "other steps")
+                ),
             });
         }
         if self.new.begun > 0 {
-            let others = BTreeSet::from_iter(self.beside.iter().map(|cause| cause.property.as_str()));
+            let others = BTreeSet::from_iter(self.unrelated.iter().map(|cause| cause.property.as_str()));
             let but = if others.is_empty() { "" } else { ", but some runs violated " };
             let new = counted(self.new.begun, "new plan", "new plans");
             parts.push(format!("it did not appear in {new} either{but}{}", Vec::from_iter(others).join(", ")));
-        } else if let Some(other) = self.beside.first() {
+        } else if let Some(other) = self.unrelated.first() {
             parts.push(format!("it violated {} instead", other.property));
         }
         if today == Today::NotSeen && self.skipped_unproven() > 0 {
             let plans = counted(self.skipped_unproven(), "saved plan needs", "saved plans need");
             parts.push(format!("{plans} other faults or options; `temblor regressions verify` runs all"));
-        } else if today == Today::NotSeen && passes < self.enough() {
-            parts.push(format!("{} runs would show whether it is fixed", self.enough()));
+        } else if today == Today::NotSeen && passes < self.passes_needed() {
+            parts.push(format!("{} runs would show whether it is fixed", self.passes_needed()));
         } else if today == Today::NotSeen {
             parts.push("too few other plans have tested it so far".to_owned());
         }
         parts.join("; ")
     }
 
-    /// The command for the new plan in which it returned.
+    /// The command that runs the new plan in which the failure returned.
     pub fn command(&self) -> Option<String> {
         let (Try { purpose: Purpose::New(seed), runner, .. }, _) = self.returned.as_ref()? else { return None };
         Some(self.regression.command(&runner.settings, *seed))
     }
 
-    /// Records for the next search that it has returned, with the plan that shows it, or else adds the clean tries.
+    /// Records for the next campaign that the failure has returned, with the plan that shows it, or else adds the clean
+    /// tries.
     pub fn save(&self, folder: &Path) -> Result<()> {
         let name = self.regression.name();
         if let Some((tried, _)) = &self.returned {
             // The clean tries so far are void.
             let mut progress = self.earlier.reopened();
-            if !matches!(tried.purpose, Purpose::Saved(_)) {
+            if !matches!(tried.purpose, Purpose::SavedPlan(_)) {
                 situations::keep_latest(folder, &name, &tried.plan)?;
                 // Later tries of that plan need only the faults that had an effect in this run.
                 if let Some(run) = &self.run {
@@ -251,20 +265,20 @@ impl RetryPolicy {
             }
             return progress.save(folder, &name);
         }
-        let has_served = self.new.clean > 0 || self.saved.iter().any(|saved| saved.clean > 0);
+        let has_any_clean_try = self.new.clean > 0 || self.saved.iter().any(|saved| saved.clean > 0);
         // Another shard may have seen it meanwhile.
         let is_current = RegressionState::read(folder, &name) == self.earlier;
-        if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_served || !is_current {
+        if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_any_clean_try || !is_current {
             return Ok(());
         }
-        let mut clean = self.earlier.clean.clone();
+        let mut clean = self.earlier.clean_tries.clone();
         clean.retain(|key, _| self.skipped.contains(key));
         clean.extend(self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))));
         let progress = RegressionState {
             fixed: self.today() == Today::Fixed,
-            clean,
-            steps: &self.earlier.steps | &self.passed_steps,
-            drawn: self.earlier.drawn.saturating_add(self.new.begun),
+            clean_tries: clean,
+            passed_step_plans: &self.earlier.passed_step_plans | &self.passed_steps,
+            new_plans_drawn: self.earlier.new_plans_drawn.saturating_add(self.new.begun),
             clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),
             ..self.earlier.clone()
         };

@@ -1,18 +1,13 @@
-//! Records the results of the *tries* (runs) that check whether a saved failure is still there.
+//! Records the results of the tries that check whether a saved failure is still there.
 //!
-//! A try runs a saved plan, a new random plan, or a saved plan whose fault is aimed at another *step* (a disk call,
-//! remote call or log line). A try is *clean* if it passed and could have shown the failure, and *untested* if it
-//! passed but could not. The failure has *returned* if a try shows it, and is *hidden* if another came in its place.
-//!
-//! `StepGone` means that the fault's step never came, and `instead` has that fault aimed at the steps that did.
-//! *Neighbours* are tries at calls next to or `similar` to a step that still comes. `steps_with` turns such faults into
-//! a queue of tries, without those that passed in earlier campaigns. `doubt` says why the latest try proved nothing.
+//! A try runs a saved plan, a new random plan, or a saved plan whose fault is aimed at another step. Its [`TryResult`]
+//! may call for further tries: at the steps that are left if the fault's own is gone, or at calls similar to a step
+//! that still comes. Those that passed in earlier campaigns are skipped.
 
 use super::{BY_CHANCE, Purpose, Retarget, RetryPolicy, Try};
-use crate::campaign::regression::state::key;
+use crate::campaign::regression::situations::plan_hash;
 use crate::campaign::regression::try_result::TryResult;
 
-// A `RetryPolicy` tracks the tries of one saved failure, whose violation is `cause`.
 impl RetryPolicy {
     /// Records the result of a try. Returns whether its run is now the one that the reports show.
     pub(in super::super) fn record(&mut self, tried: Try, result: TryResult) -> bool {
@@ -21,7 +16,7 @@ impl RetryPolicy {
         }
 
         match &tried.purpose {
-            Purpose::Saved(at) => self.count_saved(*at, &result),
+            Purpose::SavedPlan(at) => self.count_saved(*at, &result),
             Purpose::Step { .. } => self.count_step(tried.clone(), &result),
             Purpose::New(_) => self.count_new(&result),
             Purpose::WithoutFaults => unreachable!("it only follows a return"),
@@ -40,10 +35,10 @@ impl RetryPolicy {
                 self.hidden_by = Some(other);
                 true
             }
-            // `beside` collects the unrelated failures, which can't hide this one.
-            TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. } => {
-                self.beside.push(other);
-                self.beside.len() == 1
+            // An unrelated failure can't hide this one.
+            TryResult::Hidden(other) | TryResult::Clean { unrelated: Some(other), .. } => {
+                self.unrelated.push(other);
+                self.unrelated.len() == 1
             }
             _ => false,
         }
@@ -70,7 +65,6 @@ impl RetryPolicy {
 
     /// Counts a try of the saved plan at this position, and queues the tries at other steps that it calls for.
     fn count_saved(&mut self, at: usize, result: &TryResult) {
-        // `by_chance` is the number of misses that rules out luck: `BY_CHANCE` in real time, and 1 in virtual time.
         // Only one saved plan gets tries at neighbours.
         let by_chance = self.by_chance();
         let has_neighbours = self.has_neighbours();
@@ -82,29 +76,30 @@ impl RetryPolicy {
             TryResult::Clean { similar, .. } => {
                 saved.clean += 1;
                 if !has_neighbours {
-                    saved.neighbours = saved.steps_with(at, similar, Retarget::Neighbour, &self.earlier.steps);
+                    saved.neighbours =
+                        saved.steps_with(at, similar, Retarget::Neighbour, &self.earlier.passed_step_plans);
                 }
             }
             TryResult::Untested(_) => saved.untested += 1,
-            // A try is *undecided* if it gave no verdict on the failure.
-            TryResult::Hidden(_) | TryResult::Undecided(_) => saved.undecided += 1,
+            TryResult::Hidden(_) | TryResult::NoVerdict(_) => saved.no_verdict += 1,
             TryResult::StepGone { instead, .. } => {
                 saved.step_gone += 1;
                 // Each clean try has hit the step, so it takes more misses to believe that the step is gone.
                 if saved.steps.is_none() && saved.step_gone >= by_chance * (1 + saved.clean) {
-                    saved.steps = Some(saved.steps_with(at, instead, Retarget::OtherStep, &self.earlier.steps));
+                    saved.steps =
+                        Some(saved.steps_with(at, instead, Retarget::OtherStep, &self.earlier.passed_step_plans));
                 }
             }
         }
 
-        if let TryResult::Untested(why) | TryResult::Undecided(why) | TryResult::StepGone { why, .. } = result {
-            saved.doubt.clone_from(why);
+        if let TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } = result {
+            saved.why_unproven.clone_from(why);
         }
     }
 
-    /// Counts a try at another step. An undecided one is queued again, up to [`BY_CHANCE`] times.
+    /// Counts a try at another step. One without a verdict is queued again, up to [`BY_CHANCE`] times.
     fn count_step(&mut self, mut tried: Try, result: &TryResult) {
-        let Purpose::Step { saved, fault, is_neighbour, undecided } = &mut tried.purpose else {
+        let Purpose::Step { saved, fault, is_neighbour, no_verdict } = &mut tried.purpose else {
             unreachable!("it is a step")
         };
         let saved = &mut self.saved[*saved];
@@ -112,16 +107,16 @@ impl RetryPolicy {
         // `steps.open` counts the tries that have not passed, so a failed one stays open.
         match result {
             TryResult::Returned(_) | TryResult::Hidden(_) => {}
-            TryResult::Undecided(_) if *undecided < BY_CHANCE => {
-                *undecided += 1;
+            TryResult::NoVerdict(_) if *no_verdict < BY_CHANCE => {
+                *no_verdict += 1;
                 steps.waiting.push_back(tried);
             }
-            TryResult::Undecided(why) => saved.doubt = format!("with {fault}, {why}"),
+            TryResult::NoVerdict(why) => saved.why_unproven = format!("with {fault}, {why}"),
             // A miss passes too, because not every recorded step comes while the fault waits.
             TryResult::Clean { .. } | TryResult::Untested(_) | TryResult::StepGone { .. } => {
                 steps.open -= 1;
-                // `key` identifies the plan, so that later campaigns can skip it.
-                self.passed_steps.insert(key(&tried.plan));
+                // Later campaigns can skip this plan.
+                self.passed_steps.insert(plan_hash(&tried.plan));
             }
         }
     }
@@ -131,10 +126,10 @@ impl RetryPolicy {
         self.new.running -= 1;
         match result {
             TryResult::Clean { .. } => self.new.clean += 1,
-            TryResult::Untested(why) | TryResult::Undecided(why) | TryResult::StepGone { why, .. } => {
-                self.new.doubt.clone_from(why);
+            TryResult::Untested(why) | TryResult::NoVerdict(why) | TryResult::StepGone { why, .. } => {
+                self.new.why_unproven.clone_from(why);
             }
-            TryResult::Hidden(other) => self.new.doubt.clone_from(&other.sentence),
+            TryResult::Hidden(other) => self.new.why_unproven.clone_from(&other.sentence),
             TryResult::Returned(_) => {}
         }
     }

@@ -3,11 +3,13 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::{closing_in, commands_in, details, headline_at, items, kept_as, regressions_option, shown_with};
+use super::{
+    closing_line, commands_in, details, failed_item_lines, first_at_same_step, headline_at, kept_as, regressions_option,
+};
 use crate::campaign::records::expected_causes;
 use crate::campaign::regression::earlier;
 use crate::campaign::reports::summary::Summary;
-use crate::campaign::reports::{coverage, explored, wordings};
+use crate::campaign::reports::{coverage, explored, other_wordings};
 use crate::campaign::search::report::Exploration;
 use crate::host::files::read_within;
 use crate::host::text::harmless;
@@ -30,11 +32,11 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             _ if summary.runs.contains_key("expected") => "Only expected failures occurred.",
             _ => "No violation was found.",
         };
-        let _ = writeln!(text, "{none} {}\n", plain(&closing_in(summary, folder)));
+        let _ = writeln!(text, "{none} {}\n", plain(&closing_line(summary, folder)));
         text.push_str(&earlier(summary));
         return text;
     }
-    let _ = writeln!(text, "{}\n", plain(&closing_in(summary, folder)));
+    let _ = writeln!(text, "{}\n", plain(&closing_line(summary, folder)));
     text.push_str(&earlier(summary));
     // A directory that the user chose may differ from shard to shard, and `regressions` names it.
     let is_chosen = Exploration::read(folder).is_none() && explored::of_all(summary).is_none();
@@ -48,13 +50,14 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
         code(&format!("temblor regressions verify --close{option}"))
     );
     for (at, failure) in summary.failures.iter().enumerate() {
-        let level = if shown_with(summary, at).is_some() { "###" } else { "##" };
+        let level = if first_at_same_step(summary, at).is_some() { "###" } else { "##" };
         let _ = writeln!(text, "{level} {}. {}\n", at + 1, plain(&headline_at(summary, at)));
         let _ = writeln!(text, "{}\n", plain(&details(failure)));
         if !failure.runs.is_empty() {
             let runs = failure.runs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
             let more = if failure.count > failure.runs.len() as u64 { ", ..." } else { "" };
-            let (under, first) = (plain(&failure.under.join(" and under ")), failure.runs[0]);
+            let under = plain(&failure.under.join(" and under "));
+            let first = failure.runs[0];
             let kept = kept_as(failure).map_or(String::new(), |kept| format!(" It is {}.", plain(&kept)));
             let _ = writeln!(
                 text,
@@ -62,7 +65,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
                 failure.seed
             );
         }
-        text.extend(items(summary, at, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
+        text.extend(failed_item_lines(summary, at, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
         let commands = commands_in(summary, failure, folder);
         if !commands.is_empty() {
             let commands = commands.join("\n");
@@ -86,12 +89,13 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
                 }
             }
         }
-        text.push_str(&wordings::markdown(summary, at, folder));
+        text.push_str(&other_wordings::markdown(summary, at, folder));
     }
     text
 }
 
-/// What became of the failures of earlier campaigns, the expected failures, the runs without a verdict, and the excused exits.
+/// What became of the failures of earlier campaigns, the expected failures, the runs without a verdict, and the excused
+/// exits.
 pub fn earlier(summary: &Summary) -> String {
     let lines = earlier::lines(&summary.regressions, &summary.failures);
     let items: String = coverage::versions(summary)
@@ -125,7 +129,8 @@ fn drawn(run: &Path) -> Option<String> {
 
 /// Text from outside as code within a line of Markdown.
 pub(crate) fn code(text: &str) -> String {
-    let (fence, space) = (backticks(text), if text.contains('`') { " " } else { "" });
+    let fence = backticks(text);
+    let space = if text.contains('`') { " " } else { "" };
     format!("{fence}{space}{}{space}{fence}", harmless(text).replace('\n', " "))
 }
 

@@ -1,13 +1,8 @@
-//! Computes the matrix of a campaign's summary: a *cell* for each *place*, which is a system and a set of faults.
+//! Computes the matrix of a campaign's summary, which has a cell for each system and set of faults.
 //!
-//! A *mark* is the result of a run or a cell in one word. `Idle` means that hardly anything was tested. The *outline*
-//! lists the campaign's combinations, over which the run numbers rotate, and a *shard* is one machine's share of these
-//! numbers. In a *search*, the workloads of a system take turns, so one that had no turn is not missing.
-//!
-//! `Held` is a pass, and `Found` means that a deliberately planted bug was found. `Missed` means that it was not, or
-//! that a scheduled cell got no run. `combine` takes the worse of two marks, but `Held` wins over `Idle`. `Runs` is a
-//! journal line that stands for one or more runs; its `reached` is their coverage, and `bites` counts the faults that
-//! had an effect.
+//! A cell has the worst [`RunMark`] of its runs, except that OK wins over hardly tested. A cell that was scheduled but
+//! got no run is marked `Missed`. In a search, the workloads of a system take turns, so one that had no turn is not
+//! missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

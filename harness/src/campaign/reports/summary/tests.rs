@@ -1,4 +1,5 @@
-//! A summary is the same whether runs have their lines or are only counted. Its naive twin keeps every line in memory.
+//! A summary is the same whether runs have their lines or are only counted. The naive implementation keeps every line
+//! in memory.
 
 use std::path::Path;
 

@@ -93,7 +93,7 @@ impl Summary {
     /// The reasons for a cell that never started, and for the systems whose starts have a problem.
     fn failed_starts(&self, runs: &[Runs<'_>], schedule: &Schedule<'_>) -> Vec<(Exit, String)> {
         let never_started = |cell: &&CellSummary| {
-            cell.mark == RunMark::Undecided && cell.reason().is_some_and(MarkReason::is_failed_start)
+            cell.mark == RunMark::NoVerdict && cell.reason().is_some_and(MarkReason::is_failed_start)
         };
         let cell = self
             .matrix

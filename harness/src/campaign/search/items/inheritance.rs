@@ -4,27 +4,32 @@ use anyhow::Result;
 use temblor_workloads::draw::items::{Item, Recordings};
 
 use super::{key, planner};
-use crate::campaign::search::learned::Progress;
-use crate::campaign::search::ownership::{Inherited, Ownership, Part};
+use crate::campaign::search::learned::WorklistProgress;
+use crate::campaign::search::ownership::{Inherited, Ownership, ShardShare};
 use crate::campaign::search::source::progress_name;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
-use crate::runner::sources::worklist::Context;
+use crate::runner::sources::worklist::SearchContext;
 use crate::systems::needs::can_serve_disks;
 
-/// The place of a shard among those that have the worklist of a combination. Several scenarios may share one.
-pub(super) fn part(definition: &Definition, cell: &Cell, shard: Shard) -> Part {
+/// The share of a shard in the worklist of a cell. Several scenarios may have the same worklist.
+pub(super) fn share(definition: &Definition, cell: &Cell, shard: Shard) -> ShardShare {
     let cells = &definition.cells;
     let name = progress_name(cells, cell, None);
     let has_same_list =
         |at: &usize| cells[*at].system.search.is_some() && progress_name(cells, &cells[*at], None) == name;
-    Part::new(definition, &Vec::from_iter((0..cells.len()).filter(has_same_list)), shard)
+    ShardShare::new(definition, &Vec::from_iter((0..cells.len()).filter(has_same_list)), shard)
 }
 
-/// Splits the worklist of a combination, of which earlier searches have left this progress.
-pub(super) fn ownership(cell: &Cell, part: Part, progress: &Progress, context: &Context) -> Result<Ownership> {
-    if part.is_whole() {
+/// Splits the worklist of a cell, of which earlier searches have left this progress.
+pub(super) fn ownership(
+    cell: &Cell,
+    share: ShardShare,
+    progress: &WorklistProgress,
+    context: &SearchContext,
+) -> Result<Ownership> {
+    if share.is_only_shard() {
         return Ok(Ownership::default());
     }
 
@@ -53,5 +58,9 @@ pub(super) fn ownership(cell: &Cell, part: Part, progress: &Progress, context: &
         }
     }
 
-    Ok(Ownership::new(part, &unrecorded, Inherited { situations: recordings.into_keys().collect(), items, recoveries }))
+    Ok(Ownership::new(
+        share,
+        &unrecorded,
+        Inherited { situations: recordings.into_keys().collect(), items, recoveries },
+    ))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlanner, Recordings, Step};
 
-use super::{Context, Findings, Knowledge, Outcome, Progress, Worklist};
+use super::{Findings, Knowledge, Outcome, SearchContext, Worklist, WorklistProgress};
 use crate::config::options::SystemArgs;
 use crate::systems::System;
 
@@ -19,7 +19,7 @@ const SHOWN_BY: [(u32, &str, &str); 4] = [
     (17_780, "runs compact", "crash before write etcd/member/snap/db #7"),
     (20_653, "is far behind (250 writes, restarts)", "defragment is held at sync etcd/member/snap/db.tmp.*"),
 ];
-/// Two cores try about so many items in two minutes.
+/// Two cores try about this many items in two minutes.
 const PROMISING_MAX: usize = 45;
 
 pub(super) fn planner() -> ItemPlanner {
@@ -69,18 +69,19 @@ fn a_counted_call_of_an_action_needs_a_new_cluster() {
 
 #[test]
 fn the_items_of_a_situation_whose_recording_has_failed_run_alone() {
-    let mut list = Worklist::new("etcd".to_owned(), Context::default(), planner(), Arc::default(), Arc::default());
+    let mut list =
+        Worklist::new("etcd".to_owned(), SearchContext::default(), planner(), Arc::default(), Arc::default());
     let items = recorded_items(&list.planner);
-    let listed = items.iter().map(|item| list.list(item.clone(), &Progress::default(), &Findings::default()));
+    let listed = items.iter().map(|item| list.list(item.clone(), &WorklistProgress::default(), &Findings::default()));
     list.items = listed.collect();
 
-    let mut known = Knowledge::default();
-    list.state(&mut known);
+    let mut knowledge = Knowledge::default();
+    list.state(&mut knowledge);
     for (situation, outcome) in [("runs compact", Outcome::Failed), ("runs defragment", Outcome::Held)] {
         let recording = items.iter().find(|item| item.situation == situation && item.is_recording()).unwrap();
-        list.record(&mut known, recording, None, outcome);
+        list.record(&mut knowledge, recording, None, outcome);
 
-        let mut own = list.queue(&known, 1).waiting;
+        let mut own = list.queue(&knowledge, 1).waiting;
         own.retain(|queued| queued.item.situation == situation);
         let has_chains = own.iter().any(|queued| queued.position != ChainPosition::Alone);
         assert!(!own.is_empty());

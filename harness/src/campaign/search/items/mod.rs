@@ -1,4 +1,5 @@
-//! The worklist of a real system as a source of plans.
+//! The worklist of a real system as a source of plans: lists its items, draws a plan for the next chain of them, and
+//! records their outcomes.
 
 mod inheritance;
 #[cfg(test)]
@@ -18,10 +19,12 @@ use temblor_workloads::draw::items::{ChainPosition, Item, ItemPlan, ItemPlanner}
 
 use self::results::Miss;
 use super::chains;
-use super::learned::Progress;
+use super::failed_recoveries::{self, Goal};
+use super::learned::WorklistProgress;
 use super::ownership::{Claim, Ownership};
-use super::source::{Chosen, Knowledge, ListState, Turn, Work, finished, progress_name, with_value};
-use super::suspects::{self, Goal};
+use super::source::{
+    Knowledge, ListState, PlanRequest, PlannedRun, Work, progress_name, with_cell_settings, with_value,
+};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
@@ -30,40 +33,44 @@ use crate::campaign::settings::search_settings::options;
 use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::{self, Capture};
 use crate::run::coverage::behaviours::Observed;
-use crate::runner::sources::feedback::Choice;
+use crate::runner::sources::feedback::GeneratedPlan;
 use crate::runner::sources::screening::{Findings, Screener};
-use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Results, Row, Urgency};
+use crate::runner::sources::worklist::{Entry, Expiry, Outcome, Results, Row, SearchContext, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
 use queue::{Queue, Queued};
 pub(super) use schedule::Schedule;
 use values::DrawnValue;
 
-/// The most items of a chain: at first, and once chains have worked. A longer one saves little more, and reports a failure later.
+/// The most items of a chain: at first, and once chains have worked. A longer one saves little more, and reports a
+/// failure later.
 const CHAIN_FIRST: usize = 4;
 const CHAIN_MAX: usize = 16;
 const CHAIN_TIME_MAX: Duration = Duration::from_secs(120);
-/// How many plans are drawn for one turn, if they are invalid or too long.
+/// How many plans are drawn for one request, if they are invalid or too long.
 const DRAWS: usize = 6;
 /// The promises that any stale read breaks.
 const OF_EACH_READ: [&str; 2] = ["linearizable", "strict-serializable"];
-/// Until a run has been timed, its waits are taken to last so many times the patience. Those of a cluster include elections.
+/// Until a run has been timed, its waits are assumed to last this many times the system's patience. Those of a cluster
+/// include elections.
 const WAITS_OF_CLUSTER: u32 = 12;
 const WAITS_OF_ONE_NODE: u32 = 3;
 
-/// The worklist of one combination.
+/// The worklist of one cell.
 pub(super) struct Worklist {
     name: String,
     /// The value of a drawn variant that its items have; `None` for the defaults.
     value: Option<DrawnValue>,
-    context: Context,
+    context: SearchContext,
     planner: ItemPlanner,
     ownership: Arc<Ownership>,
     screener: Arc<Screener>,
     items: Vec<Listed>,
-    /// What they were listed from: the numbers of recordings and of kinds of connection, and whether a first start had succeeded.
+    /// What `items` was listed from: the numbers of recordings and of kinds of connection, and whether a first start
+    /// had succeeded.
     listed: Option<(u64, usize, bool)>,
     /// The keys of the items whose cluster has failed to start.
     unstarted: BTreeSet<String>,
+    /// How many items have been picked from the queue. Every other pick is random.
     picks: u64,
     /// The most items of the next chain. It falls if items miss their evidence in chains.
     chain_length: usize,
@@ -81,10 +88,10 @@ struct Listed {
     goal: Option<Goal>,
 }
 
-/// Selects the items that a turn may take.
+/// Selects the items that the next plan may try.
 type Wanted<'a> = &'a dyn Fn(&Queued<'_>) -> bool;
 
-/// The planner for a combination with a real system.
+/// The planner for a cell with a real system.
 pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     let mut setting = cell.system.setting(cell.nodes_of(0));
     let mut wishes = cell.plan_options(0)?;
@@ -99,7 +106,7 @@ pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
     let mut planner = ItemPlanner::new(setting, wishes)?;
     let required = options(cell).require;
     let is_judged = |name: &str| {
-        cell.system.promises(name) && required.as_ref().is_none_or(|names| names.iter().any(|its| its == name))
+        cell.system.promises(name) && required.as_ref().is_none_or(|names| names.iter().any(|listed| listed == name))
     };
     planner.judges_each_read = OF_EACH_READ.into_iter().any(is_judged);
     planner.compares_replicas = is_judged(copies::PROPERTY);
@@ -113,7 +120,7 @@ fn key(item: &Item) -> String {
 
 /// The key of an item that may be for a kind of recovery. Such an item changes with each better example.
 fn key_for(item: &Item, goal: Option<&Goal>) -> String {
-    goal.map_or_else(|| key(item), |goal| suspects::key(goal.id))
+    goal.map_or_else(|| key(item), |goal| failed_recoveries::key(goal.id))
 }
 
 pub(super) fn now() -> u64 {
@@ -121,51 +128,55 @@ pub(super) fn now() -> u64 {
 }
 
 impl Worklist {
-    /// The worklist of the combination at this position, in the search with this name; `None` if its settings leave no room for one.
+    /// The worklist of the cell at this position, in the search with this name; `None` if its settings leave no room
+    /// for one.
     pub fn of(
         definition: &Definition,
         at: usize,
         shard: Shard,
         search: &str,
-        known: &mut Knowledge,
+        knowledge: &mut Knowledge,
     ) -> Result<Option<Self>> {
         let cells = &definition.cells;
         let cell = &cells[at];
-        let is_free = cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
+        let leaves_timing_open =
+            cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
         let learns = cell.system.search.as_ref().is_some_and(|search| search.table.feedback);
-        if !is_free || !learns {
+        if !leaves_timing_open || !learns {
             return Ok(None);
         }
         let Some(real) = &cell.launch.real else { return Ok(None) };
         let build = real.build();
         let mut planner = planner(cell)?;
         planner.has_disks = can_serve_disks();
-        let is_apart = planner.has_only_calls();
+        let has_own_list = planner.has_only_calls();
         let name = progress_name(cells, cell, Some(&planner));
-        let context = Context {
+        let context = SearchContext {
             workload: cell.workloads[0].to_owned(),
             build,
             search: search.to_owned(),
-            is_first_workload: is_apart || definition.workloads_beside(at).first() == Some(&at),
+            is_first_workload: has_own_list || definition.workload_siblings(at).first() == Some(&at),
         };
 
         // The workloads of a system share these.
-        if !known.screeners.contains_key(&name) {
-            let part = inheritance::part(definition, cell, shard);
-            let progress = known.learned.worklists.entry(name.clone()).or_default();
-            known.screeners.insert(name.clone(), Arc::new(Screener::new(&progress.screening, &context, now())));
+        if !knowledge.screeners.contains_key(&name) {
+            let share = inheritance::share(definition, cell, shard);
+            let progress = knowledge.learned.worklists.entry(name.clone()).or_default();
+            knowledge.screeners.insert(name.clone(), Arc::new(Screener::new(&progress.screening, &context, now())));
 
-            let inherited = known.inherited.worklists.entry(name.clone()).or_default();
-            known.ownerships.insert(name.clone(), Arc::new(inheritance::ownership(cell, part, inherited, &context)?));
+            let inherited = knowledge.inherited.worklists.entry(name.clone()).or_default();
+            knowledge
+                .ownerships
+                .insert(name.clone(), Arc::new(inheritance::ownership(cell, share, inherited, &context)?));
         }
-        let ownership = Arc::clone(&known.ownerships[&name]);
-        let screener = Arc::clone(&known.screeners[&name]);
+        let ownership = Arc::clone(&knowledge.ownerships[&name]);
+        let screener = Arc::clone(&knowledge.screeners[&name]);
         Ok(Some(Self::new(name, context, planner, ownership, screener)))
     }
 
     fn new(
         name: String,
-        context: Context,
+        context: SearchContext,
         planner: ItemPlanner,
         ownership: Arc<Ownership>,
         screener: Arc<Screener>,
@@ -206,42 +217,45 @@ impl Worklist {
         self.value.as_ref().map(|value| value.label.as_str())
     }
 
-    fn progress<'k>(&self, known: &'k mut Knowledge) -> &'k mut Progress {
-        known.learned.worklists.entry(self.name.clone()).or_default()
+    fn progress<'k>(&self, knowledge: &'k mut Knowledge) -> &'k mut WorklistProgress {
+        knowledge.learned.worklists.entry(self.name.clone()).or_default()
     }
 
-    fn state<'k>(&self, known: &'k mut Knowledge) -> &'k mut ListState {
-        known.lists.entry(self.name.clone()).or_default()
+    fn state<'k>(&self, knowledge: &'k mut Knowledge) -> &'k mut ListState {
+        knowledge.lists.entry(self.name.clone()).or_default()
     }
 
-    /// Lists the items again, if there is news.
-    fn refresh(&mut self, known: &mut Knowledge, cell: &Cell) {
-        self.planner.has_first_start = known.memory(cell).start_us().is_some();
-        let connections = Vec::from_iter(known.memory(cell).connections.iter().cloned());
-        let state = (known.recorded, connections.len(), self.planner.has_first_start);
+    /// Lists the items again, if the search has learned something that changes them.
+    fn refresh(&mut self, knowledge: &mut Knowledge, cell: &Cell) {
+        self.planner.has_first_start = knowledge.memory(cell).start_us().is_some();
+        let connections = Vec::from_iter(knowledge.memory(cell).connections.iter().cloned());
+        let state = (knowledge.recorded, connections.len(), self.planner.has_first_start);
         self.planner.set_connections(connections);
-        self.progress(known);
-        self.state(known);
-        let progress = &known.learned.worklists[&self.name];
+        self.progress(knowledge);
+        self.state(knowledge);
+        let progress = &knowledge.learned.worklists[&self.name];
         self.items.retain(|listed| listed.goal.is_none());
         Arc::clone(&self.screener).with_findings(|findings| {
             if self.listed.replace(state) != Some(state) {
                 // The files of an earlier build keep their items until they are recorded again.
                 self.planner.disks = progress.screening.disks.clone();
                 self.planner.disks.extend(findings.disks.clone());
-                let recordings =
-                    progress.recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
+                let recordings = progress
+                    .recordings
+                    .iter()
+                    .map(|(name, recording)| (name.clone(), recording.steps.clone()))
+                    .collect();
                 let mut items = self.planner.list(&recordings);
-                self.value.iter().for_each(|value| value.keep_new(&mut items, &recordings, &known.learned));
+                self.value.iter().for_each(|value| value.keep_new(&mut items, &recordings, &knowledge.learned));
                 self.ownership.break_ties(&mut items);
                 self.items = items.into_iter().map(|item| self.list(item, progress, findings)).collect();
             }
 
             let items = self.items.iter().map(|listed| &listed.item);
             let recordings = Vec::from_iter(items.filter(|item| item.is_recording()));
-            for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
-                let entry = Entry { key: suspects::key(goal.id), expiry: Expiry::NewBuild };
-                let claim = if self.ownership.has_suspect(goal.id) { Claim::Own } else { Claim::OtherPart };
+            for (item, goal) in failed_recoveries::items(findings, &progress.results, &self.planner, &recordings) {
+                let entry = Entry { key: failed_recoveries::key(goal.id), expiry: Expiry::NewBuild };
+                let claim = if self.ownership.owns_failed_recovery(goal.id) { Claim::Own } else { Claim::OtherShare };
                 self.items.push(Listed { entry, item, claim, goal: Some(goal) });
             }
         });
@@ -261,15 +275,15 @@ impl Worklist {
             .then(|| Capture::new(wanted))
     }
 
-    fn list(&self, item: Item, progress: &Progress, findings: &Findings) -> Listed {
+    fn list(&self, item: Item, progress: &WorklistProgress, findings: &Findings) -> Listed {
         let lacks_states = self.planner.has_disks
             && self.value.is_none()
             && progress.recordings.contains_key(&item.situation)
             && findings.lacks(&item.situation);
         // Tests and clients change more often than their build shows, and crash states are not saved.
-        let is_fleeting =
+        let expires_with_search =
             item.is_sweep() || item.is_of_connection() || item.is_recording() && (item.is_of_calls() || lacks_states);
-        let expiry = if is_fleeting { Expiry::NewSearch } else { Expiry::NewBuild };
+        let expiry = if expires_with_search { Expiry::NewSearch } else { Expiry::NewBuild };
         let key = key(&item);
         let claim = self.ownership.claim(&item, &key);
         Listed { entry: Entry { key, expiry }, item, claim, goal: None }
@@ -281,8 +295,8 @@ impl Worklist {
         self.overhead.unwrap_or(Duration::from_secs(1) + patience * waits)
     }
 
-    fn is_recording(&self, known: &Knowledge) -> bool {
-        known.lists.get(&self.name).is_some_and(|list| list.taken.values().any(|is_recording| *is_recording))
+    fn is_recording(&self, knowledge: &Knowledge) -> bool {
+        knowledge.lists.get(&self.name).is_some_and(|list| list.taken.values().any(|is_recording| *is_recording))
     }
 
     /// The situations whose recordings have failed. Their items would fail too, and waste the rest of a chain.
@@ -293,9 +307,9 @@ impl Worklist {
     }
 
     /// The items that may run now.
-    fn queue(&self, known: &Knowledge, seed: u64) -> Queue<'_> {
-        let results = &known.learned.worklists[&self.name].results;
-        let ListState { taken, alone, .. } = &known.lists[&self.name];
+    fn queue(&self, knowledge: &Knowledge, seed: u64) -> Queue<'_> {
+        let results = &knowledge.learned.worklists[&self.name].results;
+        let ListState { taken, alone, .. } = &knowledge.lists[&self.name];
         let mut queue = Queue::new(self.picks, seed);
         queue.has_other_requests = !self.context.is_first_workload;
         let failing = self.failing_situations(results);
@@ -309,15 +323,15 @@ impl Worklist {
                 (Some(urgency), None) if urgency <= Urgency::Missed || !item.is_sweep() => urgency,
                 _ => continue,
             };
-            let is_doomed = !item.is_sweep() && failing.contains(&*item.situation);
-            let is_alone = urgency == Urgency::Missed || is_doomed || alone.contains(&entry.key);
+            let has_failing_situation = !item.is_sweep() && failing.contains(&*item.situation);
+            let is_alone = urgency == Urgency::Missed || has_failing_situation || alone.contains(&entry.key);
             let position = if is_alone { ChainPosition::Alone } else { item.position };
             let tries = if urgency >= Urgency::Missed { results.tries(&entry.key, &self.context) } else { 0 };
             queue.waiting.push(Queued { at, item, claim: *claim, goal: goal.as_ref(), urgency, tries, position });
         }
 
         // A recording brings new items, which are better than any repetition.
-        if self.is_recording(known) {
+        if self.is_recording(knowledge) {
             queue.waiting.retain(|queued| queued.is_open() && queued.claim == Claim::Own);
         } else {
             queue.keep_most_needed();
@@ -326,53 +340,55 @@ impl Worklist {
     }
 
     /// The plan for the next of the wanted items that fit the time.
-    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>, wanted: Wanted<'_>) -> Option<Chosen> {
-        self.refresh(known, turn.cell);
-        let episode_time = self.episode_time.unwrap_or(self.shortest(turn.cell));
+    fn next(&mut self, knowledge: &mut Knowledge, request: &PlanRequest<'_>, wanted: Wanted<'_>) -> Option<PlannedRun> {
+        self.refresh(knowledge, request.cell);
+        let episode_time = self.episode_time.unwrap_or(self.shortest(request.cell));
         // A chain that the deadline cuts short has no verdict on any of its items.
-        let fitting = (turn.left / 2).min(CHAIN_TIME_MAX).div_duration_f64(episode_time) as usize;
+        let fitting = (request.left / 2).min(CHAIN_TIME_MAX).div_duration_f64(episode_time) as usize;
 
-        let mut queue = self.queue(known, turn.seed);
-        self.state(known).is_at_first_level = self.value.is_none() && queue.is_at_first_level();
+        let mut queue = self.queue(knowledge, request.seed);
+        self.state(knowledge).is_at_first_level = self.value.is_none() && queue.is_at_first_level();
         queue.keep(wanted);
         for _ in 0..DRAWS {
             let chain = queue.take_chain(self.chain_length.min(fitting));
             let first = chain.first()?;
-            let Some(mut chosen) = self.draw(known, turn, &chain).or_else(|| self.draw(known, turn, &chain[..1]))
+            let Some(mut planned) =
+                self.draw(knowledge, request, &chain).or_else(|| self.draw(knowledge, request, &chain[..1]))
             else {
-                self.record_miss(known, first.item, first.goal, Miss::NoPlan);
+                self.record_miss(knowledge, first.item, first.goal, Miss::NoPlan);
                 continue;
             };
-            let (items, _) = chosen.items.as_ref().expect("it was drawn for items");
-            chosen.expected = chosen.expected.max(episode_time * (items.len() as u32 - 1) + self.shortest(turn.cell));
+            let (items, _) = planned.items.as_ref().expect("it was drawn for items");
+            planned.expected =
+                planned.expected.max(episode_time * (items.len() as u32 - 1) + self.shortest(request.cell));
 
-            // A suspect fails early if it does. Its first run may also end after the deadline.
-            let goal = chosen.goal.as_ref();
-            let may_overrun = goal.is_some_and(|goal| goal.is_owed() || goal.is_urgent && !turn.left.is_zero());
-            if chosen.expected * 5 / 4 <= turn.left || turn.is_first || may_overrun {
+            // The run for a failed recovery ends early if it fails. The first such run may also end after the deadline.
+            let goal = planned.goal.as_ref();
+            let may_overrun = goal.is_some_and(|goal| goal.is_owed() || goal.is_urgent && !request.left.is_zero());
+            if planned.expected * 5 / 4 <= request.left || request.is_first || may_overrun {
                 let taken = items.iter().map(|item| (key_for(item, goal), item.is_recording()));
-                self.state(known).taken.extend(taken);
+                self.state(knowledge).taken.extend(taken);
                 self.picks = queue.picks;
-                return Some(chosen);
+                return Some(planned);
             }
         }
         None
     }
 
     /// The plan of a chain; `None` if the model does not allow it.
-    fn draw(&self, known: &mut Knowledge, turn: &Turn<'_>, chain: &[Queued<'_>]) -> Option<Chosen> {
+    fn draw(&self, knowledge: &mut Knowledge, request: &PlanRequest<'_>, chain: &[Queued<'_>]) -> Option<PlannedRun> {
         let Queued { item, goal, urgency, .. } = chain[0];
         // Only a repetition gets other requests than the recording had.
         let is_varied = urgency >= Urgency::Repeated || item.is_of_calls() || item.is_of_connection();
-        let round = if is_varied { self.progress(known).results.tries(&key(item), &self.context) } else { 0 };
+        let round = if is_varied { self.progress(knowledge).results.tries(&key(item), &self.context) } else { 0 };
         let items = Vec::from_iter(chain.iter().map(|queued| queued.item.clone()));
-        let mut drawn = self.planner.draw(&items, round, turn.seed)?;
+        let mut drawn = self.planner.draw(&items, round, request.seed)?;
 
         let mut plan = std::mem::take(&mut drawn.plan);
-        plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
-        let cell = self.value.as_ref().map_or(turn.cell, |value| &value.cell);
-        plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(turn.seed).to_text());
-        Some(Chosen {
+        plan.surroundings.disk = plan.surroundings.disk.map(|disk| request.cell.system.described_disk(disk));
+        let cell = self.value.as_ref().map_or(request.cell, |value| &value.cell);
+        plan.over = cell.system.real().and_then(|real| real.description.selection_of_item(request.seed).to_text());
+        Some(PlannedRun {
             work: if self.value.is_some() { Work::Values } else { Work::Items },
             is_shared_recording: chain[0].is_shared_recording(),
             capture: self.capture(item, goal, &drawn).into(),
@@ -380,46 +396,53 @@ impl Worklist {
             items: Some((items, drawn)),
             value: self.label().map(str::to_owned),
             was_cut: urgency == Urgency::Unfinished,
-            ..Chosen::new(Choice::new(finished(cell, plan), Vec::new()), self.shortest(cell))
+            ..PlannedRun::new(GeneratedPlan::new(with_cell_settings(cell, plan), Vec::new()), self.shortest(cell))
         })
     }
 
-    /// Takes the end of a run, which has no result if it was cut short.
-    fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        let Some((items, drawn)) = &chosen.items else { return };
-        let goal = chosen.goal.as_ref();
+    /// Records the end of a run, which has no `result` if it was cut short.
+    fn end(
+        &mut self,
+        knowledge: &mut Knowledge,
+        cell: &Cell,
+        planned: &PlannedRun,
+        result: Option<(&RunLine, &Observed)>,
+    ) {
+        let Some((items, drawn)) = &planned.items else { return };
+        let goal = planned.goal.as_ref();
         let has_failed_start = result.is_some_and(|(line, _)| line.outcome().never_started());
-        let taken = &mut self.state(known).taken;
+        let taken = &mut self.state(knowledge).taken;
         for (at, item) in items.iter().enumerate() {
             let key = key_for(item, goal);
             taken.remove(&key);
-            // After its second failed start, an item stays taken for the rest of this search. Its own plan may be the cause.
+            // After its second failed start, an item stays taken for the rest of this search. Its own plan may be the
+            // cause.
             if has_failed_start && at == 0 && !self.unstarted.insert(key.clone()) {
                 taken.insert(key, false);
             }
         }
         let Some((line, observed)) = result.filter(|_| !has_failed_start) else {
             for item in items {
-                self.record(known, item, goal, Outcome::NotTried);
+                self.record(knowledge, item, goal, Outcome::NotTried);
             }
             return;
         };
 
         match chains::played(drawn, observed) {
             _ if line.mark == RunMark::Violation => {}
-            _ if items.len() == 1 => self.overhead = Some(chosen.overhead(self.overhead, line)),
+            _ if items.len() == 1 => self.overhead = Some(planned.overhead(self.overhead, line)),
             played => {
-                let own = Duration::from_millis(line.took_ms) / played as u32;
+                let latest = Duration::from_millis(line.took_ms) / played as u32;
                 self.episode_time =
-                    Some(self.episode_time.map_or(own, |so_far| (3 * so_far + own.min(2 * so_far)) / 4));
+                    Some(self.episode_time.map_or(latest, |so_far| (3 * so_far + latest.min(2 * so_far)) / 4));
             }
         }
-        self.record_run(known, cell, chosen, line, observed);
+        self.record_run(knowledge, cell, planned, line, observed);
     }
 
-    fn rows(&mut self, known: &mut Knowledge, cell: &Cell) -> Vec<Row> {
-        self.refresh(known, cell);
-        let results = &self.progress(known).results;
+    fn rows(&mut self, knowledge: &mut Knowledge, cell: &Cell) -> Vec<Row> {
+        self.refresh(knowledge, cell);
+        let results = &self.progress(knowledge).results;
         // The items of a value are listed with those of the defaults.
         let system = self.name.strip_suffix(&with_value("", self.label())).unwrap_or(&self.name);
         let row = |Listed { entry, item, .. }: &Listed| {

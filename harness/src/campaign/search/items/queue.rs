@@ -1,7 +1,8 @@
-//! Which items of a worklist are next.
+//! Chooses the next items of a worklist.
 //!
-//! An item's *level* is the widest of its classes that no item has covered yet. Every other pick takes the best rank. The others are
-//! drawn from the lowest level, because any ranking buries some bugs.
+//! Similar items form classes, from wide to narrow. An item's *level* is the widest of its classes that no item has
+//! covered yet. Every other pick takes the best rank. The others are drawn from the lowest level, because any ranking
+//! buries some bugs.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,28 +11,28 @@ use temblor_workloads::draw::items::{ChainPosition, Item};
 use temblor_workloads::generator::Generator;
 
 use super::Wanted;
+use crate::campaign::search::failed_recoveries::Goal;
 use crate::campaign::search::ownership::Claim;
-use crate::campaign::search::suspects::Goal;
 use crate::runner::sources::worklist::Urgency;
 
 /// What each level adds to a rank. The last is for items without a new class.
 const LEVEL_PENALTIES: [u32; 5] = [0, 1, 2, 6, 10];
 /// What each earlier try adds, so that repetitions go round the whole list.
 const PER_TRY: u32 = 8;
-/// A class is covered by one verdict, or by so many tries that were not met.
+/// A class is covered by one verdict, or by this many tries that were not met.
 const MISSES_MAX: u32 = 2;
 
 /// An item that may run now.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Queued<'a> {
-    /// Its position in the list.
+    /// The item's position in the worklist.
     pub at: usize,
     pub item: &'a Item,
     pub claim: Claim,
-    /// What it has to bring about, if it is a suspect of screening.
+    /// The failed recovery that the item has to reproduce, if screening has added it.
     pub goal: Option<&'a Goal>,
     pub urgency: Urgency,
-    /// How often it has been tried in vain, or repeated.
+    /// How often the item has been tried in vain, or repeated.
     pub tries: u32,
     pub position: ChainPosition,
 }
@@ -46,11 +47,11 @@ pub(super) struct Queue<'a> {
     pub has_other_requests: bool,
     /// The misses of each class.
     coverage: HashMap<u32, u32, RandomState>,
-    chance: Generator,
+    rng: Generator,
 }
 
 impl Queued<'_> {
-    /// Whether it is no mere repetition.
+    /// Whether the item still lacks a result, so that its run is no mere repetition.
     pub fn is_open(&self) -> bool {
         self.urgency <= Urgency::Missed
     }
@@ -59,12 +60,12 @@ impl Queued<'_> {
         self.is_open() && self.tries == 0
     }
 
-    /// Whether it is the first try of an item that comes before the recordings.
+    /// Whether this is the first try of an item that comes before the recordings.
     fn is_early(&self) -> bool {
         self.item.is_early() && self.is_first_try()
     }
 
-    /// Whether it is a first recording with a short prelude, which the first workload makes on behalf of all.
+    /// Whether the item is a first recording with a short prelude, which the first workload makes on behalf of all.
     pub fn is_shared_recording(&self) -> bool {
         self.item.is_recording() && self.item.is_short() && self.is_open()
     }
@@ -87,7 +88,7 @@ impl<'a> Queue<'a> {
             picks,
             has_other_requests: false,
             coverage: HashMap::default(),
-            chance: Generator::new(seed),
+            rng: Generator::new(seed),
         }
     }
 
@@ -106,23 +107,25 @@ impl<'a> Queue<'a> {
         self.waiting.iter().any(|queued| queued.is_open() && self.level(queued.item) == 0)
     }
 
-    /// Keeps only one of these, the first of which there is any: the shard's open items, those of others, and its repetitions.
+    /// Keeps only the first of these groups that has any items: this shard's open items, those of other shards, and
+    /// this shard's repetitions.
     pub fn keep_most_needed(&mut self) {
         // To help with another's situation costs a recording, so a shard keeps to one while it lasts.
         let need = |queued: &Queued<'_>| {
             let is_extra_recording = queued.claim != Claim::Own && queued.item.is_recording();
             (!queued.is_open(), queued.claim, is_extra_recording, is_extra_recording && !queued.item.is_short())
         };
-        let most = self.waiting.iter().map(need).min();
-        self.waiting.retain(|queued| Some(need(queued)) == most);
+        let greatest_need = self.waiting.iter().map(need).min();
+        self.waiting.retain(|queued| Some(need(queued)) == greatest_need);
     }
 
-    /// Drops the items that this turn may not take.
+    /// Drops the items that the next plan may not try.
     pub fn keep(&mut self, wanted: Wanted<'_>) {
         // The first workload tries most items, so their steps should be counted with its requests.
         let may_record = !self.has_other_requests || self.waiting.iter().all(|queued| queued.item.is_recording());
-        let is_left = |queued: &Queued<'_>| queued.is_shared_recording() && queued.urgency != Urgency::Unfinished;
-        self.waiting.retain(|queued| wanted(queued) && (may_record || !is_left(queued)));
+        let is_left_to_first_workload =
+            |queued: &Queued<'_>| queued.is_shared_recording() && queued.urgency != Urgency::Unfinished;
+        self.waiting.retain(|queued| wanted(queued) && (may_record || !is_left_to_first_workload(queued)));
     }
 
     /// Takes the items of the next plan, in their order.
@@ -140,10 +143,10 @@ impl<'a> Queue<'a> {
                 ChainPosition::First | ChainPosition::Last => chain.iter().all(|taken| taken.position != position),
                 _ => position == ChainPosition::Anywhere,
             };
-            let least = first.urgency.max(Urgency::Missed);
-            match self
-                .take(|next| next.item.role() == first.item.role() && next.urgency <= least && is_free(next.position))
-            {
+            let urgency_limit = first.urgency.max(Urgency::Missed);
+            match self.take(|next| {
+                next.item.role() == first.item.role() && next.urgency <= urgency_limit && is_free(next.position)
+            }) {
                 Some(next) => chain.push(next),
                 None => break,
             }
@@ -161,26 +164,26 @@ impl<'a> Queue<'a> {
     }
 
     fn take(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
-        let mut chosen = self.best(&fits)?;
-        if chosen.claim != Claim::Own {
+        let mut picked = self.best(&fits)?;
+        if picked.claim != Claim::Own {
             // Its owner goes by ranks and levels, so a random item is the least likely to be done twice.
-            let pool = Vec::from_iter(self.waiting.iter().copied().filter(fits));
-            chosen = pool[self.chance.random_range(0..pool.len())];
-        } else if chosen.urgency >= Urgency::Untried && !chosen.item.is_recording() && !chosen.is_early() {
+            let candidates = Vec::from_iter(self.waiting.iter().copied().filter(fits));
+            picked = candidates[self.rng.random_range(0..candidates.len())];
+        } else if picked.urgency >= Urgency::Untried && !picked.item.is_recording() && !picked.is_early() {
             // Urgent items, early ones and recordings keep their order.
             self.picks += 1;
             if self.picks.is_multiple_of(2) {
-                chosen = self.draw(fits).unwrap_or(chosen);
+                picked = self.draw(fits).unwrap_or(picked);
             }
         }
-        Some(self.remove(chosen))
+        Some(self.remove(picked))
     }
 
-    fn remove(&mut self, chosen: Queued<'a>) -> Queued<'a> {
-        let position = self.waiting.binary_search_by_key(&chosen.at, |queued| queued.at).expect("it was waiting");
+    fn remove(&mut self, picked: Queued<'a>) -> Queued<'a> {
+        let position = self.waiting.binary_search_by_key(&picked.at, |queued| queued.at).expect("it was waiting");
         self.waiting.remove(position);
-        self.count(chosen.item, None);
-        chosen
+        self.count(picked.item, None);
+        picked
     }
 
     /// The first item with the lowest order, among those that fit.
@@ -204,29 +207,29 @@ impl<'a> Queue<'a> {
     /// Draws a situation, and one of its items of the lowest level. Those that no build has tried come first.
     fn draw(&mut self, fits: impl Fn(&Queued<'_>) -> bool) -> Option<Queued<'a>> {
         let mut lowest = None;
-        let mut pool = Vec::new();
+        let mut candidates = Vec::new();
         for queued in
             self.waiting.iter().filter(|queued| queued.is_open() && !queued.item.is_of_calls() && fits(queued))
         {
             let tier = (self.level(queued.item), !queued.item.is_short(), queued.urgency);
             if lowest.is_none_or(|lowest| tier < lowest) {
                 lowest = Some(tier);
-                pool.clear();
+                candidates.clear();
             }
             if lowest == Some(tier) {
-                pool.push(*queued);
+                candidates.push(*queued);
             }
         }
-        if pool.is_empty() {
+        if candidates.is_empty() {
             return None;
         }
 
-        let situations: HashSet<_, RandomState> = pool.iter().map(|queued| &queued.item.situation).collect();
+        let situations: HashSet<_, RandomState> = candidates.iter().map(|queued| &queued.item.situation).collect();
         let mut situations = Vec::from_iter(situations);
         situations.sort_unstable();
-        let situation = situations[self.chance.random_range(0..situations.len())];
-        pool.retain(|queued| queued.item.situation == *situation);
-        Some(pool[self.chance.random_range(0..pool.len())])
+        let situation = situations[self.rng.random_range(0..situations.len())];
+        candidates.retain(|queued| queued.item.situation == *situation);
+        Some(candidates[self.rng.random_range(0..candidates.len())])
     }
 
     fn level(&self, item: &Item) -> usize {
@@ -346,7 +349,7 @@ mod tests {
         let (planner, aimed) = list();
         let recording = planner.list(&Recordings::new()).into_iter().find(Item::is_recording).unwrap();
         let items = [aimed[0].clone(), aimed[1].clone(), recording, aimed[2].clone(), aimed[3].clone()];
-        let claims = [Claim::Own, Claim::OtherSituation, Claim::OtherSituation, Claim::OtherPart, Claim::Own];
+        let claims = [Claim::Own, Claim::OtherSituation, Claim::OtherSituation, Claim::OtherShare, Claim::Own];
 
         for first in 0..items.len() {
             let mut queue = queue(&items);

@@ -1,4 +1,4 @@
-//! What a run says about the items that it tried.
+//! Decides from a finished run whether each of its items has held, has failed or was not met, and records that.
 
 use temblor_workloads::draw::items::{Episode, Item, ItemPlan, Step};
 
@@ -6,14 +6,14 @@ use super::{CHAIN_MAX, Worklist, key, key_for, now};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::chains;
+use crate::campaign::search::failed_recoveries::Goal;
 use crate::campaign::search::learned::Recording;
-use crate::campaign::search::source::{Chosen, Knowledge};
-use crate::campaign::search::suspects::Goal;
+use crate::campaign::search::source::{Knowledge, PlannedRun};
 use crate::campaign::settings::cells::Cell;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::worklist::Outcome;
 
-/// So many scenes after a situation may still show its events, because logs are read at intervals.
+/// This many scenes after a situation may still show its events, because logs are read at intervals.
 const LATE_SCENES: usize = 3;
 
 /// Why an item was not met.
@@ -58,31 +58,32 @@ impl Worklist {
     /// Records what became of each item of a run, and keeps its recording.
     pub(super) fn record_run(
         &mut self,
-        known: &mut Knowledge,
+        knowledge: &mut Knowledge,
         cell: &Cell,
-        chosen: &Chosen,
+        planned: &PlannedRun,
         line: &RunLine,
         observed: &Observed,
     ) {
-        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
-        let goal = chosen.goal.as_ref();
+        let (items, drawn) = planned.items.as_ref().expect("the run has items");
+        let goal = planned.goal.as_ref();
         let blamed = (line.mark == RunMark::Violation).then(|| chains::blamed(drawn, observed));
         for (at, item) in items.iter().enumerate().take(chains::played(drawn, observed)) {
             let has_own_reads = self.planner.judges_each_read && !drawn.episodes[at].readers.is_empty();
             let lacks_reads = observed.has_unread_writes && !has_own_reads;
             let mark = match &blamed {
-                // The items after a violation stay in the queue, and so do earlier ones if it has cost them their reads.
+                // The items after a violation stay in the queue, and so do earlier ones if it has cost them their
+                // reads.
                 Some(blamed) if at > *blamed.end() || at < *blamed.start() && lacks_reads => continue,
-                Some(blamed) if at < *blamed.start() => RunMark::Held,
+                Some(blamed) if at < *blamed.start() => RunMark::Ok,
                 Some(blamed) if blamed.start() < blamed.end() => {
-                    self.state(known).alone.insert(key(item));
+                    self.state(knowledge).alone.insert(key(item));
                     continue;
                 }
-                _ if line.is_recording() => RunMark::Held,
+                _ if line.is_recording() => RunMark::Ok,
                 _ => line.mark,
             };
 
-            let mut outcome = Self::outcome(chosen, at, mark, observed);
+            let mut outcome = Self::outcome(planned, at, mark, observed);
             if blamed.is_some() && outcome == Err(Miss::UnreadWrites) && has_own_reads {
                 outcome = Ok(Outcome::Held);
             }
@@ -92,10 +93,10 @@ impl Worklist {
                 outcome = Err(Miss::NotProven);
             }
             self.adapt_chains(outcome);
-            let shows_steps = outcome.is_ok() || mark == RunMark::Idle && drawn.faults[at].is_empty();
+            let shows_steps = outcome.is_ok() || mark == RunMark::HardlyTested && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
-                let is_met = self.keep_steps(known, item, drawn, observed);
-                if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
+                let is_met = self.keep_steps(knowledge, item, drawn, observed);
+                if let Some(recording) = planned.take_recording(cell).filter(|_| is_met) {
                     if self.ownership.screens(&item.situation) {
                         self.screener.add(recording, &self.planner);
                     } else {
@@ -110,18 +111,19 @@ impl Worklist {
                 }
             }
             if let Some(step) = item.step() {
-                known.memory(cell).count_aim(&step.event, outcome.is_ok_and(|of| of >= Outcome::Held));
+                knowledge.memory(cell).count_aim(&step.event, outcome.is_ok_and(|outcome| outcome >= Outcome::Held));
             }
             let is_blocked = mark == RunMark::Violation && line.item().is_some_and(|item| item.is_blocked);
             match outcome {
-                _ if is_blocked => self.record(known, item, goal, Outcome::Blocked),
-                Ok(outcome) => self.record(known, item, goal, outcome),
-                Err(miss) => self.record_miss(known, item, goal, miss),
+                _ if is_blocked => self.record(knowledge, item, goal, Outcome::Blocked),
+                Ok(outcome) => self.record(knowledge, item, goal, outcome),
+                Err(miss) => self.record_miss(knowledge, item, goal, miss),
             }
         }
     }
 
-    /// Lets chains grow while items hold. On a system whose episodes lack their evidence, each item would need a second run.
+    /// Lets chains grow while items hold. On a system whose episodes lack their evidence, each item would need a second
+    /// run.
     fn adapt_chains(&mut self, outcome: Result<Outcome, Miss>) {
         self.chain_length = match outcome {
             Ok(Outcome::Held) => CHAIN_MAX.min(self.chain_length + 1),
@@ -131,8 +133,8 @@ impl Worklist {
     }
 
     /// What became of the item at this position in a run.
-    fn outcome(chosen: &Chosen, at: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
-        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
+    fn outcome(planned: &PlannedRun, at: usize, mark: RunMark, observed: &Observed) -> Result<Outcome, Miss> {
+        let (items, drawn) = planned.items.as_ref().expect("the run has items");
         let has_effect = |id: &u32| {
             observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
         };
@@ -147,31 +149,31 @@ impl Worklist {
 
         match mark {
             _ if !drawn.faults[at].iter().all(has_effect) => Err(Miss::NoEffect),
-            _ if chosen.has_met_goal == Some(false) => Err(Miss::OtherState),
+            _ if planned.has_met_goal == Some(false) => Err(Miss::OtherState),
             RunMark::Violation => Ok(Outcome::Failed),
-            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Ok(Outcome::NotTried),
-            RunMark::Held if !has_situation => Err(Miss::NoSituation),
-            RunMark::Held if !has_ending && items[at].is_of_connection() => Err(Miss::NoReturn),
-            RunMark::Held if !episode.needs_data.iter().all(|id| observed.met_data.contains(id)) => Err(Miss::NoData),
-            RunMark::Held if !has_ending || has_stopped_chain => Err(Miss::NoEnding),
-            RunMark::Held if !was_read => Err(Miss::UnreadEpisode),
-            RunMark::Held if drawn.is_approximate => Err(Miss::OtherCall),
-            RunMark::Held if observed.has_unread_writes => Err(Miss::UnreadWrites),
-            RunMark::Held => Ok(Outcome::Held),
-            RunMark::Idle => Err(Miss::HardlyTested),
+            _ if planned.goal.is_some() && planned.has_met_goal.is_none() => Ok(Outcome::NotTried),
+            RunMark::Ok if !has_situation => Err(Miss::NoSituation),
+            RunMark::Ok if !has_ending && items[at].is_of_connection() => Err(Miss::NoReturn),
+            RunMark::Ok if !episode.needs_data.iter().all(|id| observed.met_data.contains(id)) => Err(Miss::NoData),
+            RunMark::Ok if !has_ending || has_stopped_chain => Err(Miss::NoEnding),
+            RunMark::Ok if !was_read => Err(Miss::UnreadEpisode),
+            RunMark::Ok if drawn.is_approximate => Err(Miss::OtherCall),
+            RunMark::Ok if observed.has_unread_writes => Err(Miss::UnreadWrites),
+            RunMark::Ok => Ok(Outcome::Held),
+            RunMark::HardlyTested => Err(Miss::HardlyTested),
             _ => Err(Miss::NoVerdict),
         }
     }
 
     /// Records that an item was not met.
-    pub(super) fn record_miss(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, miss: Miss) {
-        self.record(known, item, goal, Outcome::NotMet);
-        self.progress(known).results.set_reason(&key_for(item, goal), &self.context, miss.in_words());
+    pub(super) fn record_miss(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&Goal>, miss: Miss) {
+        self.record(knowledge, item, goal, Outcome::NotMet);
+        self.progress(knowledge).results.set_reason(&key_for(item, goal), &self.context, miss.in_words());
     }
 
     /// Records what became of an item.
-    pub(super) fn record(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
-        self.progress(known).results.record(&key_for(item, goal), &self.context, outcome, now());
+    pub(super) fn record(&self, knowledge: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
+        self.progress(knowledge).results.record(&key_for(item, goal), &self.context, outcome, now());
         if let Some(goal) = goal.filter(|_| outcome != Outcome::NotTried) {
             self.screener.with_findings(|findings| {
                 let own = findings.kinds.all.iter_mut().filter(|kind| kind.id == goal.id);
@@ -181,7 +183,7 @@ impl Worklist {
     }
 
     /// Keeps the steps of a recording. Returns whether its situation has come about.
-    fn keep_steps(&self, known: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
+    fn keep_steps(&self, knowledge: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
         let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
         let steps = match item.is_of_calls() {
             true => observed.calls.steps(&drawn.scenes),
@@ -191,8 +193,8 @@ impl Worklist {
             && drawn.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
         if is_met {
             let recording = Recording { build: self.context.build.clone(), at: now(), steps };
-            self.progress(known).recordings.entry(item.situation.clone()).or_default().unite(recording);
-            known.recorded += 1;
+            self.progress(knowledge).recordings.entry(item.situation.clone()).or_default().unite(recording);
+            knowledge.recorded += 1;
         }
         is_met
     }
@@ -229,13 +231,14 @@ mod tests {
     use temblor_workloads::draw::items::{Item, ItemPlanner};
     use temblor_workloads::plan::Condition;
 
-    use super::{Chosen, Miss, Observed, Outcome, RunMark, Worklist, chains};
+    use super::{Miss, Observed, Outcome, PlannedRun, RunMark, Worklist, chains};
     use crate::config::options::SystemArgs;
-    use crate::runner::sources::feedback::Choice;
+    use crate::runner::sources::feedback::GeneratedPlan;
     use crate::systems::System;
 
-    /// A chain of etcd with a crash at the end of each situation, and a run of it in which everything happened, one scene per ns.
-    fn chain(situations: &[&str]) -> (Chosen, Observed) {
+    /// A chain of etcd with a crash at the end of each situation, and a run of it in which everything happened, one
+    /// scene per ns.
+    fn chain(situations: &[&str]) -> (PlannedRun, Observed) {
         let args = SystemArgs { algorithm: "etcd".to_owned(), over: None, fanout: None, http: false };
         let system = System::find(&args, None).unwrap();
         let wishes = Wishes { workload: "lin-kv".to_owned(), nemesis: vec!["all".to_owned()], ..Wishes::default() };
@@ -262,34 +265,34 @@ mod tests {
                 .collect(),
             ..Observed::default()
         };
-        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
-        (Chosen { items: Some((items, drawn)), ..chosen }, observed)
+        let planned = PlannedRun::new(GeneratedPlan::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
+        (PlannedRun { items: Some((items, drawn)), ..planned }, observed)
     }
 
     #[test]
     fn an_item_is_not_held_if_its_chain_stopped_after_it() {
-        let (chosen, mut observed) = chain(&["follows", "leads", "follows"]);
-        assert_eq!(Worklist::outcome(&chosen, 1, RunMark::Held, &observed), Ok(Outcome::Held));
+        let (planned, mut observed) = chain(&["follows", "leads", "follows"]);
+        assert_eq!(Worklist::outcome(&planned, 1, RunMark::Ok, &observed), Ok(Outcome::Held));
 
-        observed.scenes = chosen.items.as_ref().unwrap().1.episodes[2].scenes.start;
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
-        assert_eq!(Worklist::outcome(&chosen, 1, RunMark::Held, &observed), Err(Miss::NoEnding));
+        observed.scenes = planned.items.as_ref().unwrap().1.episodes[2].scenes.start;
+        assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Ok(Outcome::Held));
+        assert_eq!(Worklist::outcome(&planned, 1, RunMark::Ok, &observed), Err(Miss::NoEnding));
     }
 
     #[test]
     fn a_fault_after_a_refused_action_is_not_held() {
-        let (chosen, mut observed) = chain(&["runs defragment"]);
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
+        let (planned, mut observed) = chain(&["runs defragment"]);
+        assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Ok(Outcome::Held));
 
-        let action = chosen.choice.plan.faults.iter().find(|fault| fault.is_meant_by("defragment")).unwrap();
+        let action = planned.plan().faults.iter().find(|fault| fault.is_meant_by("defragment")).unwrap();
         observed.effective.retain(|id| *id != action.id);
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Err(Miss::NoEffect));
+        assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Err(Miss::NoEffect));
     }
 
     #[test]
     fn one_item_is_blamed_only_if_no_earlier_one_may_be_the_cause() {
-        let (chosen, mut observed) = chain(&["follows", "leads", "follows"]);
-        let (_, drawn) = chosen.items.as_ref().unwrap();
+        let (planned, mut observed) = chain(&["follows", "leads", "follows"]);
+        let (_, drawn) = planned.items.as_ref().unwrap();
         let third_ns = drawn.episodes[2].scenes.start as u64;
         for (harm_ns, blamed, is_one_item) in [
             (third_ns..=third_ns + 1, 2..=2, true),
@@ -299,7 +302,7 @@ mod tests {
             observed.harm_ns = Some(harm_ns);
             assert_eq!(chains::blamed(drawn, &observed), blamed);
             assert_eq!(
-                chosen.item(Some(&observed)).unwrap().text,
+                planned.item(Some(&observed)).unwrap().text,
                 match is_one_item {
                     true => "power loss at the last step",
                     false => "power loss at the last step, or an earlier item of its chain",
@@ -319,11 +322,11 @@ mod tests {
         assert!(drawn.plan.surroundings.keeps_evidence);
         let mut observed =
             Observed { effective: drawn.faults[0].clone(), scenes: drawn.plan.scenes.len(), ..Observed::default() };
-        let chosen = Chosen::new(Choice::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
-        let chosen = Chosen { items: Some((items, drawn)), ..chosen };
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Ok(Outcome::Held));
+        let planned = PlannedRun::new(GeneratedPlan::new(drawn.plan.clone(), Vec::new()), Duration::ZERO);
+        let planned = PlannedRun { items: Some((items, drawn)), ..planned };
+        assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Ok(Outcome::Held));
         observed.has_unread_writes = true;
-        assert_eq!(Worklist::outcome(&chosen, 0, RunMark::Held, &observed), Err(Miss::UnreadWrites));
+        assert_eq!(Worklist::outcome(&planned, 0, RunMark::Ok, &observed), Err(Miss::UnreadWrites));
     }
 
     #[test]
@@ -349,7 +352,7 @@ mod tests {
             let before_actions = plan.faults.iter().take_while(|fault| !fault.is_meant_by("stream-step-down"));
             assert_eq!(before_actions.count(), actions.min(2), "{text}");
 
-            // A victim that has won goes on leading: the further actions are skipped, and no restart follows them.
+            // A victim that has won continues leading: the further actions are skipped, and no restart follows them.
             let checks = plan.scenes.iter().filter(|scene| scene.until == Some(vec![Condition::Leads("n3".into())]));
             let skipped = Vec::from_iter(checks.flat_map(|scene| scene.skips.clone()));
             let after_first = plan.faults.iter().skip_while(|fault| !fault.is_meant_by("stream-step-down")).skip(1);

@@ -1,7 +1,7 @@
 //! The items that drawn variants add to a worklist. They add, and never multiply: each value is tried alone.
 //!
-//! A value gets one recording, and items only for the steps that the defaults never showed. Another number of nodes changes every
-//! situation, so it gets a whole list.
+//! A value gets one recording, and items only for the steps that the defaults never showed. Another number of nodes
+//! changes every situation, so it gets a whole list.
 
 use std::collections::BTreeSet;
 
@@ -16,21 +16,21 @@ use crate::campaign::settings::cells::Cell;
 
 /// One value of a drawn variant.
 pub(super) struct DrawnValue {
-    /// The choices that it adds to those of its combination: `batch-limit=1`.
+    /// The choices that the value adds to those of its cell: `batch-limit=1`.
     pub label: String,
-    /// The combination with it.
+    /// The cell with this value.
     pub cell: Cell,
     /// The name of the defaults' worklist, if this one only has the steps that it lacks.
     pub defaults: Option<String>,
 }
 
-/// The worklists of this shard's values beside that of a combination; none if another workload has their items.
+/// The worklists of this shard's values beside that of a cell; none if another workload has their items.
 pub(super) fn lists(defaults: &Worklist, cell: &Cell) -> Result<Vec<Worklist>> {
     let Some(real) = cell.system.real().filter(|_| defaults.context.is_first_workload) else { return Ok(Vec::new()) };
     let pinned = &real.description.selection.choices;
     let mut lists = Vec::new();
     for (position, choices) in real.description.single_values(cell.is_sized()).into_iter().enumerate() {
-        if !defaults.ownership.part().has_nth(position) {
+        if !defaults.ownership.share().has_nth(position) {
             continue;
         }
         let added = choices.clone().into_iter().filter(|(name, _)| !pinned.contains_key(name));
@@ -46,16 +46,16 @@ pub(super) fn lists(defaults: &Worklist, cell: &Cell) -> Result<Vec<Worklist>> {
 
 impl Worklist {
     /// Whether the system starts with the value of this list, as far as is known.
-    pub(super) fn is_valid(&self, known: &Knowledge, cell: &Cell) -> bool {
+    pub(super) fn is_valid(&self, knowledge: &Knowledge, cell: &Cell) -> bool {
         let Some(value) = &self.value else { return true };
         let choices = value.cell.system.selection().choices;
-        !known.invalid_draws.iter().any(|draw| draw.rules_out(cell, &choices))
+        !knowledge.invalid_draws.iter().any(|draw| draw.rules_out(cell, &choices))
     }
 }
 
 impl DrawnValue {
     /// Keeps those of its items that add something to the defaults' list. `own` are its recordings.
-    pub fn keep_new(&self, items: &mut Vec<Item>, own: &Recordings, learned: &Learned) {
+    pub fn keep_new(&self, items: &mut Vec<Item>, own_recordings: &Recordings, learned: &Learned) {
         let Some(defaults) = &self.defaults else { return };
         let Some(usual) = learned.worklists.get(defaults).map(|progress| &progress.recordings) else {
             return items.clear();
@@ -64,7 +64,7 @@ impl DrawnValue {
         // The situation with the most steps has the best chance to show a new one.
         let steps = |item: &&Item| usual.get(&item.situation).map(|recording| recording.steps.len());
         let richest = items.iter().filter(is_own_recording).filter(|item| steps(item).is_some()).max_by_key(steps);
-        let situation = own.keys().next().or(richest.map(|item| &item.situation)).cloned();
+        let situation = own_recordings.keys().next().or(richest.map(|item| &item.situation)).cloned();
         let seen = BTreeSet::from_iter(usual.values().flat_map(|recording| &recording.steps).map(|step| &step.event));
         items.retain(|item| {
             Some(&item.situation) == situation.as_ref()

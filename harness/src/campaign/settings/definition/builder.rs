@@ -1,13 +1,7 @@
-//! Expands one `[[scenario]]` of a campaign file to *cells*: all combinations of its executors, systems, programs,
+//! Expands one `[[scenario]]` of a campaign file to cells: all combinations of its executors, systems, programs,
 //! cluster sizes and faults.
 //!
-//! A system is a bundled algorithm, perhaps played by the user's own (*foreign*) program, or a *real* system such as
-//! etcd. A wrong name is a [`Mistake`] in the file. A combination that merely can't run is *left out* with a reason.
-//!
-//! The *executor* runs the nodes: as processes in real time (`processes`) or virtual time (`lockstep`), or simulated
-//! (`sim`). A *planted* bug is a deliberate one in a bundled algorithm, which temblor has to find. A real system is
-//! defined by a TOML file, its *description*, which is bundled or the user's own (`is_own`). `adapter.asks` there lists
-//! its workloads.
+//! A wrong name is a [`Mistake`] in the file. A cell that merely can't run is left out, and the reason is recorded.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -31,7 +25,7 @@ use crate::systems::launch::Launch;
 /// The default length of a run's main phase, in us.
 const LENGTH_US: u64 = 3_000_000;
 /// The default length for the user's own nodes, which may take seconds to notice a fault.
-const FOREIGN_LENGTH_US: u64 = 10_000_000;
+const USER_PROGRAM_LENGTH_US: u64 = 10_000_000;
 /// The default sizes of clusters: some bugs need four nodes, or six.
 const SIZES: RangeInclusive<u16> = 3..=7;
 /// The default number of requests per second.
@@ -42,7 +36,7 @@ const RATE_STATISTIC: u32 = 200;
 /// The user's own node; `None` for temblor's.
 type Program<'a> = Option<&'a Spanned<NodeCommand>>;
 
-/// Adds the combinations of one scenario to `cells` or `left_out`.
+/// Adds the cells of one scenario to `cells` or `left_out`.
 pub(super) struct Builder<'a> {
     pub scenario: &'a Scenario,
     /// Whether the scenario explores crash states, and so draws no random plans.
@@ -58,7 +52,7 @@ pub(super) struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    /// Checks the scenario, and adds all its combinations.
+    /// Checks the scenario, and adds all its cells.
     pub fn expand(&mut self) -> Result<(), Mistake> {
         let scenario = self.scenario;
         let systems = self.systems()?;
@@ -181,7 +175,7 @@ impl Builder<'_> {
         wanted.is_empty() || wanted.iter().any(|named| named.get_ref() == name)
     }
 
-    /// Adds one combination, or the reason to leave it out.
+    /// Adds one cell, or the reason to leave it out.
     fn add(
         &mut self,
         executor: Executor,
@@ -269,7 +263,7 @@ impl Builder<'_> {
         let default_rate = if system.is_judged_as_statistic() { RATE_STATISTIC } else { RATE };
         let default_length_us = match (system.real(), program) {
             (Some(_), _) => system.length_us(),
-            (None, Some(_)) => FOREIGN_LENGTH_US,
+            (None, Some(_)) => USER_PROGRAM_LENGTH_US,
             (None, None) => LENGTH_US,
         };
         Wishes {

@@ -1,4 +1,5 @@
-//! Checks of the names in a scenario. A name that none of its systems knows is a mistake; one that only some know leaves the others out.
+//! Checks of the names in a scenario. A name that none of its systems knows is a mistake; one that only some know
+//! leaves the others out.
 
 use temblor_workloads::draw::nearest;
 use temblor_workloads::faults::FAULTS;
@@ -66,7 +67,8 @@ impl KnownFaults {
         programs: &[&Spanned<NodeCommand>],
         faults: &[Spanned<String>],
     ) -> Result<(), Mistake> {
-        let is_upgrade = |name: &str| upgrade::names_upgrade(name) && self.actions.iter().all(|it| it != name.trim());
+        let is_upgrade =
+            |name: &str| upgrade::names_upgrade(name) && self.actions.iter().all(|action| action != name.trim());
         let all_upgrade = !programs.is_empty() && programs.iter().all(|program| program.get_ref().upgrade_to.is_some());
         match faults.iter().find(|names| !all_upgrade && names.get_ref().split(',').any(is_upgrade)) {
             Some(names) => Err(Mistake::at(names, "an upgrade needs a new version: node = { upgrade-to = \"PATH\" }")),

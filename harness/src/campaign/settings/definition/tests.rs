@@ -1,4 +1,4 @@
-//! Tests of campaign files and the combinations that they give.
+//! Tests of campaign files and the cells that they give.
 
 use std::path::Path;
 

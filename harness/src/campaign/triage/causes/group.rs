@@ -1,18 +1,8 @@
-//! Summarizes a *group* of failures that count as one bug: its best example, whether it is known, and its outliers.
+//! Summarizes a [`Group`] of failures that count as one bug: its best example, whether it is known, and its outliers.
 //!
-//! A group has *cases* (failures of runs) and *regressions* (saved failures that failed again). A case's *triage* is
-//! the result of replaying and shrinking it. To *isolate* a case is to try its most suspicious faults alone. That may
-//! yield a *proof*: the fault classes that it needs. An *outlier* may fail without those, and so be another bug.
-//!
-//! A search tries *items*: a fault in a *situation* of the cluster, perhaps aimed at a *step* such as a disk call. An
-//! *exploration* tests a store's crash states. A run's `bites` count the faults with an effect, by class.
-//!
-//! A case's `run` is the journal's line for run number `k`, and `is_dropped` means that the run's files are gone. Its
-//! `cause` has the violated property, the *shape* (the way in which it broke), and the error of a crash or test. An
-//! `Identity` is what failures are compared by: the system, the violations, and the kinds of fault in the plan.
-//!
-//! A regression's `today` is the result of retrying its plan in this campaign. `NotSeen` means that the plan passed,
-//! but did not always fail before either, so the bug may still be there.
+//! A group has failures of runs, each a [`Case`], and regressions that failed again. Isolating a case (trying its best
+//! suspects alone) may prove which fault classes it needs. A case that may fail without those is an outlier, and may be
+//! another bug.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +32,7 @@ struct ExampleRank {
     explored_size: Option<(bool, u64)>,
     /// How many of a hundred tries of the case's plan would fail.
     failure_percent: Reverse<u32>,
-    /// For a case of a real system (such as etcd) or a user's program that virtual time has not reproduced.
+    /// For a case of a real system or a user's program that virtual time has not reproduced.
     unshrunk: Option<UnshrunkRank>,
 }
 
@@ -60,10 +50,9 @@ struct UnshrunkRank {
 impl ExampleRank {
     fn new(case: &Case<'_>) -> Self {
         let is_first_start = case.cause.shape == FIRST_START;
-        // `run.cause()` is the name that an exploration gave the failure; other runs have none.
-        let is_explored = case.run.cause().is_some();
-        // `has_cause` holds for real systems and user programs, whose runs list their failures in `recorded_causes`.
-        let is_unshrunk = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
+        let is_explored = case.run.explored_cause().is_some();
+        // Only the runs of real systems and of the user's programs have recorded causes.
+        let is_unshrunk = case.has_recorded_causes() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
         Self {
             lacks_files: case.is_dropped,
             // A case's `state` is the progress of its triage.
@@ -81,11 +70,11 @@ impl ExampleRank {
 }
 
 impl<'g> Group<'g> {
-    /// The quickest run that no proof in this group explains, because it lacks a fault of each. If every run has the
-    /// needed faults, the one with most other faults is tried without them, once.
+    /// The quickest run that lacks a fault of each set that this group was proven to need. If every run has the needed
+    /// faults, the one with most other faults is tried without them, once.
     pub(super) fn next_outlier(&self) -> Option<&Case<'g>> {
         let isolated = self.cases.iter().filter(|case| case.is_isolated()).count();
-        if self.proofs().next().is_none() || isolated >= ISOLATED_MAX {
+        if self.needed_fault_sets().next().is_none() || isolated >= ISOLATED_MAX {
             return None;
         }
 
@@ -102,24 +91,25 @@ impl<'g> Group<'g> {
         open.filter(|case| self.unneeded_hits(case) > 0).max_by_key(|case| self.unneeded_hits(case))
     }
 
-    /// How often faults that no proof needs had an effect in a run.
+    /// How often faults that the group was never proven to need had an effect in a run.
     fn unneeded_hits(&self, case: &Case<'_>) -> u64 {
-        let unneeded = case.run.bites.iter().filter(|(class, _)| !self.proofs().any(|faults| faults.contains(class)));
+        let unneeded =
+            case.run.bites.iter().filter(|(class, _)| !self.needed_fault_sets().any(|faults| faults.contains(class)));
         unneeded.map(|(_, hits)| hits).sum()
     }
 
-    /// One fault class from each proof that could explain a run, because all its classes had an effect there.
+    /// One class from each set of needed faults that could explain a run, because all its classes had an effect there.
     pub(super) fn explaining_classes(&self, case: &Case<'_>) -> Vec<String> {
-        let fitting = self.proofs().filter(|faults| case.has_all(faults));
+        let fitting = self.needed_fault_sets().filter(|faults| case.has_all(faults));
         fitting.filter_map(|faults| faults.first().cloned()).collect()
     }
 
     /// The classes of the faults that each shrunk run was shown to need.
-    fn proofs(&self) -> impl Iterator<Item = &[String]> {
+    fn needed_fault_sets(&self) -> impl Iterator<Item = &[String]> {
         self.cases.iter().filter_map(|case| Some(&case.state?.needed_faults[..])).filter(|faults| !faults.is_empty())
     }
 
-    /// Whether a run lacks a fault of each proof but its own.
+    /// Whether a run lacks a fault of each set that another run was proven to need.
     fn lacks_needed_fault(&self, case: &Case<'_>) -> bool {
         let others = self.cases.iter().filter(|other| other.run.k != case.run.k).filter_map(|other| other.state);
         others.map(|state| &state.needed_faults).all(|faults| faults.is_empty() || !case.has_all(faults))
@@ -152,7 +142,7 @@ impl<'g> Group<'g> {
             return String::new();
         }
 
-        let has_proof = self.proofs().next().is_some();
+        let has_proof = self.needed_fault_sets().next().is_some();
         let mut outliers = Vec::new();
         for case in self.cases.iter().filter(|case| !case.is_isolated()) {
             let shares_a_class = example.run.bites.keys().any(|class| case.run.bites.contains_key(class));
@@ -332,7 +322,7 @@ impl<'g> Group<'g> {
 
         // A regression that was never shrunk (not `is_small`) is matched by its recorded cause. Any other must also
         // resemble a member, by sharing a symptom or needing the same kinds of fault.
-        let by_cause = self.cases.iter().any(Case::has_cause);
+        let by_cause = self.cases.iter().any(Case::has_recorded_causes);
         if by_cause && !saved.is_small {
             return saved.is_cause_of(&self.identity);
         }
@@ -347,8 +337,8 @@ fn distinct<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
 
 /// The summary of a failure that only the retry of a regression showed.
 fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
-    // `shown` is the failure that the plan has today, which may differ from the saved one.
-    let Identity { system, symptom, .. } = regression.shown();
+    // The plan's failure today may differ from the saved one.
+    let Identity { system, symptom, .. } = regression.failure_today();
     let is_changed = !is_new && regression.is_changed;
     FailureSummary { is_new, is_changed, ..without_runs(system, symptom, &regression.why, &regression.name) }
 }

@@ -8,7 +8,8 @@ use crate::store::crashes::FIRST_START;
 /// A run that failed: its number, the property, the properties that its smallest plan breaks, and what that needs.
 type Row<'a> = (u64, &'a str, &'a [&'a str], &'a [&'a str]);
 
-/// What a campaign says of these runs, after these regressions. Runs from 100 on were not shrunk, and failed again in `k % 5` of 4 runs.
+/// What a campaign says of these runs, after these regressions. Runs from 100 on were not shrunk, and failed again in
+/// `k % 5` of 4 runs.
 fn found(rows: &[Row<'_>], regressions: &[RegressionLine]) -> Vec<String> {
     let symptom = |property: &&str| json!({ "property": property, "shape": "missing" });
     let lines = rows.iter().flat_map(|(k, property, broken, needs)| {

@@ -1,10 +1,11 @@
-//! Leaves what a campaign has measured about a failure in the folder of its run, for `explain`, the page and the bug report.
+//! Leaves what a campaign has measured about a failure in the folder of its run, for `explain`, the page and the bug
+//! report.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::Open;
+use super::PendingFailure;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Tries;
 use crate::campaign::regression::rerun::Examination;
@@ -21,7 +22,7 @@ pub(super) enum Replayed {
     Part,
 }
 
-impl Open<'_> {
+impl PendingFailure<'_> {
     /// The folder of the failed run.
     pub(super) fn folder(&self) -> PathBuf {
         self.context.folder.below(&CampaignFolder::run(self.run.k))
@@ -40,16 +41,16 @@ impl Open<'_> {
 
         let count = |tries: &Tries| Count { runs: tries.of.into(), returned: tries.failed.into() };
         // A control that passes says nothing if the plan passes with its faults too.
-        let is_telling = control.failed > 0 || control.of > 0 && replays.failed > 0;
+        let is_informative = control.failed > 0 || control.of > 0 && replays.failed > 0;
         let counts = Replays {
             count: count(replays),
             is_part: replayed == Replayed::Part,
-            control: is_telling.then(|| count(control)),
+            control: is_informative.then(|| count(control)),
         };
 
         // The disk quota may have taken the folder.
         let folder = self.folder();
-        if counts.write(&folder).is_ok() && is_telling {
+        if counts.write(&folder).is_ok() && is_informative {
             let _ = self.write_page(&folder);
         }
     }

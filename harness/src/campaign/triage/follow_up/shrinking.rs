@@ -1,13 +1,8 @@
 //! Shrinks the plan of a campaign's failure on real processes, within a time budget, and records the result.
 //!
-//! A failure is first *isolated*, by trying its most suspicious faults alone, and later shrunk fully. A *checkpoint*
-//! has the smallest failing plan so far, so a later stage or a resumed campaign continues from it. The result may
-//! replace the plan of the failure's *regression*, which later campaigns retry. An *outlier* is a further run with the
-//! same failure that may not need the same faults. A *neighbour* is a variation of a plan that has not failed again.
-//!
-//! The parent module calls `shrink` once per stage on an `Open`, a failure with work left, and then saves it. Its
-//! `line` is what the reports show, and its `state` is the progress so far. `regression.percent()` is the share of
-//! replays that failed, and `failed_with` has the faults of the smaller plans that have failed.
+//! The parent module calls `shrink` once per [`Stage`], and then saves the failure. The first stage only isolates it,
+//! by trying its best suspects alone. A [`Checkpoint`] has the smallest failing plan so far, so a later stage or a
+//! resumed campaign continues from it. The result may replace the plan of the failure's regression.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -17,7 +12,7 @@ use anyhow::{Context, Result};
 use temblor_workloads::faults;
 use temblor_workloads::plan::Plan;
 
-use super::{Open, Stage};
+use super::{PendingFailure, Stage};
 use crate::campaign::records::identity::Tries;
 use crate::campaign::records::line_state::Shrinking;
 use crate::campaign::regression::situations;
@@ -39,8 +34,8 @@ use crate::store::replays::Replays;
 use crate::store::shrunk::{FailingFaults, Progress, SHRUNK, Shrunk};
 use crate::systems::System;
 
-impl Open<'_> {
-    /// Shrinks the failure in the places of this pool, and records how far that got. An error only becomes a note.
+impl PendingFailure<'_> {
+    /// Shrinks the failure in the slots of this pool, and records how far that got. An error only becomes a note.
     pub(super) fn shrink(&mut self, stage: Stage, budget: Budget, pool: &Pool) {
         match self.try_shrink(stage, budget, pool) {
             Ok((shrinking, note)) => self.state.set_shrinking(shrinking, note),
@@ -62,15 +57,15 @@ impl Open<'_> {
         let depth = self.depth(stage);
         progress(&format!("run {}: shrinking its plan", self.run.k));
 
-        // `RealSearch` runs the candidate plans, and calls `keep` to save its progress. `past` is the failed run.
+        // `RealSearch` runs the candidate plans, and calls `save_plan` to save its progress. `past` is the failed run.
         let cell = self.cell();
         let past = self.past()?;
         let scratch = self.context.scratch()?;
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let checkpoint = Checkpoint::new(self.run, &self.cause, &past);
-        let keep =
+        let save_plan =
             |plan: &Plan, failed_with: &FailingFaults| checkpoint.save(plan, &Progress::unconfirmed(failed_with));
-        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, keep)?;
+        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, save_plan)?;
         let mut search = search.beside_others(pool);
         // Pass on what earlier stages have found out: a plan that needs all its faults, and the faults that sufficed.
         search.proven_plan = if self.state.needed_faults.is_empty() { None } else { self.shown_plan() };
@@ -90,9 +85,9 @@ impl Open<'_> {
         let is_done =
             depth != Depth::Suspects && !lacked_time && search.error.is_none() && !self.context.is_interrupted();
 
-        // If the reports already show this plan, only reruns with a verdict (`again.judged`) add anything.
+        // If the reports already show this plan, only reruns with a verdict add anything.
         let is_shown = self.shown_plan().as_ref() == Some(&plan);
-        let Some((evidence, again)) = evidence.filter(|(_, again)| !is_shown || again.judged > 0) else {
+        let Some((evidence, reruns)) = evidence.filter(|(_, reruns)| !is_shown || reruns.judged > 0) else {
             return match search.error.take() {
                 Some(error) => Err(error),
                 None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
@@ -104,8 +99,8 @@ impl Open<'_> {
         Shrunk::write(&evidence, &plan, &self.cause.property, &progress)
             .context("failed to write the smallest plan")?;
         // The control was of the larger plan, but a failure that needs no fault there needs none here.
-        if again.judged > 0 {
-            Replays::of_plan(&self.folder(), again.judged, again.failed)
+        if reruns.judged > 0 {
+            Replays::of_plan(&self.folder(), reruns.judged, reruns.failed)
                 .write(&evidence)
                 .context("failed to write the counts")?;
         }
@@ -113,7 +108,7 @@ impl Open<'_> {
         self.show(&evidence)?;
 
         // The failure rate includes the run that is the evidence.
-        let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
+        let tries = Tries { failed: 1 + reruns.failed as u32, of: 1 + reruns.judged as u32 };
         let verb = if plan == past.plan { "its plan has" } else { "shrunk to" };
         let mut note = format!("{verb} {}", size_and_rate(&plan, tries));
         self.state.needed_faults.clear();
@@ -154,9 +149,9 @@ impl Open<'_> {
             return ControlFlow::Break(self.postponed());
         }
 
-        // `known_causes` are the fault classes that explain the known bug. An outlier must first fail without them.
-        if !self.known_causes.is_empty() {
-            return match search.failing_without(&self.known_causes) {
+        // An outlier must first fail without the fault classes that explain the known bug.
+        if !self.explaining_classes.is_empty() {
+            return match search.failing_without(&self.explaining_classes) {
                 Some(plan) => ControlFlow::Continue(plan),
                 None => {
                     ControlFlow::Break((Shrinking::Skipped, "it did not fail without the needed faults".to_owned()))
@@ -167,8 +162,8 @@ impl Open<'_> {
             return ControlFlow::Continue(past.plan.clone());
         }
 
-        // No replay of the original plan has failed. Try its neighbours: each keeps only the *scene* (section of the
-        // plan) of one suspected fault.
+        // No replay of the original plan has failed. Try its neighbours: variations that each keep only the scene of
+        // one suspect.
         let tries_of_saved = search.tried;
         if let Some(plan) = search.failing_neighbour(past) {
             checkpoint.save(&plan, &Progress::unconfirmed(&self.state.failed_with));
@@ -202,7 +197,6 @@ impl Open<'_> {
     fn adopt(&mut self, plan: Plan, tries: Tries) -> Result<()> {
         if self.is_outlier {
             // Save it as a further plan of the regression, so that a fix of the other bug does not close this one.
-            // `below` gives a path in the campaign's folder. `situation` is the label under which the plan is saved.
             let run = self.context.folder.below(self.line.folder.as_deref().unwrap_or_default());
             let situation = format!("run {} of seed {}", self.run.k, self.context.seed);
             situations::keep(&self.context.definition.regressions, &self.regression.name(), &situation, &run)?;
@@ -212,8 +206,7 @@ impl Open<'_> {
         // Replace a reproducible plan only by one that mostly fails, or the failure would look fixed.
         let has_returned = self.regression.percent() > 0;
         if 2 * tries.failed > tries.of || !has_returned {
-            // `adopted` gives the plan the regression's system and launch settings.
-            self.regression.plan = self.regression.adopted(plan);
+            self.regression.plan = self.regression.with_own_settings(plan);
             // A neighbour that failed once must not look as if it always did, so the original's passes count too.
             let passed = match self.regression.found {
                 Some(found) if !has_returned && tries.failed == 1 => found.of,
@@ -224,11 +217,10 @@ impl Open<'_> {
         Ok(())
     }
 
-    /// The shrunk plan that the reports show, from an earlier stage or session. A larger plan must not replace it.
+    /// The shrunk plan that the reports show, from an earlier stage or invocation. A larger plan must not replace it.
     fn shown_plan(&self) -> Option<Plan> {
-        // `below` is the shrunk run's path within the campaign's folder, and `line.folder` that of the shown run.
-        let below = shrunk_folder(self.context, &self.line, &self.cause);
-        let own = self.line.folder.as_ref().filter(|folder| **folder == below)?;
+        let shrunk_run = shrunk_folder(self.context, &self.line, &self.cause);
+        let own = self.line.folder.as_ref().filter(|folder| **folder == shrunk_run)?;
         Some(PastRun::open(&self.context.folder.below(own)).ok()?.plan)
     }
 
@@ -240,14 +232,14 @@ impl Open<'_> {
 
     /// Makes the run in this folder the one that the reports show.
     fn show(&mut self, run: &Path) -> Result<()> {
-        let below = shrunk_folder(self.context, &self.line, &self.cause);
-        // An interrupted session may have left a larger run of this failure.
-        if self.line.folder.as_ref() == Some(&below) {
-            self.context.folder.remove(&below)?;
+        let shrunk_run = shrunk_folder(self.context, &self.line, &self.cause);
+        // An interrupted invocation may have left a larger run of this failure.
+        if self.line.folder.as_ref() == Some(&shrunk_run) {
+            self.context.folder.remove(&shrunk_run)?;
         }
-        let path = self.context.folder.below(&below);
+        let path = self.context.folder.below(&shrunk_run);
         move_run(run, &path)?;
-        self.line.folder = Some(below);
+        self.line.folder = Some(shrunk_run);
 
         // Take the violation's wording from the smaller run, and write that run's HTML page.
         let history = History::open(&path)?;

@@ -2,8 +2,8 @@
 
 use crate::host::pattern::template;
 
-/// The words of a witness's sentence without its numbers, names and data. Reports show one witness for each wording of a failure,
-/// because two bugs can share a property and a shape. Nothing else depends on it.
+/// The words of a witness's sentence without its numbers, names and data. Reports show one witness for each wording of
+/// a failure, because two bugs can share a property and a shape. Nothing else depends on it.
 pub(crate) fn wording(sentence: &str) -> String {
     let plain = without_brackets(sentence, "[{", "]}");
     // Quoted values are data, and a list has more of the small words the longer it is.

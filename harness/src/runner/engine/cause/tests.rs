@@ -84,7 +84,8 @@ fn another_shape_is_similar_unless_it_names_a_test_or_an_assertion() {
     assert_eq!(plain("linearizable", "stale", None).compare(&plain("validity", "stale", None)), Different);
 }
 
-/// The error of a test is a part of its regression's name, so the typed witness has to give what 0.5 cut out of the sentence.
+/// The error of a test is a part of its regression's name, so the typed witness has to give what 0.5 cut out of the
+/// sentence.
 #[test]
 fn a_sentence_of_an_earlier_release_gives_the_same_signature() {
     for example in [
@@ -131,7 +132,8 @@ fn segfaults_differ_by_their_functions_unless_one_was_saved_without() {
 #[test]
 fn crashes_with_one_message_differ_by_their_places() {
     let crash = |place: &str| {
-        let error = if place.is_empty() { "nil".to_owned() } else { format!("nil{}{place}", super::PLACE) };
+        let error =
+            if place.is_empty() { "nil".to_owned() } else { format!("nil{}{place}", super::LOCATION_SEPARATOR) };
         Cause { property: "survives".to_owned(), shape: "exit".to_owned(), error: Some(error), ..Cause::default() }
     };
     for (saved, now, likeness) in [

@@ -7,7 +7,7 @@ use temblor_workloads::plan::Plan;
 /// The time to stop and judge the last runs, and to explain the result.
 const CLOSING: Duration = Duration::from_secs(3);
 
-/// How long a failing run of a plan takes. Those that hold are often quicker, because they need no whole drain.
+/// How long a failing run of a plan takes. Those that pass are often quicker, because they need no whole drain.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Estimate {
     /// The wait before each scene.
@@ -17,7 +17,7 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    /// From a run of this plan.
+    /// Estimates from a run of this plan that `took` this long.
     pub(super) fn new(plan: &Plan, took: Duration, per_scene: Duration) -> Self {
         let planned = Self { per_scene, fixed: Duration::ZERO }.of(plan);
         Self { per_scene, fixed: took.saturating_sub(planned) }
@@ -32,13 +32,13 @@ impl Estimate {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
     begun: Instant,
-    whole: Duration,
+    total: Duration,
 }
 
 impl Budget {
-    /// So much time from `begun` on.
-    pub(crate) fn new(begun: Instant, whole: Duration) -> Self {
-        Self { begun, whole }
+    /// A budget of `total`, counted from `begun`.
+    pub(crate) fn new(begun: Instant, total: Duration) -> Self {
+        Self { begun, total }
     }
 
     /// The time so far.
@@ -46,18 +46,18 @@ impl Budget {
         self.begun.elapsed()
     }
 
-    /// The rest.
+    /// The time that is left.
     pub(crate) fn left(&self) -> Duration {
-        self.whole.saturating_sub(self.used())
+        self.total.saturating_sub(self.used())
     }
 
-    /// The time that runs may still take, if as much as possible of `kept` is to remain.
-    pub(super) fn for_runs(&self, kept: Duration) -> Duration {
-        self.left().saturating_sub(self.reserved(kept))
+    /// The time that runs may still take, if as much as possible of `for_later` is to remain.
+    pub(super) fn for_runs(&self, for_later: Duration) -> Duration {
+        self.left().saturating_sub(self.reserved(for_later))
     }
 
-    fn reserved(&self, kept: Duration) -> Duration {
-        CLOSING.min(self.whole / 8) + kept.min(self.whole / 3)
+    fn reserved(&self, for_later: Duration) -> Duration {
+        CLOSING.min(self.total / 8) + for_later.min(self.total / 3)
     }
 }
 
@@ -74,8 +74,9 @@ mod tests {
 
     #[test]
     fn the_confirming_runs_get_at_most_a_third() {
-        let reserved =
-            |kept| Budget::new(Instant::now(), Duration::from_secs(300)).reserved(Duration::from_secs(kept)).as_secs();
+        let reserved = |for_later| {
+            Budget::new(Instant::now(), Duration::from_secs(300)).reserved(Duration::from_secs(for_later)).as_secs()
+        };
         assert_eq!([0, 60, 500].map(reserved), [3, 63, 103]);
     }
 }

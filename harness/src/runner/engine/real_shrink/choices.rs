@@ -1,4 +1,5 @@
-//! Shrinks the choices of a plan, which are its drawn variants and kinds of background requests, and finds those that its failure needs.
+//! Shrinks the choices of a plan, which are its drawn variants and kinds of background requests, and finds those that
+//! its failure needs.
 
 use temblor_workloads::plan::{Plan, Selection};
 use temblor_workloads::shrink::{Candidate, Oracle as _};
@@ -23,14 +24,14 @@ pub(super) struct Choice {
 
 /// The choices that are left in the smallest plan.
 #[derive(Debug, Default)]
-pub(crate) struct Needs {
-    /// Without any one of these, the plan passed as often as a fix has to.
+pub(crate) struct NeededChoices {
+    /// The choices without each of which the plan passed as often as a fix has to.
     proven: Vec<Choice>,
-    /// For these the time was too short.
+    /// The choices that there was no time to test.
     unproven: Vec<Choice>,
 }
 
-impl Needs {
+impl NeededChoices {
     /// `it needs background=put,compact and batch-limit=1`; `None` if the plan has no choices.
     pub(crate) fn in_words(&self) -> Option<String> {
         let listed = |choices: &[Choice]| {
@@ -66,9 +67,10 @@ fn joined(choices: &[Choice]) -> Choices {
 }
 
 impl RealSearch<'_> {
-    /// Removes choices while the plan still fails: first all, then halves, and so on. That gets at most half of the time.
+    /// Removes choices while the plan still fails: first all, then halves, and so on. That gets at most half of the
+    /// time.
     pub(in crate::runner::engine) fn with_fewer_choices(&mut self, mut plan: Plan) -> Plan {
-        self.kept = self.left() / 2;
+        self.for_later = self.left() / 2;
         let mut parts = 1;
         loop {
             let choices = choices_of(&self.runner.settings.system, &plan);
@@ -99,13 +101,19 @@ impl RealSearch<'_> {
         }
         // The rest of the shrinking leaves time to show that the remaining choices are needed.
         let runs = choices_of(&self.runner.settings.system, &plan).len() * passes_for_fix(1, 1) as usize;
-        self.kept = (self.kept / 2).min(self.smallest.saturating_mul(runs.div_ceil(self.width()) as u32));
+        self.for_later =
+            (self.for_later / 2).min(self.smallest_run_time.saturating_mul(runs.div_ceil(self.width()) as u32));
         plan
     }
 
-    /// Runs the plan without each of its choices, as often as a fix has to pass. A choice without which it fails is removed.
-    pub(in crate::runner::engine) fn prove_choices(&mut self, plan: &mut Plan, confirmed: &mut Confirmed) -> Needs {
-        let mut needs = Needs::default();
+    /// Runs the plan without each of its choices, as often as a fix has to pass. A choice without which it fails is
+    /// removed.
+    pub(in crate::runner::engine) fn prove_choices(
+        &mut self,
+        plan: &mut Plan,
+        confirmed: &mut Confirmed,
+    ) -> NeededChoices {
+        let mut needs = NeededChoices::default();
         let passes = passes_for_fix(1 + confirmed.failed as u32, 1 + confirmed.judged as u32);
         let mut choices = choices_of(&self.runner.settings.system, plan);
         for choice in choices.clone() {
@@ -127,7 +135,7 @@ impl RealSearch<'_> {
         needs
     }
 
-    /// So many runs of the plan with only these choices; none if they don't go together.
+    /// This many runs of the plan with only these choices; none if they don't go together.
     fn candidates(&self, plan: &Plan, choices: &[Choice], runs: u64) -> Vec<Candidate> {
         let Ok(system) = self.runner.settings.system.with_choices(joined(choices)) else { return Vec::new() };
         let selection = system.selection();
@@ -137,7 +145,8 @@ impl RealSearch<'_> {
         };
         // A run that lacks a requested fault would be inconclusive.
         let mut plan = Plan { requested: Vec::new(), ..plan.clone() };
-        // The nodes that a choice has set go with it. A plan that then names a missing node is invalid, and doesn't run.
+        // The nodes that a choice has set go with it. A plan that then names a missing node is invalid, and doesn't
+        // run.
         let before = system.with_choices(Selection::parse(plan.over.as_deref()).choices);
         if before.is_ok_and(|before| before.node_names(before.nodes()) == plan.nodes) {
             plan.nodes = system.node_names(system.nodes());

@@ -1,7 +1,7 @@
 //! Confirms the result of each step of shrinking, and proves which faults it needs.
 //!
-//! A step accepts a plan that has failed once. Many such steps in a row drift towards a plan that hardly ever fails. So each result
-//! runs again, and one that is less reliable than the last is dropped.
+//! A step accepts a plan that has failed once. Many such steps in a row drift towards a plan that hardly ever fails. So
+//! each result runs again, and one that is less reliable than the last is dropped.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::host::terminal::note;
 use crate::host::text::counted;
 
 /// The most faults of a plan that are each taken out for a control.
-const CONTROLLED_MAX: usize = 4;
+const CONTROLLED_FAULTS_MAX: usize = 4;
 /// A fault is needed if chance alone would give the results with and without it at most this often.
 const SIGNIFICANCE: f64 = 0.02;
 /// The runs of the original plan without any fault.
-const CALM_RUNS: usize = 4;
+const FAULT_FREE_RUNS: usize = 4;
 /// The most runs without one fault.
 const CONTROLS_MAX: u64 = 12;
 
@@ -44,7 +44,7 @@ impl RealSearch<'_> {
             evidence: self.evidence.take(),
             confirmed: Confirmed::default(),
             clues: self.clues.clone(),
-            took: self.smallest,
+            took: self.smallest_run_time,
         }
     }
 
@@ -68,7 +68,7 @@ impl RealSearch<'_> {
             std::mem::swap(current, &mut next);
         } else {
             let Confirmed { failed, judged, .. } = next.confirmed;
-            self.say(&match judged {
+            self.print_note(&match judged {
                 0 => "going back: there was no time to confirm the smaller plan".to_owned(),
                 _ => format!(
                     "going back: the smaller plan failed again in {failed} of {}",
@@ -77,7 +77,7 @@ impl RealSearch<'_> {
             });
 
             self.clues = current.clues.clone();
-            self.smallest = current.took;
+            self.smallest_run_time = current.took;
             self.best(&current.plan);
         }
         next.evidence.as_deref().map(discard);
@@ -100,13 +100,13 @@ impl RealSearch<'_> {
         // If a plan has ever failed without a fault, that fault only makes the failure more likely.
         while !current.is_proven
             && !self.failed_with.borrow().has_fewer_than(&current.plan)
-            && (1..=CONTROLLED_MAX).contains(&current.plan.faults.len())
+            && (1..=CONTROLLED_FAULTS_MAX).contains(&current.plan.faults.len())
         {
             self.measure(current);
             let Some(passes) = current.confirmed.controls_needed() else { return };
 
             // A short plan may only be too short for a failure that needs no fault.
-            let mut controls = vec![self.calm.clone(); CALM_RUNS];
+            let mut controls = vec![self.fault_free.clone(); FAULT_FREE_RUNS];
             for _ in 0..passes {
                 let faults = current.plan.faults.iter();
                 controls.extend(faults.map(|fault| current.clues.suspects.without_fault(&current.plan, fault)));
@@ -116,7 +116,9 @@ impl RealSearch<'_> {
             let Some(at) = failing else {
                 current.is_proven = counts.passed == controls.len() as u64;
                 if current.is_proven {
-                    self.say(&format!("confirmed: without any one of its faults, it passed {passes} of {passes} runs"));
+                    self.print_note(&format!(
+                        "confirmed: without any one of its faults, it passed {passes} of {passes} runs"
+                    ));
                 }
                 return;
             };
@@ -127,7 +129,7 @@ impl RealSearch<'_> {
         }
     }
 
-    fn say(&self, text: &str) {
+    fn print_note(&self, text: &str) {
         if !self.is_quiet {
             note(text);
         }
@@ -143,7 +145,8 @@ impl Confirmed {
         2 * self.failed > self.judged
     }
 
-    /// How many runs without a fault must all pass to show that it is needed, by Fisher's exact test; `None` if too many.
+    /// How many runs without a fault must all pass to show that it is needed, by Fisher's exact test; `None` if too
+    /// many.
     fn controls_needed(self) -> Option<u64> {
         // If the fault made no difference, this is how likely all failures would be among the runs with it.
         let chance = |controls: u64| -> f64 {

@@ -1,4 +1,5 @@
-//! The oracle for shrinking on real processes: it runs candidates side by side, within a budget, and reports each result.
+//! The oracle for shrinking on real processes: it runs candidates side by side, within a budget, and reports each
+//! result.
 
 mod budget;
 mod choices;
@@ -17,7 +18,7 @@ use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, RankedFault, Suspe
 
 pub(crate) use self::budget::Budget;
 use self::budget::Estimate;
-pub(crate) use self::choices::Needs;
+pub(crate) use self::choices::NeededChoices;
 pub(super) use self::milestones::Milestone;
 use self::round::{Purpose, Round};
 use super::cause::Cause;
@@ -36,13 +37,13 @@ use crate::store::record::RunRecord;
 use crate::store::record::facts::RunFile;
 use crate::store::shrunk::{FailingFaults, SHRUNK};
 
-/// How often the smallest plan runs again, to see how sure its failure is.
+/// How often the smallest plan runs again, to see how reliably it fails.
 const CONFIRMATIONS: usize = 4;
-/// So many of the best suspects are tried together, if no one or two of them are enough.
-const BLAMED: usize = 4;
+/// This many of the best suspects are tried together, if no one or two of them are enough.
+const TOP_SUSPECTS: usize = 4;
 
 /// Stores a smaller plan, with the faults of all plans that have failed so far.
-type Keep<'a> = dyn Fn(&Plan, &FailingFaults) + 'a;
+type SavePlan<'a> = dyn Fn(&Plan, &FailingFaults) + 'a;
 
 /// Decides on real processes whether plans break the same promise as a past run.
 pub(crate) struct RealSearch<'a> {
@@ -51,27 +52,27 @@ pub(crate) struct RealSearch<'a> {
     scratch: &'a Path,
     /// The failure. In real time, the shape of a violation is a matter of chance.
     cause: Cause,
-    /// Whether the user expects it. If not, an expected violation is never its return.
+    /// Whether the user expects the failure. If not, an expected violation never counts as its return.
     is_expected: bool,
-    /// Whether it reports no single runs.
+    /// Whether the results of single runs are not printed.
     is_quiet: bool,
     budget: Budget,
     /// The time that the current step has to leave for later ones.
-    kept: Duration,
+    for_later: Duration,
     interrupts: Interrupts,
     pool: Pool,
     clues: Clues,
     original: Plan,
     /// The plan of the past run without its faults.
-    calm: Candidate,
+    fault_free: Candidate,
     /// The faults of the smaller plans that have failed, including those that were dropped again.
     pub failed_with: RefCell<FailingFaults>,
     /// A plan whose faults earlier shrinking has shown to be needed.
     pub proven_plan: Option<Plan>,
     /// The time of a failing run of the smallest plan so far.
-    smallest: Duration,
-    keep: Box<Keep<'a>>,
-    /// The plan that `keep` got last.
+    smallest_run_time: Duration,
+    save_plan: Box<SavePlan<'a>>,
+    /// The plan that `save_plan` got last.
     saved: RefCell<Option<Plan>>,
     /// The folder of the latest failing run of the smallest plan, unless that is the past run.
     pub evidence: Option<PathBuf>,
@@ -101,14 +102,14 @@ pub(crate) struct Confirmed {
 }
 
 impl<'a> RealSearch<'a> {
-    /// A search for one failure of a past run. `keep` gets each smaller plan.
+    /// A search for one failure of a past run. `save_plan` gets each smaller plan.
     pub(crate) fn new(
         runner: &'a Runner,
         scratch: &'a Path,
         past: &PastRun,
         cause: Cause,
         budget: Budget,
-        keep: impl Fn(&Plan, &FailingFaults) + 'a,
+        save_plan: impl Fn(&Plan, &FailingFaults) + 'a,
     ) -> Result<Self> {
         let run = RunRecord::open(&past.folder, &runner.settings.options)?;
         let unexpected = sort(&runner.settings.system.expected_failures(), &run.judged, run.path()).others;
@@ -117,12 +118,12 @@ impl<'a> RealSearch<'a> {
         let width = (2..=pace::on_processes()).rev().find(fits).unwrap_or(1);
         Ok(Self {
             original: past.plan.clone(),
-            calm: clues.suspects.without_faults(&past.plan),
+            fault_free: clues.suspects.without_faults(&past.plan),
             failed_with: RefCell::default(),
             proven_plan: None,
-            smallest: clues.estimate.of(&past.plan),
+            smallest_run_time: clues.estimate.of(&past.plan),
             interrupts: Interrupts::listen().context("failed to listen for signals")?,
-            keep: Box::new(keep),
+            save_plan: Box::new(save_plan),
             saved: RefCell::default(),
             runner,
             scratch,
@@ -130,7 +131,7 @@ impl<'a> RealSearch<'a> {
             cause,
             is_quiet: false,
             budget,
-            kept: Duration::ZERO,
+            for_later: Duration::ZERO,
             pool: Pool::of_width(width, runner.settings.executor),
             clues,
             evidence: None,
@@ -140,7 +141,7 @@ impl<'a> RealSearch<'a> {
         })
     }
 
-    /// The same as one of several searches: in the places of their pool, and without a line for each run.
+    /// Makes this one of several searches: it uses the slots of their pool, and prints no line for each run.
     pub(crate) fn beside_others(self, pool: &Pool) -> Self {
         Self { pool: pool.clone(), is_quiet: true, ..self }
     }
@@ -154,7 +155,7 @@ impl<'a> RealSearch<'a> {
     pub(crate) fn needs(&self, plan: &Plan) -> (Duration, Duration) {
         // Two runs without each fault, two for each halving of the requests, and the last ones.
         let runs = 2 * (plan.faults.len() + plan.operations.len().max(1).ilog2() as usize) + CONFIRMATIONS;
-        (self.smallest, self.smallest.saturating_mul(runs.div_ceil(self.width()) as u32))
+        (self.smallest_run_time, self.smallest_run_time.saturating_mul(runs.div_ceil(self.width()) as u32))
     }
 
     /// A similar plan that has the failure, for a past run whose own plan does not show it again.
@@ -171,7 +172,8 @@ impl<'a> RealSearch<'a> {
         self.run(std::slice::from_ref(&candidate), Purpose::Shrink).0.map(|_| candidate.plan)
     }
 
-    /// Whether the plan that earlier shrinking has left fails again. It gets several tries, because its failure may be intermittent.
+    /// Whether the plan that earlier shrinking has left fails again. It gets several tries, because its failure may be
+    /// intermittent.
     pub(crate) fn still_fails(&mut self, plan: &Plan) -> bool {
         self.run(&vec![Candidate::new(SHRUNK, plan.clone()); CONFIRMATIONS], Purpose::Search).0.is_some()
     }
@@ -201,10 +203,11 @@ impl<'a> RealSearch<'a> {
         self.lacked_time |= lacked_time;
         self.error = self.error.take().or(error).or(trouble);
         let Some((at, execution, took)) = chosen else { return (None, counts) };
-        let (plan, folder) = (&candidates[at].plan, execution.record.path());
+        let plan = &candidates[at].plan;
+        let folder = execution.record.path();
         if purpose != Purpose::Confirm {
             match Clues::read(plan, &execution.record, &self.cause, Some(took)) {
-                Ok(clues) => (self.clues, self.smallest) = (clues, took),
+                Ok(clues) => (self.clues, self.smallest_run_time) = (clues, took),
                 Err(error) => self.error = Some(error),
             }
         }
@@ -216,7 +219,7 @@ impl<'a> RealSearch<'a> {
     fn save(&self, plan: &Plan) {
         if self.saved.replace(Some(plan.clone())).as_ref() != Some(plan) {
             self.failed_with.borrow_mut().add(plan);
-            (self.keep)(plan, &self.failed_with.borrow());
+            (self.save_plan)(plan, &self.failed_with.borrow());
         }
     }
 
@@ -224,7 +227,7 @@ impl<'a> RealSearch<'a> {
     fn left(&self) -> Duration {
         // Only a smaller plan is confirmed.
         let turns = if self.evidence.is_some() { CONFIRMATIONS.div_ceil(self.width()) as u32 } else { 0 };
-        self.budget.for_runs(self.smallest.saturating_mul(turns).mul_f32(1.1)).saturating_sub(self.kept)
+        self.budget.for_runs(self.smallest_run_time.saturating_mul(turns).mul_f32(1.1)).saturating_sub(self.for_later)
     }
 }
 
@@ -281,7 +284,7 @@ impl Clues {
                 let leader = run.facts().leaders_at_faults.get(&fault.id).cloned();
                 suspects.ranking.push(RankedFault::new(fault.id, end_us, leader));
             }
-            suspects.faults = suspects.ranking.iter().take(BLAMED).map(|fault| fault.id).collect();
+            suspects.faults = suspects.ranking.iter().take(TOP_SUSPECTS).map(|fault| fault.id).collect();
         }
         let took = took.unwrap_or(Duration::from_micros(clock.length_us()));
         Ok(Self {

@@ -1,4 +1,4 @@
-//! One round of a search on real processes: which candidates begin, which are stopped, and what each came to.
+//! One round of shrinking on real processes: decides which candidates begin and which are stopped, and judges each.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -25,25 +25,26 @@ use crate::store::ranking::{is_outage, violations};
 /// Why the candidates run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To find one that fails.
+    /// To find a candidate that fails.
     Search,
-    /// To find one that fails and becomes the smallest plan. It is saved at once, although a still smaller one may be running.
+    /// To find a candidate that fails and becomes the smallest plan. It is saved at once, although a still smaller one
+    /// may be running.
     Shrink,
-    /// To count those that fail.
+    /// To count the candidates that fail.
     Confirm,
 }
 
-/// A round that goes on.
+/// A round in progress.
 pub(super) struct Round<'a> {
     search: &'a RealSearch<'a>,
     candidates: &'a [Candidate],
     purpose: Purpose,
-    /// The positions of those that have not begun.
+    /// The positions of the candidates that have not begun.
     waiting: VecDeque<usize>,
     pub outcome: Outcome,
 }
 
-/// What a round came to.
+/// The result of a round.
 pub(super) struct Outcome {
     /// The preferred candidate that failed: its position, its run, and how long that took.
     pub chosen: Option<(usize, ExecutedRun, Duration)>,
@@ -84,7 +85,8 @@ impl<'a> Round<'a> {
 
     /// Records a run that came to its end, and returns its result in words.
     fn judge(&mut self, at: usize, execution: ExecutedRun, took: Duration) -> String {
-        let (property, verdict) = (&self.search.cause.property, execution.record.verdict());
+        let property = &self.search.cause.property;
+        let verdict = execution.record.verdict();
         let broken = first_failure(verdict).map(|failure| failure.property);
         let fails = self.fails(&execution);
         let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
@@ -148,8 +150,8 @@ impl<'a> Source<'a> for Round<'a> {
             if expected < self.left() {
                 self.report(at, "begins");
                 let request = Request { expected, ..Request::new(Policy::SHRINK) };
-                return Some(Job::new(at as u64, move |place| {
-                    place.run_with(request, |stop| runner.run(plan, scratch, stop))
+                return Some(Job::new(at as u64, move |slot| {
+                    slot.run_with(request, |stop| runner.run(plan, scratch, stop))
                 }));
             }
             self.outcome.lacked_time = true;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::repetition::{Attempt, Company, Policy};
+use super::repetition::{Attempt, Concurrency, Policy};
 
 /// An attempt hangs if it takes twice as long as expected, and this much more.
 const SLACK: Duration = Duration::from_secs(2);
 
 pub(crate) type JobId = u64;
 
-/// A job's wish to run one plan.
+/// A job's request to run one plan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request {
     pub policy: Policy,
@@ -17,11 +17,11 @@ pub(crate) struct Request {
     pub expected: Duration,
     /// How long after the deadline a repetition may end.
     pub overrun: Duration,
-    /// At the deadline, an attempt is stopped once it has run for so long. `None`: it is never stopped.
+    /// At the deadline, an attempt is stopped once it has run for this long. `None`: it is never stopped.
     pub grace: Option<Duration>,
     /// Whether the work is no single run, so that it can't be judged, repeated, or stopped near a limit.
     pub is_opaque: bool,
-    /// Whether it starts nodes as processes, and so uses what the host limits.
+    /// Whether the work starts nodes as processes, and so uses what the host limits.
     pub starts_processes: bool,
 }
 
@@ -41,49 +41,50 @@ impl Request {
 #[derive(Debug)]
 pub(super) struct Job {
     pub parent: Option<JobId>,
-    pub places: usize,
+    pub slots: usize,
     pub is_cancelled: bool,
     pub state: State,
-    /// Its latest request, and the attempts at it that have ended.
+    /// The job's latest request, and the attempts at it that have ended.
     pub request: Request,
     pub attempts: Vec<Attempt>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum State {
-    /// It has no open request.
+    /// The job has no open request.
     Working,
     Waiting {
-        company: Company,
+        concurrency: Concurrency,
         since: Duration,
     },
     Running(Running),
 }
 
+/// An attempt that is under way.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Running {
-    pub company: Company,
+    pub concurrency: Concurrency,
     pub since: Duration,
     /// The most attempts that ran at once during it, including itself.
     pub peak: usize,
-    /// Whether it was stopped as it started.
-    pub is_void: bool,
+    /// Whether the attempt was stopped as it started.
+    pub is_stopped_at_start: bool,
     pub is_stopped: bool,
-    /// Whether it was stopped to keep the others within a limit.
-    pub makes_way: bool,
+    /// Whether the attempt was stopped to keep the others within a limit.
+    pub is_preempted: bool,
 }
 
 impl Job {
-    pub fn new(parent: Option<JobId>, places: usize) -> Self {
+    pub fn new(parent: Option<JobId>, slots: usize) -> Self {
         let request = Request::new(Policy::ONCE);
-        Self { parent, places, is_cancelled: false, state: State::Working, request, attempts: Vec::new() }
+        Self { parent, slots, is_cancelled: false, state: State::Working, request, attempts: Vec::new() }
     }
 
-    /// The company that its attempt has or waits for.
-    pub fn company(&self) -> Option<Company> {
+    /// The concurrency that the job's attempt has or waits for.
+    pub fn concurrency(&self) -> Option<Concurrency> {
         match self.state {
             State::Working => None,
-            State::Waiting { company, .. } | State::Running(Running { company, .. }) => Some(company),
+            State::Waiting { concurrency, .. } | State::Running(Running { concurrency, .. }) => Some(concurrency),
         }
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::host::limits::Room;
 
-/// This part of a resource is kept free.
-const MARGIN_PART: u64 = 10;
+/// A resource's total divided by this is kept free.
+const MARGIN_DIVISOR: u64 = 10;
 /// A peak is forgotten at a rate that would take this long for all of it.
 const DECAY_TIME: Duration = Duration::from_secs(200);
 /// How long it may take until a stopped run has freed what it used.
@@ -31,7 +31,7 @@ pub(crate) struct Resource {
     growth: u64,
     /// The estimate for one run.
     need: u64,
-    /// What a run is taken to need until one has ended.
+    /// What a run is assumed to need until one has ended.
     guess: u64,
     /// What the first run did need. The estimate never falls below that.
     first_need: Option<u64>,
@@ -48,7 +48,7 @@ impl Limits {
         each.chain(self.ceiling).min().unwrap_or(usize::MAX).max(1)
     }
 
-    /// Takes what is free while so many runs are under way.
+    /// Records what is free while this many runs are under way.
     pub(super) fn observe(&mut self, now: Duration, room: Room, running: usize) {
         let passed = now - std::mem::replace(&mut self.observed_at, now);
         for (resource, free) in [(&mut self.memory, room.memory), (&mut self.tasks, room.tasks)] {
@@ -60,12 +60,12 @@ impl Limits {
 
     /// Whether a run has to stop. If one is stopping already, that takes half the margin to be gone too.
     pub(super) fn is_near(&self, is_stopping: bool) -> bool {
-        let part = if is_stopping { 2 * MARGIN_PART } else { MARGIN_PART };
+        let part = if is_stopping { 2 * MARGIN_DIVISOR } else { MARGIN_DIVISOR };
         let is_near = |resource: &Resource| resource.free.saturating_sub(resource.growth) < resource.total / part;
         self.memory.iter().chain(&self.tasks).any(is_near)
     }
 
-    /// Notes that so many runs were too many.
+    /// Notes that this many runs were too many.
     pub(super) fn lower(&mut self, running: usize) {
         let ceiling = running * 2 / 3;
         self.ceiling = Some(self.ceiling.map_or(ceiling, |known| known.min(ceiling)));
@@ -80,14 +80,14 @@ impl Limits {
 }
 
 impl Resource {
-    /// A resource of which so much is free, and of which a run needs at least `least`.
+    /// A resource of which this much is free, and of which a run needs at least `least`.
     pub fn new(free: u64, least: u64, guess: u64) -> Self {
         Self { total: free, free, growth: 0, need: least.max(1), guess, first_need: None }
     }
 
     fn fitting(&self) -> usize {
         let need = if self.first_need.is_some() { self.need } else { self.need.max(self.guess) };
-        ((self.total - self.total / MARGIN_PART) / need) as usize
+        ((self.total - self.total / MARGIN_DIVISOR) / need) as usize
     }
 
     fn observe(&mut self, free: u64, running: u64, passed: Duration) {

@@ -1,8 +1,8 @@
 //! Decides when runs start, stop and are repeated. It does no I/O: [`super::pool`] gives it the time and the host's
 //! measurements, and executes its commands.
 //!
-//! A *job* is work for one thread, and holds *places*. It may have jobs of its own, which share those places. To run a
-//! plan, a job makes a *request*. The scheduler answers with one or more *attempts*, and then says to record the last.
+//! A job holds slots, and may have jobs of its own, which share them. To run a plan, a job makes a [`Request`]. The
+//! scheduler answers with one or more attempts, and then has the job record the last.
 
 mod job;
 mod limits;
@@ -17,15 +17,15 @@ use std::time::Duration;
 use self::job::{Job, Running, State};
 pub(crate) use self::job::{JobId, Request};
 pub(crate) use self::limits::{Limits, Resource};
-pub(crate) use self::pace::{FULL, IDLE, Pace};
-pub(crate) use self::repetition::{Attempt, Company, Next, Policy, final_class, next};
+pub(crate) use self::pace::{FULL_PERCENT, IDLE_PERCENT, Pace};
+pub(crate) use self::repetition::{Attempt, Concurrency, Next, Policy, final_class, next};
 use super::outcome::RunOutcome;
 use crate::host::limits::Room;
 
 /// Attempts are cut short this long before the deadline, which leaves the time to judge them.
 pub(crate) const CLOSING: Duration = Duration::from_millis(800);
 
-/// What the scheduler is told.
+/// An event that the scheduler receives.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
     /// The time since the scheduler was created, and what the host has left, if that was measured.
@@ -38,11 +38,11 @@ pub(crate) enum Input {
         busy: u64,
         are_starting: bool,
     },
-    /// A job takes its places.
+    /// A job takes its slots.
     Begun {
         job: JobId,
         parent: Option<JobId>,
-        places: usize,
+        slots: usize,
     },
     Requested {
         job: JobId,
@@ -56,7 +56,7 @@ pub(crate) enum Input {
     Cancelled {
         job: JobId,
     },
-    /// A job gives its places back.
+    /// A job gives its slots back.
     Finished {
         job: JobId,
     },
@@ -85,7 +85,7 @@ pub(crate) struct Scheduler {
     now: Duration,
     deadline: Option<Duration>,
     pace: Pace,
-    /// How many attempts may hang while others take their places.
+    /// How many attempts may hang while others take their slots.
     spares: usize,
     limits: Limits,
     /// Whether processors are idle. On a busy host, a slow attempt does not hang.
@@ -116,25 +116,25 @@ impl Scheduler {
         &self.pace
     }
 
-    /// How many places there are for the jobs of this parent.
+    /// How many slots there are for the jobs of this parent.
     pub fn width(&self, parent: Option<JobId>) -> usize {
-        parent.map_or(self.pace.now(), |parent| self.jobs[&parent].places)
+        parent.map_or(self.pace.now(), |parent| self.jobs[&parent].slots)
     }
 
-    /// How many of those are free.
+    /// How many of the slots for the jobs of this parent are free.
     pub fn vacancies(&self, parent: Option<JobId>) -> usize {
-        let taken: usize = self.jobs.values().filter(|job| job.parent == parent).map(|job| job.places).sum();
+        let taken: usize = self.jobs.values().filter(|job| job.parent == parent).map(|job| job.slots).sum();
         if parent.is_some() {
             return self.width(parent).saturating_sub(taken);
         }
-        if self.has_job_with(Company::Alone) {
+        if self.has_job_with(Concurrency::Alone) {
             return 0;
         }
-        let width = if self.has_job_with(Company::Fewer) { self.reduced_pace() } else { self.pace.now() };
+        let width = if self.has_job_with(Concurrency::Fewer) { self.reduced_pace() } else { self.pace.now() };
         (width + self.hanging()).saturating_sub(taken)
     }
 
-    /// Takes one input, and returns what follows from it.
+    /// Handles one input, and returns the commands that follow from it.
     pub fn handle(&mut self, input: Input) -> Vec<Command> {
         let mut commands = Vec::new();
         match input {
@@ -143,10 +143,10 @@ impl Scheduler {
                 commands.extend(room.and_then(|room| self.follow_room(room)));
             }
             Input::Load { busy, are_starting } => self.follow_load(busy, are_starting),
-            Input::Begun { job, parent, places } => _ = self.jobs.insert(job, Job::new(parent, places)),
+            Input::Begun { job, parent, slots } => _ = self.jobs.insert(job, Job::new(parent, slots)),
             Input::Requested { job, request } => {
                 self.job(job).request = request;
-                self.enqueue(job, Company::Any);
+                self.enqueue(job, Concurrency::Any);
             }
             Input::Ended { job, attempt } => commands.extend(self.end_attempt(job, attempt)),
             Input::Cancelled { job } => self.job(job).is_cancelled = true,
@@ -160,14 +160,14 @@ impl Scheduler {
     }
 
     fn follow_load(&mut self, busy: u64, are_starting: bool) {
-        self.is_idle = busy < IDLE && self.running().count() < self.limits.fitting();
+        self.is_idle = busy < IDLE_PERCENT && self.running().count() < self.limits.fitting();
         // A repetition has fewer runs beside it, so idle processors say nothing then.
-        let is_held_back = self.has_job_with(Company::Fewer) || self.has_job_with(Company::Alone);
+        let is_held_back = self.has_job_with(Concurrency::Fewer) || self.has_job_with(Concurrency::Alone);
         if !is_held_back {
-            let taken: usize = self.jobs.values().filter(|job| job.parent.is_none()).map(|job| job.places).sum();
+            let taken: usize = self.jobs.values().filter(|job| job.parent.is_none()).map(|job| job.slots).sum();
             self.pace.follow(taken.saturating_sub(self.hanging()));
         }
-        self.pace.adapt(if is_held_back || are_starting { busy.max(IDLE) } else { busy });
+        self.pace.adapt(if is_held_back || are_starting { busy.max(IDLE_PERCENT) } else { busy });
     }
 
     /// Learns what a run needs. Near a limit, stops the youngest run before the kernel kills one.
@@ -175,8 +175,10 @@ impl Scheduler {
         let counts = |(id, _): &(JobId, &Running)| self.jobs[id].request.starts_processes;
         let running = self.running().filter(counts).count();
         let stopping = self.running().filter(counts).filter(|(_, running)| running.is_stopped).count();
-        let stoppable =
-            self.running().filter(counts).filter(|(id, of)| !of.is_stopped && !self.jobs[id].request.is_opaque);
+        let stoppable = self
+            .running()
+            .filter(counts)
+            .filter(|(id, attempt)| !attempt.is_stopped && !self.jobs[id].request.is_opaque);
         let youngest = stoppable.max_by_key(|(id, running)| (running.since, *id)).map(|(id, _)| id);
 
         self.limits.observe(self.now, room, running);
@@ -185,7 +187,7 @@ impl Scheduler {
         self.limits.lower(running);
         if let State::Running(running) = &mut self.job(job).state {
             running.is_stopped = true;
-            running.makes_way = true;
+            running.is_preempted = true;
         }
         Some(Command::Stop { job })
     }
@@ -198,12 +200,12 @@ impl Scheduler {
             return Some(self.record(id, Next::Keep));
         }
 
-        attempt.company = running.company;
-        attempt.had_company = running.peak > 1;
-        attempt.made_way = running.makes_way && attempt.is_aborted;
-        attempt.is_crowded_start = attempt.was_host_busy && attempt.had_company && !self.has_tried_start;
-        if running.is_void && attempt.outcome != RunOutcome::Failed {
-            // It has no verdict anyway, and another attempt would be stopped too.
+        attempt.concurrency = running.concurrency;
+        attempt.had_concurrent_runs = running.peak > 1;
+        attempt.was_preempted = running.is_preempted && attempt.is_aborted;
+        attempt.is_crowded_start = attempt.was_host_busy && attempt.had_concurrent_runs && !self.has_tried_start;
+        if running.is_stopped_at_start && attempt.outcome != RunOutcome::Failed {
+            // The attempt has no verdict anyway, and another would be stopped too.
             attempt.limit = None;
         }
         if !running.is_stopped {
@@ -214,22 +216,22 @@ impl Scheduler {
         let job = self.job(id);
         job.attempts.push(attempt);
         match next(&job.request.policy, &job.attempts, time_left) {
-            Next::Repeat(company) => {
-                self.enqueue(id, company);
+            Next::Repeat(concurrency) => {
+                self.enqueue(id, concurrency);
                 None
             }
             next => Some(self.record(id, next)),
         }
     }
 
-    /// Adapts the pace and the limits to an attempt that came to its end as one of so many.
+    /// Adapts the pace and the limits to an attempt that came to its end as one of this many.
     fn learn_from(&mut self, id: JobId, attempt: &Attempt, running: usize) {
         let has_started = !attempt.outcome.never_started();
-        self.has_tried_start |= has_started || attempt.company == Company::Alone;
+        self.has_tried_start |= has_started || attempt.concurrency == Concurrency::Alone;
         if attempt.is_crowded_start {
             self.pace.restart();
         } else if attempt.is_late || has_started {
-            self.pace.heed(attempt.is_late);
+            self.pace.record_run(attempt.is_late);
         }
 
         if attempt.is_excused_by_limit() {
@@ -269,24 +271,25 @@ impl Scheduler {
 
     fn may_start(&self, id: JobId) -> bool {
         let job = &self.jobs[&id];
-        let State::Waiting { company, since } = job.state else { return false };
-        if self.running().any(|(_, running)| running.company == Company::Alone) {
+        let State::Waiting { concurrency, since } = job.state else { return false };
+        if self.running().any(|(_, running)| running.concurrency == Concurrency::Alone) {
             return false;
         }
-        // It is stopped as it starts, and so needs no room.
+        // An unwanted attempt is stopped as it starts, and so needs no room.
         if self.is_unwanted(job, Duration::ZERO) {
             return true;
         }
 
         let running = self.running().count();
-        if company == Company::Alone {
+        if concurrency == Concurrency::Alone {
             return running == 0;
         }
-        if self.has_job_with(Company::Alone) || running >= self.limits.fitting() {
+        if self.has_job_with(Concurrency::Alone) || running >= self.limits.fitting() {
             return false;
         }
         let expected = job.request.expected;
-        let can_wait = company == Company::Fewer && self.now - since <= expected && self.time_left(id) > expected;
+        let can_wait =
+            concurrency == Concurrency::Fewer && self.now - since <= expected && self.time_left(id) > expected;
         running - self.hanging() < if can_wait { self.reduced_pace() } else { self.pace.now() }
     }
 
@@ -299,9 +302,10 @@ impl Scheduler {
         }
 
         let job = &self.jobs[&id];
-        let is_void = self.is_unwanted(job, Duration::ZERO);
-        let company = job.company().filter(|_| !is_void).unwrap_or(Company::Any);
-        let running = Running { company, since: self.now, peak, is_void, is_stopped: false, makes_way: false };
+        let is_stopped_at_start = self.is_unwanted(job, Duration::ZERO);
+        let concurrency = job.concurrency().filter(|_| !is_stopped_at_start).unwrap_or(Concurrency::Any);
+        let running =
+            Running { concurrency, since: self.now, peak, is_stopped_at_start, is_stopped: false, is_preempted: false };
         self.job(id).state = State::Running(running);
     }
 
@@ -317,7 +321,7 @@ impl Scheduler {
         }
     }
 
-    /// Whether an attempt that has run for so long has to stop.
+    /// Whether an attempt that has run for this long has to stop.
     fn is_unwanted(&self, job: &Job, running_for: Duration) -> bool {
         let is_closing = self.deadline.is_some_and(|deadline| self.now + CLOSING >= deadline);
         job.is_cancelled || is_closing && job.request.grace.is_some_and(|grace| running_for >= grace)
@@ -333,8 +337,8 @@ impl Scheduler {
         }
     }
 
-    fn enqueue(&mut self, id: JobId, company: Company) {
-        self.job(id).state = State::Waiting { company, since: self.now };
+    fn enqueue(&mut self, id: JobId, concurrency: Concurrency) {
+        self.job(id).state = State::Waiting { concurrency, since: self.now };
         self.queue.push(id);
     }
 
@@ -349,7 +353,7 @@ impl Scheduler {
         (self.pace.now() - self.pace.now().div_ceil(3)).max(1)
     }
 
-    /// How many attempts hang, and have left their places to others.
+    /// How many attempts hang, and have left their slots to others.
     fn hanging(&self) -> usize {
         if !self.is_idle || self.spares == 0 {
             return 0;
@@ -357,8 +361,8 @@ impl Scheduler {
         self.jobs.values().filter(|job| job.hangs(self.now)).count().min(self.spares)
     }
 
-    fn has_job_with(&self, company: Company) -> bool {
-        self.jobs.values().any(|job| job.company() == Some(company))
+    fn has_job_with(&self, concurrency: Concurrency) -> bool {
+        self.jobs.values().any(|job| job.concurrency() == Some(concurrency))
     }
 
     fn running(&self) -> impl Iterator<Item = (JobId, &Running)> {

@@ -1,4 +1,5 @@
-//! What follows an attempt at a plan. [`Policy`] has the ways in which commands differ.
+//! Decides whether an attempt at a plan is repeated, and beside how many other runs. [`Policy`] has the ways in which
+//! commands differ.
 
 use std::time::Duration;
 
@@ -6,18 +7,19 @@ use crate::host::limits::Limit;
 use crate::runner::engine::class::Class;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 
-/// Whether an attempt shares the host with others.
+/// How many other runs may share the host with an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Company {
+pub(crate) enum Concurrency {
     Any,
     Fewer,
     Alone,
 }
 
+/// What follows an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Keep,
-    Repeat(Company),
+    Repeat(Concurrency),
     /// The plan has tested nothing, and another one may take its place.
     ReplacePlan,
 }
@@ -28,35 +30,37 @@ pub(crate) struct Attempt {
     pub outcome: RunOutcome,
     /// Whether the host was late.
     pub is_late: bool,
-    /// Whether it ended before its plan did.
+    /// Whether the attempt ended before its plan did.
     pub is_aborted: bool,
     /// Whether another attempt, or another plan, would be of no use or would hide something.
     pub is_final: bool,
     /// The limit of the host that can explain all that is wrong with it.
     pub limit: Option<Limit>,
-    /// Whether it failed to start while all processors were busy.
+    /// Whether the system failed to start while all processors were busy.
     pub was_host_busy: bool,
 
-    /// The scheduler fills in the rest. This is the company that it was granted.
-    pub company: Company,
+    /// The concurrency that the attempt was granted. The scheduler fills in this field and those below it.
+    pub concurrency: Concurrency,
     /// Whether another attempt ran at any time during it.
-    pub had_company: bool,
-    /// Whether it was stopped to keep the others within a limit.
-    pub made_way: bool,
-    /// Whether it failed to start beside others on a busy host, before any start had shown what the system needs.
+    pub had_concurrent_runs: bool,
+    /// Whether the attempt was stopped to keep the others within a limit.
+    pub was_preempted: bool,
+    /// Whether the system failed to start beside other runs on a busy host, before any start had shown what the system
+    /// needs.
     pub is_crowded_start: bool,
 }
 
 /// When a command repeats a run. Each one repeats a run that a limit of the host may have broken beside others.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
-    /// The company of each repetition of a run that has no verdict because the host was late.
-    late: &'static [Company],
-    /// The same for a run that could not be checked for another reason.
-    unchecked: &'static [Company],
+    /// The concurrency of each repetition of a run that has no verdict because the host was late.
+    late: &'static [Concurrency],
+    /// The concurrency of each repetition of a run that has no verdict for another reason.
+    unchecked: &'static [Concurrency],
     /// How often a run is repeated that temblor could not make, or that missed a planted bug.
     breakdowns: usize,
-    /// How often a run is repeated that has not held, whatever the reason, and whether even one that had nothing to judge.
+    /// How often a run is repeated that was not OK, whatever the reason, and whether even one that had nothing to
+    /// judge.
     unproven: usize,
     repeats_empty_runs: bool,
     /// How many plans a run may draw until one tests something.
@@ -68,11 +72,11 @@ impl Policy {
     pub const ONCE: Self =
         Self { late: &[], unchecked: &[], breakdowns: 0, unproven: 0, repeats_empty_runs: false, plans: 1 };
     /// Only a run that is alone shows whether its own plan made the host late.
-    pub const RUNS: Self = Self { late: &[Company::Any, Company::Alone], ..Self::ONCE };
+    pub const RUNS: Self = Self { late: &[Concurrency::Any, Concurrency::Alone], ..Self::ONCE };
     pub const CAMPAIGN: Self = Self { breakdowns: 2, plans: 3, ..Self::RUNS };
     /// A search fills the host on purpose, so its load may explain any run without a verdict.
-    pub const SEARCH: Self = Self { late: &[Company::Alone], unchecked: &[Company::Fewer], ..Self::CAMPAIGN };
-    pub const SHRINK: Self = Self { late: &[Company::Fewer, Company::Alone], ..Self::ONCE };
+    pub const SEARCH: Self = Self { late: &[Concurrency::Alone], unchecked: &[Concurrency::Fewer], ..Self::CAMPAIGN };
+    pub const SHRINK: Self = Self { late: &[Concurrency::Fewer, Concurrency::Alone], ..Self::ONCE };
     /// Other tests may leave a `Check` no time, and machines may then be too slow to start at all.
     pub const CHECK_ON_PROCESSES: Self = Self { unproven: 4, ..Self::ONCE };
     pub const CHECK_ON_MACHINES: Self = Self { unproven: 2, repeats_empty_runs: true, ..Self::ONCE };
@@ -87,23 +91,24 @@ impl Attempt {
             is_final: false,
             limit: None,
             was_host_busy: false,
-            company: Company::Any,
-            had_company: false,
-            made_way: false,
+            concurrency: Concurrency::Any,
+            had_concurrent_runs: false,
+            was_preempted: false,
             is_crowded_start: false,
         }
     }
 
-    /// Whether our other runs may have broken it. A stopped run is still judged, and keeps a violation of its own.
+    /// Whether our other runs may have broken this attempt. A stopped run is still judged, and keeps a violation of its
+    /// own.
     pub fn is_excused_by_limit(&self) -> bool {
-        self.limit.is_some() && self.had_company || self.made_way && self.outcome != RunOutcome::Failed
+        self.limit.is_some() && self.had_concurrent_runs || self.was_preempted && self.outcome != RunOutcome::Failed
     }
 
     fn is_breakdown(&self) -> bool {
         self.outcome == RunOutcome::Undecided(Doubt::Harness) || self.outcome.gap() == Some(Gap::PlantedBug)
     }
 
-    /// Whether its repetition is one of those that a policy allows.
+    /// Whether repeating this attempt uses up one of the repetitions that a policy allows.
     fn counts(&self) -> bool {
         !self.is_excused_by_limit() && !self.is_crowded_start
     }
@@ -111,17 +116,17 @@ impl Attempt {
 
 /// What follows the last of these attempts at one plan, if another may start for this much longer.
 pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -> Next {
-    let Some((last, earlier)) = attempts.split_last() else { return Next::Repeat(Company::Any) };
+    let Some((last, earlier)) = attempts.split_last() else { return Next::Repeat(Concurrency::Any) };
     if last.is_excused_by_limit() {
-        // Fewer runs fit from now on, which is usually enough for one that has only made way.
+        // Fewer runs fit from now on, which is usually enough for one that was only preempted.
         let is_first_stop = last.limit.is_none() && !earlier.iter().any(Attempt::is_excused_by_limit);
-        return Next::Repeat(if is_first_stop { Company::Any } else { Company::Alone });
+        return Next::Repeat(if is_first_stop { Concurrency::Any } else { Concurrency::Alone });
     }
     if matches!(last.outcome, RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected) {
         return Next::Keep;
     }
     if last.is_crowded_start {
-        return Next::Repeat(Company::Alone);
+        return Next::Repeat(Concurrency::Alone);
     }
     if time_left.is_zero() || last.is_final {
         return Next::Keep;
@@ -130,17 +135,17 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
     let repeated = repetitions_like(last, earlier);
     let is_empty = last.outcome.never_started() || last.outcome.gap().is_some_and(Gap::is_empty_run);
     if repeated < policy.unproven && (policy.repeats_empty_runs || !is_empty) {
-        return Next::Repeat(Company::Any);
+        return Next::Repeat(Concurrency::Any);
     }
-    let company = match last.outcome {
-        _ if last.is_breakdown() => (repeated < policy.breakdowns).then_some(&Company::Any),
+    let concurrency = match last.outcome {
+        _ if last.is_breakdown() => (repeated < policy.breakdowns).then_some(&Concurrency::Any),
         RunOutcome::Untested { .. } if policy.plans > 1 => return Next::ReplacePlan,
         RunOutcome::Undecided(Doubt::Unchecked) if !policy.unchecked.is_empty() => policy.unchecked.get(repeated),
         RunOutcome::Undecided(Doubt::Unchecked) if last.is_late => policy.late.get(repeated),
         RunOutcome::Undecided(Doubt::Host) => policy.late.get(repeated),
         _ => None,
     };
-    company.map_or(Next::Keep, |company| Next::Repeat(*company))
+    concurrency.map_or(Next::Keep, |concurrency| Next::Repeat(*concurrency))
 }
 
 /// How many of the earlier attempts have used up a repetition of the kind that the last one needs.
@@ -148,14 +153,16 @@ fn repetitions_like(last: &Attempt, earlier: &[Attempt]) -> usize {
     earlier.iter().filter(|attempt| attempt.counts() && attempt.is_breakdown() == last.is_breakdown()).count()
 }
 
-/// The class of a run, from that of its last attempt. A late host is no excuse for a plan that has had all its repetitions.
+/// The class of a run, from that of its last attempt. A late host is no excuse for a plan that has had all its
+/// repetitions.
 pub(crate) fn final_class(policy: &Policy, attempts: &[Attempt], class: Class) -> Class {
     let Some((last, earlier)) = attempts.split_last() else { return class };
     let has_had_all = !policy.late.is_empty() && repetitions_like(last, earlier) >= policy.late.len();
     if class.outcome != RunOutcome::Undecided(Doubt::Host) || !has_had_all {
         return class;
     }
-    let ending = if last.company == Company::Alone { "; its plan was late again when it ran alone" } else { "" };
+    let ending =
+        if last.concurrency == Concurrency::Alone { "; its plan was late again when it ran alone" } else { "" };
     Class::new(RunOutcome::Undecided(Doubt::Unchecked), format!("{}{ending}", class.why))
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use temblor_workloads::chance::mix;
 
 use super::job::State;
-use super::{Attempt, Command, Company, Input, JobId, Limits, Next, Pace, Policy, Request, Resource, Scheduler};
+use super::{Attempt, Command, Concurrency, Input, JobId, Limits, Next, Pace, Policy, Request, Resource, Scheduler};
 use crate::host::limits::{Limit, Room};
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 
 const NIGHTS: u64 = 10_000;
-/// All times are in seconds, which is also the interval of ticks. The longest run that doesn't hang takes so long.
+/// All times are in seconds, which is also the interval of ticks. The longest run that doesn't hang takes this long.
 const LONGEST: u64 = 5;
 /// A run that hangs ends by itself after this time, which is also the grace of a run that needs a verdict.
 const PATIENCE: u64 = 15;
@@ -47,7 +47,7 @@ struct Run {
     attempt: Attempt,
     ends_at: u64,
     memory: u64,
-    had_company: bool,
+    had_concurrent_runs: bool,
     is_stopped: bool,
 }
 
@@ -110,7 +110,7 @@ impl Night {
     fn play(mut self) -> Checked {
         loop {
             self.offer_jobs()?;
-            self.check_places()?;
+            self.check_slots()?;
             if self.workers.is_empty() {
                 return Ok(());
             }
@@ -120,14 +120,14 @@ impl Night {
             self.measure()?;
             if self.now == self.interrupted_at {
                 for job in Vec::from_iter(self.workers.keys().copied()) {
-                    self.tell(Input::Cancelled { job })?;
+                    self.send(Input::Cancelled { job })?;
                 }
             }
             self.end_runs()?;
         }
     }
 
-    /// Fills the free places with runs and follow-ups, until the deadline.
+    /// Fills the free slots with runs and follow-ups, until the deadline.
     fn offer_jobs(&mut self) -> Checked {
         let goes_on = self.now < self.deadline.min(self.interrupted_at);
         let follow_ups = Vec::from_iter(self.workers.iter().filter_map(|(id, of)| of.children_left.map(|_| *id)));
@@ -153,10 +153,10 @@ impl Night {
         Ok(())
     }
 
-    fn begin(&mut self, parent: Option<JobId>, places: usize) -> Result<JobId, &'static str> {
+    fn begin(&mut self, parent: Option<JobId>, slots: usize) -> Result<JobId, &'static str> {
         self.begun += 1;
         self.workers.insert(self.begun, Worker { parent, ..Worker::default() });
-        self.tell(Input::Begun { job: self.begun, parent, places })?;
+        self.send(Input::Begun { job: self.begun, parent, slots })?;
         Ok(self.begun)
     }
 
@@ -174,12 +174,12 @@ impl Night {
             ..Request::new(policy)
         };
         self.worker(job).is_waiting = true;
-        self.tell(Input::Requested { job, request })
+        self.send(Input::Requested { job, request })
     }
 
     fn finish(&mut self, job: JobId) -> Checked {
         self.workers.remove(&job);
-        self.tell(Input::Finished { job })
+        self.send(Input::Finished { job })
     }
 
     /// Sends a tick. If the runs need more memory than there is, the kernel kills one first.
@@ -199,7 +199,7 @@ impl Night {
         self.execute(commands)?;
 
         let busy = self.draw(101);
-        self.tell(Input::Load { busy, are_starting: false })
+        self.send(Input::Load { busy, are_starting: false })
     }
 
     fn end_runs(&mut self) -> Checked {
@@ -214,12 +214,12 @@ impl Night {
             if self.mistake == Some(Mistake::ExcusesEveryViolation) && attempt.outcome == RunOutcome::Failed {
                 attempt.limit = Some(Limit::Memory);
             }
-            self.tell(Input::Ended { job, attempt })?;
+            self.send(Input::Ended { job, attempt })?;
         }
         Ok(())
     }
 
-    fn tell(&mut self, input: Input) -> Checked {
+    fn send(&mut self, input: Input) -> Checked {
         self.plant_mistake();
         let commands = self.scheduler.handle(input);
         self.execute(commands)
@@ -233,7 +233,9 @@ impl Night {
         for job in self.scheduler.jobs.values_mut() {
             match (&mut job.state, mistake) {
                 (State::Running(running), Mistake::ForgetsCompany) => running.peak = 1,
-                (State::Running(running), Mistake::StartsOthersBesideALoneRun) => running.company = Company::Any,
+                (State::Running(running), Mistake::StartsOthersBesideALoneRun) => {
+                    running.concurrency = Concurrency::Any
+                }
                 _ => {}
             }
         }
@@ -268,11 +270,11 @@ impl Night {
         // A leak takes all memory, whatever runs beside it.
         let memory = if self.draw(60) == 0 { 2 * MEMORY } else { 100 + self.draw(300) };
 
-        let had_company = self.runs().next().is_some();
+        let had_concurrent_runs = self.runs().next().is_some();
         for other in self.workers.values_mut().filter_map(|worker| worker.running.as_mut()) {
-            other.had_company = true;
+            other.had_concurrent_runs = true;
         }
-        let run = Run { attempt, ends_at: self.now + took, memory, had_company, is_stopped: false };
+        let run = Run { attempt, ends_at: self.now + took, memory, had_concurrent_runs, is_stopped: false };
         let worker = self.worker(job);
         worker.running = Some(run);
         worker.is_waiting = false;
@@ -300,7 +302,7 @@ impl Night {
         require(*is_waiting && ended.len() == attempts.len(), "each attempt is recorded")?;
         require(!matches!(next, Next::Repeat(_)), "a recorded run is not repeated")?;
 
-        let was_killed_in_company = |run: &Run| run.attempt.limit.is_some() && run.had_company;
+        let was_killed_in_company = |run: &Run| run.attempt.limit.is_some() && run.had_concurrent_runs;
         let (last, earlier) = ended.split_last().ok_or("each run has an attempt")?;
         let is_violation = |run: &&Run| run.attempt.outcome == RunOutcome::Failed;
         require(earlier.iter().filter(is_violation).all(was_killed_in_company), "no violation is lost")?;
@@ -309,19 +311,19 @@ impl Night {
         for (at, (run, attempt)) in ended.iter().zip(attempts).enumerate() {
             let follows_kill = at > 0 && was_killed_in_company(&ended[at - 1]) && !run.is_stopped;
             require(
-                !run.had_company || !follows_kill && attempt.company != Company::Alone,
+                !run.had_concurrent_runs || !follows_kill && attempt.concurrency != Concurrency::Alone,
                 "a lone run has no company",
             )?;
         }
         self.finish(job)
     }
 
-    fn check_places(&mut self) -> Checked {
+    fn check_slots(&mut self) -> Checked {
         let running = self.runs().filter(|run| !run.is_stopped).count();
         require(running <= self.most + usize::from(self.is_search), "no more runs than jobs and spares")?;
 
         let mut waiting = self.workers.values().filter(|worker| worker.is_waiting);
-        if self.scheduler.has_job_with(Company::Alone) {
+        if self.scheduler.has_job_with(Concurrency::Alone) {
             self.alone_until = self.now;
         } else if self.runs().count() < self.scheduler.pace.now() {
             require(
@@ -332,8 +334,8 @@ impl Night {
         require(waiting.next().is_none() || self.runs().next().is_some(), "no place is idle while a job could start")
     }
 
-    /// A search stops its runs at the deadline, except those that need a verdict. A campaign lets all of them end. The runs that
-    /// have had to wait for a place, or for a repetition alone, come after those.
+    /// A search stops its runs at the deadline, except those that need a verdict. A campaign lets all of them end. The
+    /// runs that have had to wait for a slot, or for a repetition alone, come after those.
     fn check_overrun(&self) -> Checked {
         let has_grace = |id: &JobId| self.scheduler.jobs[id].request.grace != Some(Duration::ZERO);
         let is_overdue = |since: u64| self.now > since.saturating_add(2);

@@ -1,7 +1,5 @@
-//! The statistics of an exploration. The counts of its parts add up, so a campaign's journal has all that reports need.
-//!
-//! A *recording* is a run whose disk calls were logged. A *state* is the set of files that a crash leaves at one of its
-//! *crash points*. A *shortcut* reopens a state without an ordinary start of the store.
+//! The statistics of an exploration. The counts of its batches add up, so a campaign's journal has all that reports
+//! need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +11,10 @@ use crate::testbed::disk::served::Period;
 /// The most kinds of file that are named.
 const FILES_MAX: usize = 200;
 
-/// The counts of an exploration, or of a part of one.
+/// The counts of an exploration, or of one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Explored {
+pub(crate) struct ExplorationCounts {
     /// The distinct states that were judged.
     pub states: u64,
     /// The states that lack unsynced data.
@@ -45,11 +43,12 @@ pub(crate) struct Explored {
     pub exhausted: u64,
     /// How often the store stayed down after an error that it does not claim to survive.
     pub stopped: u64,
-    /// The failures that real kills did not confirm. A simulated kill drops the unwritten pages of mapped files, which a real one keeps.
+    /// The failures that real kills did not confirm. A simulated kill drops the unwritten pages of mapped files, which
+    /// a real one keeps.
     pub unconfirmed: u64,
     /// The runs without a verdict.
     pub undecided: u64,
-    /// The states that were judged by a shortcut.
+    /// The states that were judged on a reused machine, without an ordinary start.
     pub shortcuts: u64,
     /// The shortcuts whose replies came from the cache.
     pub cached: u64,
@@ -69,7 +68,7 @@ pub(crate) struct Explored {
     pub left_out: BTreeSet<String>,
     /// The counts by period (what the store was doing), then by fault.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub items: BTreeMap<String, BTreeMap<String, Items>>,
+    pub items: BTreeMap<String, BTreeMap<String, FaultCounts>>,
     /// How often each failure group was met.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, u64>,
@@ -81,7 +80,7 @@ pub(crate) struct Explored {
 /// The points or calls for one fault in one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Items {
+pub(crate) struct FaultCounts {
     /// How many points or calls there are.
     pub listed: u64,
     /// How many points or calls were tried.
@@ -94,7 +93,7 @@ pub(crate) struct Items {
     pub not_met: u64,
 }
 
-impl Items {
+impl FaultCounts {
     /// Counts the outcome of one run.
     pub fn count(&mut self, outcome: Outcome) {
         match outcome {
@@ -114,15 +113,15 @@ impl Items {
     }
 }
 
-impl Explored {
+impl ExplorationCounts {
     /// The counts for one fault in one period, which are created if they are missing.
-    pub fn items_of(&mut self, period: Period, fault: &str) -> &mut Items {
+    pub fn items_of(&mut self, period: Period, fault: &str) -> &mut FaultCounts {
         self.items.entry(period.in_words().to_owned()).or_default().entry(fault.to_owned()).or_default()
     }
 
-    /// Adds the counts of another part.
+    /// Adds the counts of another batch.
     pub fn add(&mut self, other: &Self) {
-        // A kind that both parts have seen counts once.
+        // A kind that both batches have seen counts once.
         let mut shared_kinds = 0;
         for hash in &other.kind_hashes {
             if !self.kind_hashes.insert(*hash) {
@@ -159,9 +158,9 @@ impl Explored {
             }
         }
         for (period, faults) in &other.items {
-            let own = self.items.entry(period.clone()).or_default();
+            let sums = self.items.entry(period.clone()).or_default();
             for (fault, items) in faults {
-                own.entry(fault.clone()).or_default().add(*items);
+                sums.entry(fault.clone()).or_default().add(*items);
             }
         }
         add_all(&mut self.faults, &other.faults);

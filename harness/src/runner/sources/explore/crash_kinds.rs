@@ -1,8 +1,7 @@
 //! The faults that an exploration injects: which ones the user chose, and in which order a crash point gets them.
 //!
-//! A *crash point* is the moment before a disk call in a recorded run. Each point is crashed several times, and these
-//! *draws* are numbered from 0. A point's *turn* rotates the order of its crashes. A *torn* state keeps only part of
-//! the unsynced data.
+//! Each point is crashed several times, and these draws are numbered from 0. Points begin at different positions in the
+//! list of crashes, which `rotation` gives. A torn state keeps only part of the unsynced data.
 
 use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind};
@@ -95,8 +94,8 @@ impl CrashKinds {
     }
 
     /// Whether this draw is the first kill, or the first power failure, at its point.
-    pub(super) fn is_first_of_its_kind(self, turn: usize, draw: u32) -> bool {
-        let is_kill = |draw| self.crash(turn, draw) == Crash::Kill;
+    pub(super) fn is_first_of_its_kind(self, rotation: usize, draw: u32) -> bool {
+        let is_kill = |draw| self.crash(rotation, draw) == Crash::Kill;
         (0..draw).all(|earlier| is_kill(earlier) != is_kill(draw))
     }
 
@@ -106,14 +105,14 @@ impl CrashKinds {
     }
 
     /// The crash for a draw at a point. Points begin with different crashes, since most get only a few.
-    pub(super) fn crash(self, turn: usize, draw: u32) -> Crash {
+    pub(super) fn crash(self, rotation: usize, draw: u32) -> Crash {
         let first = Vec::from_iter(self.first_crashes());
-        let position = turn + draw as usize;
+        let position = rotation + draw as usize;
         if (draw as usize) < first.len() { first[position % first.len()] } else { power(TORN[position % TORN.len()]) }
     }
 
-    /// The turn that makes [`TEARING`] the first crash of a point.
-    pub(super) fn turn_of_tear(self) -> usize {
+    /// The rotation that makes [`TEARING`] the first crash of a point.
+    pub(super) fn rotation_for_tearing(self) -> usize {
         self.first_crashes().position(|crash| crash == TEARING).unwrap_or(0)
     }
 

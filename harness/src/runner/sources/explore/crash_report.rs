@@ -1,7 +1,5 @@
 //! Writes the report of a failure for the author of a store: `crash.txt`, and a copy of the data directory in `crash/`.
 //! Both can be read without temblor.
-//!
-//! The *suspect* is what failed: either a *state* (the files that a simulated crash left) or a whole recorded run.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,7 +11,7 @@ use temblor_checkers::op;
 use temblor_workloads::plan::{Call, Crash, Fault, Kind};
 
 use super::KeptFor;
-use super::failures::Suspect;
+use super::crash_case::CrashCase;
 use super::runs::Run;
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
@@ -39,74 +37,76 @@ const WIDTH: usize = 150;
 const READS: [&str; 6] = ["read", "scan", "poll", "balances", "list", "watch"];
 
 /// The files and calls just before the recovery that failed.
-struct Scene<'a> {
+struct BeforeRecovery<'a> {
     disk: &'a DiskState,
     calls: &'a [RecordedCall],
-    /// If the run had no crash, the scene is its end.
+    /// If the run had no crash, these are the files and calls at its end.
     is_crash: bool,
 }
 
 /// Writes the report and the data directory into the folder of a run.
-pub(super) fn write(suspect: &Suspect, run: &Run<'_>, reason: &KeptFor) -> Result<()> {
+pub(super) fn write(case: &CrashCase, run: &Run<'_>, reason: &KeptFor) -> Result<()> {
     let folder = &run.execution.record.folder;
-    let scene = scene_of(suspect, run);
+    let snapshot = before_recovery(case, run);
     let ops = run.ops()?;
 
     let mut text = String::new();
-    add_faults(&mut text, suspect, run);
-    add_last_calls(&mut text, suspect, &scene);
-    add_file_losses(&mut text, run.execution.record.events()?, &scene);
+    add_faults(&mut text, case, run);
+    add_last_calls(&mut text, case, &snapshot);
+    add_file_losses(&mut text, run.execution.record.events()?, &snapshot);
     add_acknowledged_writes(&mut text, &ops);
     add_section(&mut text, "The lost or damaged writes", lost_writes(run));
     add_logs(&mut text, run);
-    add_conclusion(&mut text, reason, &scene);
+    add_conclusion(&mut text, reason, &snapshot);
 
     let data = folder.file(DATA);
     fs::create_dir(&data)
-        .and_then(|()| scene.disk.export(&data))
+        .and_then(|()| snapshot.disk.export(&data))
         .with_context(|| format!("failed to write {}", data.display()))?;
     folder.write(ACCOUNT, text.as_bytes())
 }
 
-fn scene_of<'a>(suspect: &'a Suspect, run: &'a Run<'_>) -> Scene<'a> {
-    let recorded = match (suspect, &run.recorded) {
+fn before_recovery<'a>(case: &'a CrashCase, run: &'a Run<'_>) -> BeforeRecovery<'a> {
+    let recorded = match (case, &run.recorded) {
         // The run had a real kill, which also left the pages of mapped files.
-        (Suspect::State(state), Some(recorded)) if state.is_approximate() => recorded,
-        (Suspect::State(state), _) => return Scene { disk: &state.disk, calls: state.calls(), is_crash: true },
-        (Suspect::Recording(recording, _), recorded) => recorded.as_ref().unwrap_or(&recording.recorded),
+        (CrashCase::CrashState(state), Some(recorded)) if state.is_approximate() => recorded,
+        (CrashCase::CrashState(state), _) => {
+            return BeforeRecovery { disk: &state.disk, calls: state.calls(), is_crash: true };
+        }
+        (CrashCase::Recording(recording, _), recorded) => recorded.as_ref().unwrap_or(&recording.recorded),
     };
     let restarts = &recorded.points.restarts;
     let calls = &recorded.points.calls;
     let Some(last) = restarts.last() else {
-        return Scene { disk: &recorded.disk, calls, is_crash: false };
+        return BeforeRecovery { disk: &recorded.disk, calls, is_crash: false };
     };
     // After an error, the damage is older than the restarts that follow without a request between them.
-    let is_retried = matches!(suspect, Suspect::Recording(recording, None) if recording.lineage.error().is_some());
+    let is_retried = matches!(case, CrashCase::Recording(recording, None) if recording.lineage.error().is_some());
     let restart =
         if is_retried { restarts.iter().find(|restart| restart.sent == last.sent).unwrap_or(last) } else { last };
-    Scene { disk: &restart.disk, calls: &calls[..restart.calls.min(calls.len())], is_crash: true }
+    BeforeRecovery { disk: &restart.disk, calls: &calls[..restart.calls.min(calls.len())], is_crash: true }
 }
 
-fn add_faults(text: &mut String, suspect: &Suspect, run: &Run<'_>) {
+fn add_faults(text: &mut String, case: &CrashCase, run: &Run<'_>) {
     let mut faults = Vec::from_iter(run.plan.faults.iter().map(describe_fault));
     // The crash of a state comes last, even if the plan lists a shutdown after it.
-    if let Suspect::State(state) = suspect {
+    if let CrashCase::CrashState(state) = case {
         faults[state.recording.lineage.faults.len()..].rotate_left(1);
     }
     add_section(text, "The faults", faults);
 }
 
-fn add_last_calls(text: &mut String, suspect: &Suspect, scene: &Scene<'_>) {
-    let mut lines = last_calls(scene.calls);
-    if let Suspect::State(state) = suspect {
+fn add_last_calls(text: &mut String, case: &CrashCase, snapshot: &BeforeRecovery<'_>) {
+    let mut lines = last_calls(snapshot.calls);
+    if let CrashCase::CrashState(state) = case {
         lines.push(format!("(not executed: {})", describe_call(state.call())));
     }
-    let title = if scene.is_crash { "The last calls before the crash" } else { "The last calls of the run" };
+    let title = if snapshot.is_crash { "The last calls before the crash" } else { "The last calls of the run" };
     add_section(text, title, lines);
 }
 
 /// Lists what each crash, and each failed sync, took from the files.
-fn add_file_losses(text: &mut String, events: &[Event], scene: &Scene<'_>) {
+fn add_file_losses(text: &mut String, events: &[Event], snapshot: &BeforeRecovery<'_>) {
     let is_crash = |fault: &&FaultEvent| {
         fault.kind != op::Kind::Invoke
             && (fault.has_killed || fault.op.kind() == FaultKind::Kill && fault.op.id.is_some())
@@ -122,7 +122,7 @@ fn add_file_losses(text: &mut String, events: &[Event], scene: &Scene<'_>) {
             lines.push(format!("{prefix}everything that was written to it"));
         }
     }
-    for call in scene.calls {
+    for call in snapshot.calls {
         if call.has_failed && call.call == Call::Sync {
             lines.push(format!("but the failed sync of {} discarded its unsynced data", call.path));
         }
@@ -156,14 +156,14 @@ fn add_logs(text: &mut String, run: &Run<'_>) {
     }
 }
 
-fn add_conclusion(text: &mut String, reason: &KeptFor, scene: &Scene<'_>) {
+fn add_conclusion(text: &mut String, reason: &KeptFor, snapshot: &BeforeRecovery<'_>) {
     let problem = match reason {
         KeptFor::Failure(group) => group.violation.as_ref().map_or(&group.name, |cause| &cause.sentence),
         KeptFor::NoVerdict { why, .. } => why,
         KeptFor::ExcusedExits(_) => "the store exited after the error, which is allowed",
     };
     let problem = wrap(&harmless(problem), 2);
-    let when = if scene.is_crash { "as the crash left it" } else { "at the end of the run" };
+    let when = if snapshot.is_crash { "as the crash left it" } else { "at the end of the run" };
     let _ = writeln!(text, "What is wrong:\n  {problem}\n\n{DATA}/ contains the data directory {when}.");
 }
 

@@ -1,8 +1,7 @@
 //! The worklist of injected errors (ENOSPC and EIO): one item for each disk call that can fail.
 //!
-//! The calls come from *recordings*, runs whose disk calls were logged. Each item is tried in a new recording that
-//! repeats the run with the error. Lower *ranks* come first, and the first calls of each kind have the lowest. An
-//! item's *lineage* is its workload and its faults, and its *base* is the crash state from which its recording began.
+//! The calls come from recordings. Each [`ErrorItem`] is tried in a new recording that repeats the run with the error.
+//! Lower ranks come first, and the first calls of each kind have the lowest.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,11 +9,11 @@ use std::sync::Arc;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{Call, Kind};
 
-use super::counts::Explored;
+use super::counts::ExplorationCounts;
 use super::crash_kinds::CrashKinds;
 use super::plans::Lineage;
-use super::states::{Recording, State};
-use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Results, Urgency};
+use super::states::{CrashState, Recording};
+use crate::runner::sources::worklist::{Entry, Expiry, Outcome, Results, SearchContext, Urgency};
 use crate::testbed::disk::served::{Period, Progress, RecordedCall};
 
 /// The items below this rank get more turns.
@@ -35,16 +34,16 @@ const SAMPLED: u32 = 4;
 const LISTED: u32 = 32;
 /// The most items that wait.
 const QUEUE_MAX: usize = 20_000;
-/// An item keeps the recording of its base in memory, so that must be smaller than this, in bytes.
+/// An item keeps the recording of its `base` state in memory, so that must be smaller than this, in bytes.
 const BASE_MAX: u64 = 16_000_000;
 
 /// The errors that wait to be tried, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct Errors {
+pub(super) struct ErrorQueue {
     results: Results,
-    context: Context,
+    context: SearchContext,
     /// The waiting items, ordered by urgency, rank and arrival.
-    queue: BTreeMap<((Urgency, u32), u64), Item>,
+    queue: BTreeMap<((Urgency, u32), u64), ErrorItem>,
     arrivals: u64,
     /// The keys of the items that wait or run.
     open: HashSet<String>,
@@ -52,26 +51,32 @@ pub(super) struct Errors {
 
 /// An error at one call.
 #[derive(Clone, Debug)]
-pub(super) struct Item {
+pub(super) struct ErrorItem {
     entry: Entry,
     rank: u32,
     /// The workload and the faults, of which the error is the last.
     pub lineage: Lineage,
     pub progress: Progress,
     /// The crash before the call, if the call is in a recovery or later.
-    pub base: Option<Arc<State>>,
+    pub base: Option<Arc<CrashState>>,
 }
 
-impl Item {
+impl ErrorItem {
     /// Whether the call is among the first of its kind.
     pub fn is_urgent(&self) -> bool {
         self.rank < URGENT
     }
 }
 
-impl Errors {
+impl ErrorQueue {
     /// Lists the calls of a recording that began with this state.
-    pub fn add(&mut self, recording: &Recording, base: Option<&State>, kinds: CrashKinds, counts: &mut Explored) {
+    pub fn add(
+        &mut self,
+        recording: &Recording,
+        base: Option<&CrashState>,
+        kinds: CrashKinds,
+        counts: &mut ExplorationCounts,
+    ) {
         let Recording { lineage, recorded, number, .. } = recording;
         let allows_errors = kinds.no_room || kinds.io_error;
         let is_base_too_large = base.is_some_and(|base| base.recording.recorded.memory > BASE_MAX);
@@ -115,12 +120,12 @@ impl Errors {
                 let rank = if is_rare { call_rank + RARE_ERROR } else { call_rank };
                 let entry = Entry { key, expiry: Expiry::NewBuild };
                 let lineage = lineage.with_error(call, error);
-                self.push(Item { entry, rank, lineage, progress: call.progress, base: base.clone() });
+                self.push(ErrorItem { entry, rank, lineage, progress: call.progress, base: base.clone() });
             }
         }
     }
 
-    fn push(&mut self, item: Item) {
+    fn push(&mut self, item: ErrorItem) {
         self.arrivals += 1;
         if let Some(urgency) = self.results.urgency(&item.entry, &self.context) {
             let rank = item.rank + PER_TRY * self.results.tries(&item.entry.key, &self.context);
@@ -130,15 +135,15 @@ impl Errors {
 
     /// Whether the next item is among the first of its kind; `None` if there is none.
     pub fn is_urgent(&self) -> Option<bool> {
-        self.queue.keys().next().map(|(place, _)| *place < (Urgency::Untried, URGENT))
+        self.queue.keys().next().map(|(key, _)| *key < (Urgency::Untried, URGENT))
     }
 
-    pub fn next(&mut self) -> Option<Item> {
+    pub fn next(&mut self) -> Option<ErrorItem> {
         self.queue.pop_first().map(|(_, item)| item)
     }
 
     /// Records the outcome of an item. If its call did not come, it gets a second try without the name of its file.
-    pub fn finish(&mut self, mut item: Item, outcome: Outcome, counts: &mut Explored) {
+    pub fn finish(&mut self, mut item: ErrorItem, outcome: Outcome, counts: &mut ExplorationCounts) {
         let is_first = self.results.tries(&item.entry.key, &self.context) == 0;
         self.results.record(&item.entry.key, &self.context, outcome, 0);
         let items = counts.items_of(

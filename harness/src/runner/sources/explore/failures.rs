@@ -1,24 +1,29 @@
-//! Turns a run that did not hold into a reported failure: confirms it, groups it, and looks for its smallest example.
+//! Turns a run that did not pass into a reported failure. These are methods of [`Worker`], one thread of an
+//! exploration.
 //!
-//! The *suspect* is what the run tried: a *state* (the files that one crash at one crash point leaves) or a whole
-//! *recording* (a run whose disk calls were logged). The first run is *hasty*, with short timeouts, so its failure may
-//! need confirming. A suspect is *approximate* if its simulated kill may lack pages of mapped files. Only real kills
-//! can confirm or refute its failure.
+//! `handle_finding` is the entry point, and a failure goes through these steps:
+//!
+//! - `group_failure` names the failure, and stops there if its group already has a good example.
+//! - `minimize_and_confirm` looks for an earlier or simpler crash state that fails in the same way.
+//! - `rerun_to_confirm` repeats the run with ordinary timeouts, since the first had short ones. If the simulated kill
+//!   may have dropped pages of mapped files, it uses real kills instead, which can refute the failure.
+//! - `count_confirmed` counts the failure, and keeps the run if it is the best example.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::sync::{Arc, MutexGuard};
+use std::collections::HashSet;
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use temblor_workloads::plan::Crash;
 
 use super::confirmation::{REFUTATIONS, RealKills};
-use super::counts::{Explored, add_all};
+use super::counts::{ExplorationCounts, add_all};
+use super::crash_case::CrashCase;
 use super::crash_kinds::{CrashKinds, power};
-use super::plans::Lineage;
-use super::runs::{Detail, FailureGroup, Finding, GroupName, Run};
-use super::states::{FAULT_SIZE, Recording, State};
-use super::{Kept, KeptFor, Worker, crash_report};
+use super::groups::FailureGroups;
+use super::runs::{FailureGroup, Finding, Run};
+use super::states::{CrashState, Recording};
+use super::{KeptFor, KeptRun, Worker, crash_report};
 use crate::run::inputs::Input;
 use crate::runner::engine::outcome::Doubt;
 use crate::runner::sources::worklist::Outcome;
@@ -29,50 +34,14 @@ use crate::store::ranking::violations;
 const SMALLER_TRIES: usize = 40;
 /// The longest search for a smaller example.
 const SMALLER_TIME: Duration = Duration::from_secs(4);
-/// A known failure is only examined again if its example is more than this many times as large as the new suspect.
+/// A known failure is only confirmed again if its example is more than this many times as large as the new case.
 const SMALLER_FACTOR: usize = 2;
-/// A recording counts as this many extra faults, because a state is the better example: it has the files of the crash.
-const RECORDING_PENALTY: usize = 10;
-/// The most groups of one kind. A store may quote its data in an error, which would make each failure a group.
-const ALIKE_MAX: usize = 6;
 /// The most runs without a verdict that are kept.
-const UNDECIDED_MAX: u32 = 3;
+const NO_VERDICT_MAX: u32 = 3;
 
-/// What all threads know about the failures so far.
-#[derive(Debug, Default)]
-pub(super) struct FailureGroups {
-    /// The groups, by their printed names.
-    known: BTreeMap<String, Known>,
-    /// How many runs had no verdict.
-    undecided: u32,
-    /// The excused exits of which a run is kept, by their keys.
-    kept_exits: BTreeSet<String>,
-    /// How many real kills have held, by [`refutation_key`].
-    refutations: BTreeMap<String, u32>,
-    /// Why writes were lost, by the kind of the crash point and what its files lost.
-    pub blames: BTreeMap<String, Option<String>>,
-}
-
-/// A failure group that has been met.
-#[derive(Debug)]
-struct Known {
-    name: GroupName,
-    /// The size of the group's example, once a failure has been confirmed.
-    size: Option<usize>,
-    /// While a thread examines the group: the other states that have failed in the same way.
-    waiting: Option<Vec<State>>,
-}
-
-/// The state or recording that a run has tried.
-pub(super) enum Suspect {
-    State(Box<State>),
-    /// A whole recording, with the state that it began with.
-    Recording(Arc<Recording>, Option<Box<State>>),
-}
-
-/// A state that fails like a suspect, but is earlier or simpler.
+/// A state that fails like a case, but is earlier or simpler.
 struct Example<'w> {
-    suspect: Suspect,
+    case: CrashCase,
     run: Run<'w>,
 }
 
@@ -98,21 +67,21 @@ pub(super) fn comes_after_points(run: &Run<'_>, Recording { recorded, .. }: &Rec
 }
 
 /// Names a failure together with the kind of call at which real kills have to refute it.
-fn refutation_key(suspect: &Suspect, run: &Run<'_>) -> String {
+fn refutation_key(case: &CrashCase, run: &Run<'_>) -> String {
     let name = if let Finding::Failed(group) = &run.finding { &*group.name } else { "" };
     let call =
-        suspect.state().map(|state| format!("{} while the store {}", state.call().label(), state.period().in_words()));
+        case.state().map(|state| format!("{} while the store {}", state.call().label(), state.period().in_words()));
     format!("{name} after a crash before {}", call.unwrap_or_default())
 }
 
-/// Lists the crashes that would be better examples than a suspect, earliest point first.
-fn smaller_candidates(suspect: &Suspect, group: &FailureGroup, kinds: CrashKinds) -> Vec<Candidate> {
-    let recorded = &suspect.recording().recorded.points;
-    let failed = match suspect {
-        Suspect::State(state) => Some(&**state),
-        Suspect::Recording(..) => None,
+/// Lists the crashes that would be better examples than a case, earliest point first.
+fn smaller_candidates(case: &CrashCase, group: &FailureGroup, kinds: CrashKinds) -> Vec<Candidate> {
+    let recorded = &case.recording().recorded.points;
+    let failed = match case {
+        CrashCase::CrashState(state) => Some(&**state),
+        CrashCase::Recording(..) => None,
     };
-    // Each point gets the simple crashes first, and then two draws of the suspect's torn one.
+    // Each point gets the simple crashes first, and then two draws of the case's torn one.
     let mut crashes = Vec::new();
     if kinds.kill {
         crashes.push((Crash::Kill, 0));
@@ -146,79 +115,38 @@ fn smaller_candidates(suspect: &Suspect, group: &FailureGroup, kinds: CrashKinds
     candidates
 }
 
-impl Suspect {
-    /// How hard the suspect is to read as an example. Smaller is better.
-    fn size(&self) -> usize {
-        match self {
-            Self::Recording(recording, _) => FAULT_SIZE * (recording.lineage.faults.len() + RECORDING_PENALTY),
-            Self::State(state) => state.size(),
-        }
-    }
-
-    fn recording(&self) -> &Arc<Recording> {
-        match self {
-            Self::State(state) => &state.recording,
-            Self::Recording(recording, _) => recording,
-        }
-    }
-
-    /// The state that the last simulated crash left, if there was one.
-    pub fn state(&self) -> Option<&State> {
-        match self {
-            Self::State(state) => Some(state),
-            Self::Recording(_, base) => base.as_deref(),
-        }
-    }
-
-    /// The workload, and the faults at disk calls, that led to the suspect.
-    pub fn lineage(&self) -> Lineage {
-        match self {
-            Self::State(state) => state.lineage(),
-            Self::Recording(recording, _) => recording.lineage.clone(),
-        }
-    }
-
-    /// Whether a real kill may have left more data than the simulated one.
-    pub fn is_approximate(&self) -> bool {
-        match self {
-            Self::Recording(recording, _) => recording.is_approximate,
-            Self::State(state) => state.is_approximate(),
-        }
-    }
-}
-
 impl<'w> Worker<'w, '_> {
-    /// Acts on the finding of a hasty run. A run without a verdict is first repeated with ordinary timeouts.
-    pub(super) fn follow_up(&mut self, suspect: Suspect, run: Run<'w>) -> Result<Outcome> {
-        let needs_more_time = matches!(run.finding, Finding::Undecided { doubt, .. } if doubt != Doubt::NeverStarted)
-            && self.groups().undecided < UNDECIDED_MAX;
-        let run = if needs_more_time { self.run_patiently(&suspect, run.plan.clone())? } else { run };
+    /// Acts on the finding of a run with short timeouts. A run without a verdict is first repeated with ordinary ones.
+    pub(super) fn handle_finding(&mut self, case: CrashCase, run: Run<'w>) -> Result<Outcome> {
+        let needs_more_time = matches!(run.finding, Finding::NoVerdict { doubt, .. } if doubt != Doubt::NeverStarted)
+            && self.groups().without_verdict < NO_VERDICT_MAX;
+        let run = if needs_more_time { self.run_with_full_timeouts(&case, run.plan.clone())? } else { run };
         match run.finding.clone() {
-            Finding::Failed(group) => self.examine(suspect, run, group),
-            _ => self.conclude(&suspect, run),
+            Finding::Failed(group) => self.group_failure(case, run, group),
+            _ => self.count_without_failure(&case, run),
         }
     }
 
     /// Counts a run without a failure, and keeps it if it has no verdict.
-    fn conclude(&mut self, suspect: &Suspect, run: Run<'w>) -> Result<Outcome> {
+    fn count_without_failure(&mut self, case: &CrashCase, run: Run<'w>) -> Result<Outcome> {
         match run.finding.clone() {
-            Finding::Held => {
+            Finding::Passed => {
                 self.count_exercised(run.execution.record.verdict());
-                self.count_exits(suspect, run)?;
+                self.count_exits(case, run)?;
                 return Ok(Outcome::Held);
             }
             Finding::Stopped => {
-                self.count(&Explored { stopped: 1, ..Explored::default() });
-                self.count_exits(suspect, run)?;
+                self.count(&ExplorationCounts { stopped: 1, ..ExplorationCounts::default() });
+                self.count_exits(case, run)?;
             }
-            Finding::Untested => self.count_exits(suspect, run)?,
-            Finding::Undecided { doubt, why } => {
-                self.count(&Explored { undecided: 1, ..Explored::default() });
+            Finding::Untested => self.count_exits(case, run)?,
+            Finding::NoVerdict { doubt, why } => {
+                self.count(&ExplorationCounts { undecided: 1, ..ExplorationCounts::default() });
                 let mut groups = self.groups();
-                groups.undecided += 1;
-                if groups.undecided <= UNDECIDED_MAX {
+                groups.without_verdict += 1;
+                if groups.without_verdict <= NO_VERDICT_MAX {
                     drop(groups);
-                    self.keep(suspect, run, KeptFor::NoVerdict { doubt, why })?;
+                    self.keep(case, run, KeptFor::NoVerdict { doubt, why })?;
                 }
             }
             Finding::Failed(_) | Finding::Aborted => return Ok(Outcome::NotTried),
@@ -227,59 +155,61 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// Counts the excused exits of a recording, and keeps it if one of them is new. Its states only repeat them.
-    fn count_exits(&mut self, suspect: &Suspect, run: Run<'w>) -> Result<()> {
+    fn count_exits(&mut self, case: &CrashCase, run: Run<'w>) -> Result<()> {
         let reached = run.execution.record.facts().reached.as_ref();
-        let Some(reached) = reached.filter(|_| matches!(suspect, Suspect::Recording(..))) else { return Ok(()) };
-        let (exits, mut groups) = (reached.excused_exits.clone(), self.groups());
+        let Some(reached) = reached.filter(|_| matches!(case, CrashCase::Recording(..))) else { return Ok(()) };
+        let exits = reached.excused_exits.clone();
+        let mut groups = self.groups();
         if groups.kept_exits.len() < KEPT_EXITS_MAX && exits.keys().any(|key| !groups.kept_exits.contains(&key)) {
             groups.kept_exits.extend(exits.keys());
             drop(groups);
-            return self.keep(suspect, run, KeptFor::ExcusedExits(exits));
+            return self.keep(case, run, KeptFor::ExcusedExits(exits));
         }
-        self.part.excused_exits.add_all(&exits);
+        self.batch.excused_exits.add_all(&exits);
         Ok(())
     }
 
     /// Groups a failure, and confirms it if its group is new or it is a much smaller example.
-    fn examine(&mut self, suspect: Suspect, run: Run<'w>, group: FailureGroup) -> Result<Outcome> {
-        if suspect.is_approximate() && self.missing_refutations(&suspect, &run) == 0 {
-            return Ok(self.dismiss());
+    fn group_failure(&mut self, case: CrashCase, run: Run<'w>, group: FailureGroup) -> Result<Outcome> {
+        if case.is_approximate() && self.missing_refutations(&case, &run) == 0 {
+            return Ok(self.count_refuted());
         }
-        let group = self.assign_blame(&suspect, &run.plan, group)?;
+        let group = self.name_failure(&case, &run.plan, group)?;
         let mut groups = self.groups();
-        let known = groups.enter(&group);
-        match (&mut known.waiting, known.size, suspect) {
+        let progress = groups.enter(&group);
+        match (&mut progress.waiting, progress.size, case) {
             // Another thread is confirming this group, and its result will decide this state too.
-            (Some(waiting), None, Suspect::State(state)) => {
+            (Some(waiting), None, CrashCase::CrashState(state)) => {
                 waiting.push(*state);
                 Ok(Outcome::NotTried)
             }
             // The group is confirmed. Another thread is improving its example, or this one is not much smaller.
-            (waiting, Some(size), suspect) if waiting.is_some() || SMALLER_FACTOR * suspect.size() >= size => {
+            (waiting, Some(size), case) if waiting.is_some() || SMALLER_FACTOR * case.size() >= size => {
                 drop(groups);
                 self.count_failure(&group);
                 Ok(Outcome::Failed)
             }
-            (waiting, _, suspect) => {
+            (waiting, _, case) => {
                 waiting.get_or_insert_default();
                 drop(groups);
-                let result = self.establish(suspect, run, &group);
+                let result = self.minimize_and_confirm(case, run, &group);
                 self.settle_waiting_states(&group);
                 result
             }
         }
     }
 
-    /// Ends the examination of a group. The states that waited count as failed if it is confirmed, or else are retried.
+    /// Ends the confirmation of a group. The states that waited count as failed if it is confirmed, or else are
+    /// retried.
     fn settle_waiting_states(&mut self, group: &FailureGroup) {
         let mut groups = self.groups();
-        let known = groups.known.get_mut(&group.name).expect("it was entered");
-        let waiting = known.waiting.take().unwrap_or_default();
-        let is_confirmed = known.size.is_some();
+        let progress = groups.by_name.get_mut(&group.name).expect("it was entered");
+        let waiting = progress.waiting.take().unwrap_or_default();
+        let is_confirmed = progress.size.is_some();
         drop(groups);
         for state in waiting {
             if is_confirmed {
-                self.part.counts.items_of(state.period(), state.fault()).count(Outcome::Failed);
+                self.batch.counts.items_of(state.period(), state.fault()).count(Outcome::Failed);
                 self.count_failure(group);
             } else {
                 self.explorer.queue().retries.push(state);
@@ -287,120 +217,122 @@ impl<'w> Worker<'w, '_> {
         }
     }
 
-    /// Confirms a failure, and keeps its smallest example.
-    fn establish(&mut self, suspect: Suspect, run: Run<'w>, group: &FailureGroup) -> Result<Outcome> {
-        let is_doubtful = suspect.is_approximate() && !self.groups().refutations.is_empty();
-        if !is_doubtful
-            && let Some(Example { suspect: smaller, run: hasty_run }) = self.find_smaller(&suspect, group)?
-            && let Some(confirmed) = self.confirm(&smaller, hasty_run)?
-            && let Finding::Failed(found) = confirmed.finding.clone()
+    /// Looks for a smaller example of a failure, confirms that or else the original, and keeps its run.
+    fn minimize_and_confirm(&mut self, case: CrashCase, run: Run<'w>, group: &FailureGroup) -> Result<Outcome> {
+        let may_be_refuted = case.is_approximate() && !self.groups().refutations.is_empty();
+        if !may_be_refuted
+            && let Some(Example { case: smaller, run: first_run }) = self.find_smaller(&case, group)?
+            && let Some(confirmed) = self.rerun_to_confirm(&smaller, first_run)?
+            && let Finding::Failed(confirmed_group) = confirmed.finding.clone()
         {
-            return self.report(&smaller, confirmed, found, group);
+            return self.count_confirmed(&smaller, confirmed, confirmed_group, group);
         }
-        let Some(run) = self.confirm(&suspect, run)? else { return Ok(self.dismiss()) };
+        let Some(run) = self.rerun_to_confirm(&case, run)? else { return Ok(self.count_refuted()) };
         match run.finding.clone() {
-            Finding::Failed(found) => self.report(&suspect, run, found, group),
-            _ => self.conclude(&suspect, run),
+            Finding::Failed(confirmed_group) => self.count_confirmed(&case, run, confirmed_group, group),
+            _ => self.count_without_failure(&case, run),
         }
     }
 
     /// Returns the run whose finding decides about a failure, or `None` if real kills have refuted the failure.
-    fn confirm(&self, suspect: &Suspect, run: Run<'w>) -> Result<Option<Run<'w>>> {
-        if suspect.is_approximate() {
-            return self.confirm_with_real_kills(suspect, run);
+    fn rerun_to_confirm(&self, case: &CrashCase, run: Run<'w>) -> Result<Option<Run<'w>>> {
+        if case.is_approximate() {
+            return self.confirm_with_real_kills(case, run);
         }
         if run.finding.is_proven_failure() {
             return Ok(Some(run));
         }
-        self.run_patiently(suspect, run.plan.clone()).map(Some)
+        self.run_with_full_timeouts(case, run.plan.clone()).map(Some)
     }
 
-    /// Confirms the failure of an approximate suspect. It stays undecided if no real kill has ever hit such a call.
-    fn confirm_with_real_kills(&self, suspect: &Suspect, mut run: Run<'w>) -> Result<Option<Run<'w>>> {
-        let wanted = self.missing_refutations(suspect, &run).max(1);
-        let held = match self.run_with_real_kills(suspect, &run.plan, wanted)? {
+    /// Confirms a failure whose simulated kill may have dropped mapped pages. The run gets no verdict if no real kill
+    /// has ever hit such a call.
+    fn confirm_with_real_kills(&self, case: &CrashCase, mut run: Run<'w>) -> Result<Option<Run<'w>>> {
+        let wanted = self.missing_refutations(case, &run).max(1);
+        let passed = match self.run_with_real_kills(case, &run.plan, wanted)? {
             RealKills::Failed(real) => return Ok(Some(*real)),
-            RealKills::Held(count) => count,
+            RealKills::Passed(count) => count,
         };
-        if self.place.interrupts.count() > 0 {
+        if self.slot.interrupts.count() > 0 {
             run.finding = Finding::Aborted;
             return Ok(Some(run));
         }
-        let key = refutation_key(suspect, &run);
+        let key = refutation_key(case, &run);
         let why = format!(
             "{key}; this may only be because simulated kills drop memory-mapped pages, and no \
                  real kill hit such a call to confirm it"
         );
-        let total_held = self.groups().add_refutations(key, held);
-        if total_held > 0 {
+        let total_passed = self.groups().add_refutations(key, passed);
+        if total_passed > 0 {
             return Ok(None);
         }
-        run.finding = Finding::Undecided { doubt: Doubt::Unchecked, why };
+        run.finding = Finding::NoVerdict { doubt: Doubt::Unchecked, why };
         Ok(Some(run))
     }
 
-    /// How many more real kills have to hold before this failure is dismissed.
-    fn missing_refutations(&self, suspect: &Suspect, run: &Run<'_>) -> u32 {
-        let wanted = if self.is_late { 1 } else { REFUTATIONS };
-        let key = refutation_key(suspect, run);
+    /// How many more real kills the store has to survive before this failure is refuted.
+    fn missing_refutations(&self, case: &CrashCase, run: &Run<'_>) -> u32 {
+        let wanted = if self.is_overdue { 1 } else { REFUTATIONS };
+        let key = refutation_key(case, run);
         wanted.saturating_sub(self.groups().refutations.get(&key).copied().unwrap_or(0))
     }
 
     /// Counts a failure that real kills have refuted.
-    fn dismiss(&mut self) -> Outcome {
-        self.count(&Explored { unconfirmed: 1, ..Explored::default() });
+    fn count_refuted(&mut self) -> Outcome {
+        self.count(&ExplorationCounts { unconfirmed: 1, ..ExplorationCounts::default() });
         Outcome::NotMet
     }
 
-    /// Counts a confirmed failure. Keeps its run if the group has no example, or is the suspected one and has a larger
-    /// one.
-    fn report(
+    /// Counts a confirmed failure. Keeps its run if the group has no example, or is the `original` group and has a
+    /// larger one.
+    fn count_confirmed(
         &mut self,
-        suspect: &Suspect,
+        case: &CrashCase,
         run: Run<'w>,
-        found: FailureGroup,
-        suspected: &FailureGroup,
+        confirmed_group: FailureGroup,
+        original: &FailureGroup,
     ) -> Result<Outcome> {
-        let found = self.assign_blame(suspect, &run.plan, found)?;
+        let confirmed_group = self.name_failure(case, &run.plan, confirmed_group)?;
         let mut groups = self.groups();
-        let known = groups.enter(&found);
-        let is_best_example = known.size.is_none_or(|size| found.name == suspected.name && suspect.size() < size);
+        let progress = groups.enter(&confirmed_group);
+        let is_best_example =
+            progress.size.is_none_or(|size| confirmed_group.name == original.name && case.size() < size);
         if is_best_example {
-            known.size = Some(suspect.size());
+            progress.size = Some(case.size());
         }
         drop(groups);
-        self.count_failure(&found);
+        self.count_failure(&confirmed_group);
         if is_best_example {
-            let run = if found.violation.is_some() { self.make_replayable(suspect, run)? } else { run };
-            self.keep(suspect, run, KeptFor::Failure(found))?;
+            let run = if confirmed_group.violation.is_some() { self.make_replayable(case, run)? } else { run };
+            self.keep(case, run, KeptFor::Failure(confirmed_group))?;
         }
         Ok(Outcome::Failed)
     }
 
-    /// Searches the suspect's recording for an earlier or simpler state whose failure is in the same group.
-    fn find_smaller(&mut self, suspect: &Suspect, group: &FailureGroup) -> Result<Option<Example<'w>>> {
+    /// Searches the case's recording for an earlier or simpler state whose failure is in the same group.
+    fn find_smaller(&mut self, case: &CrashCase, group: &FailureGroup) -> Result<Option<Example<'w>>> {
         let begun = Instant::now();
         let mut seen = HashSet::new();
-        for Candidate { point, crash, draw } in smaller_candidates(suspect, group, self.explorer.kinds) {
+        for Candidate { point, crash, draw } in smaller_candidates(case, group, self.explorer.kinds) {
             if seen.len() == SMALLER_TRIES {
                 break;
             }
-            let state = State::new(suspect.recording(), point, crash, draw);
+            let state = CrashState::new(case.recording(), point, crash, draw);
             if !seen.insert((state.disk.digest(), state.is_kill(), state.call().progress.ended)) {
                 continue;
             }
-            if begun.elapsed() > SMALLER_TIME || self.place.interrupts.count() > 0 {
+            if begun.elapsed() > SMALLER_TIME || self.slot.interrupts.count() > 0 {
                 break;
             }
-            if self.try_shortcut(&state)?.is_some_and(|result| result.has_held()) {
+            if self.try_shortcut(&state)?.is_some_and(|result| result.has_passed()) {
                 continue;
             }
             let run = self.try_state(&state)?;
-            let smaller = Suspect::State(Box::new(state));
-            if let Finding::Failed(found) = &run.finding
-                && self.assign_blame(&smaller, &run.plan, found.clone())?.name == group.name
+            let smaller = CrashCase::CrashState(Box::new(state));
+            if let Finding::Failed(confirmed_group) = &run.finding
+                && self.name_failure(&smaller, &run.plan, confirmed_group.clone())?.name == group.name
             {
-                return Ok(Some(Example { suspect: smaller, run }));
+                return Ok(Some(Example { case: smaller, run }));
             }
         }
         Ok(None)
@@ -408,71 +340,24 @@ impl<'w> Worker<'w, '_> {
 
     /// Counts the expected failures of a run, and its group unless all its violations are expected.
     fn count_failure(&mut self, group: &FailureGroup) {
-        add_all(&mut self.part.expected, &group.expected);
-        let mut counts = Explored::default();
+        add_all(&mut self.batch.expected, &group.expected);
+        let mut counts = ExplorationCounts::default();
         if group.violation.is_some() {
             counts.failures.insert(group.name.clone(), 1);
         }
         self.count(&counts);
     }
 
-    /// Saves a run with its crash report. This ends the worker's part.
-    fn keep(&mut self, suspect: &Suspect, mut run: Run<'w>, reason: KeptFor) -> Result<()> {
+    /// Saves a run with its crash report. This ends the worker's batch.
+    fn keep(&mut self, case: &CrashCase, mut run: Run<'w>, reason: KeptFor) -> Result<()> {
         self.explorer.runs.keep(&mut run, self.folder)?;
-        crash_report::write(suspect, &run, &reason)?;
-        self.part.kept = Some(Kept { plan: run.plan.clone(), verdict: run.execution.record.verdict().clone(), reason });
+        crash_report::write(case, &run, &reason)?;
+        self.batch.kept =
+            Some(KeptRun { plan: run.plan.clone(), verdict: run.execution.record.verdict().clone(), reason });
         Ok(())
     }
 
     pub(super) fn groups(&self) -> MutexGuard<'w, FailureGroups> {
         self.explorer.groups.lock().expect("a panic ends the process")
-    }
-}
-
-impl FailureGroups {
-    /// Whether the blame of a known group, or the label of an expected one, ends with this blame.
-    pub fn has_blame(&self, blame: &str) -> bool {
-        self.known.values().any(|Known { name, .. }| match &name.detail {
-            Some(Detail::Blame(known_blame)) => known_blame.ends_with(blame),
-            Some(Detail::Error(_)) => false,
-            None => name.is_expected && name.kind.ends_with(blame),
-        })
-    }
-
-    /// The name of the first confirmed group of this kind, whatever its detail.
-    pub fn first_like(&self, name: &GroupName) -> Option<GroupName> {
-        let confirmed = self.of_kind(&name.kind).find(|known| known.size.is_some());
-        confirmed.map(|known| known.name.clone())
-    }
-
-    /// The name under which a failure is counted. Once a kind has too many groups, new ones lose their detail.
-    pub fn name_for(&self, name: GroupName) -> GroupName {
-        if name.is_expected || self.known.contains_key(&name.to_string()) {
-            return name;
-        }
-        // A shape can be the name of a test or an assertion. Anything after a colon in that counts as detail too.
-        let kind = name.kind.split_once(": ").map_or(name.kind.as_str(), |(start, _)| start).to_owned();
-        if self.of_kind(&kind).count() < ALIKE_MAX {
-            return name;
-        }
-        GroupName { kind, detail: None, ..name }
-    }
-
-    /// The unexpected groups whose kind begins with `kind`. That includes the same kind after an injected error.
-    fn of_kind(&self, kind: &str) -> impl Iterator<Item = &Known> {
-        self.known.values().filter(move |known| !known.name.is_expected && known.name.kind.starts_with(kind))
-    }
-
-    /// Returns the entry of a group, which is created if the group is new.
-    fn enter(&mut self, group: &FailureGroup) -> &mut Known {
-        let new_entry = || Known { name: (*group.name_parts).clone(), size: None, waiting: None };
-        self.known.entry(group.name.clone()).or_insert_with(new_entry)
-    }
-
-    /// Adds real kills that held, and returns their total for this key.
-    fn add_refutations(&mut self, key: String, held: u32) -> u32 {
-        let total = self.refutations.entry(key).or_default();
-        *total += held;
-        *total
     }
 }

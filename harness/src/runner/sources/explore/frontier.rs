@@ -1,8 +1,7 @@
 //! The crash points that have states left to try, and which of them comes next.
 //!
-//! A *crash point* is the moment before a disk call in a *recording*, a run whose calls were logged. Each *draw*
-//! crashes a point once and gives a *state*, the files that are left. A draw whose state is known is a *miss*. Points
-//! of one *kind* have the same last calls and the same *period* (what the store was doing).
+//! Each [`Draw`] crashes a point once, which gives a new crash state or a duplicate. Points of one [`PointKind`] have
+//! the same last calls and the same [`Period`], which is what the store was doing.
 //!
 //! The next point comes from the period that is furthest behind its share of the time. Within that period, it is of the
 //! kind that has had the least time, and from the recording that has had the least time for that kind.
@@ -14,39 +13,37 @@ use std::sync::Arc;
 use temblor_workloads::plan::Call;
 
 use super::crash_kinds::{CrashKinds, power};
-use super::queue::START_MS;
-use super::states::{Recording, State, StateKey};
+use super::states::{CrashState, Recording, START_MS, StateKey};
 use crate::testbed::disk::served::{Digest, Period};
 
 /// A point has no states left if this many draws in a row have given no new one.
-const MISSES_MAX: u8 = 40;
+const DUPLICATES_MAX: u8 = 40;
 /// The most recordings from the first start that are kept.
-const FIRSTS_MAX: usize = 8;
+const FROM_FIRST_START_MAX: usize = 8;
 /// The most recordings that are kept in all.
 const RECORDINGS_MAX: usize = 64;
 /// After this many states of a first start, each counts as an ordinary start. Such a state has no data and so looks
 /// cheap, but often fails to open, and hundreds of them would then run for each large state.
 const CHEAP_FIRST_STARTS: u64 = 50;
-/// The time outside of service counts this many times. A first start can have hundreds of kinds, which would crowd
-/// service out.
+/// The time outside of normal service counts this many times. A first start can have hundreds of kinds, which would
+/// crowd service out.
 const OTHER_PERIOD_WEIGHT: u64 = 4;
-/// A kind is charged this fraction of its group's time, so that a group with thousands of kinds does not take all
-/// turns.
-const GROUP_FRACTION: u64 = 4;
-/// A state that turns out to be known is not reopened, but making it takes this fraction of its cost.
-const KNOWN_FRACTION: u64 = 16;
-/// The misses of a point at which nothing was unsynced, so that nothing can be torn.
+/// A kind is charged its group's time divided by this, so that a group with thousands of kinds does not take all turns.
+const GROUP_DIVISOR: u64 = 4;
+/// A state that turns out to be known is not reopened, but making it takes its cost divided by this.
+const DUPLICATE_DIVISOR: u64 = 16;
+/// The count of duplicates for a point at which nothing was unsynced, so that nothing can be torn.
 const NOTHING_TO_TEAR: u8 = u8::MAX;
 
 /// All points that have states left.
 #[derive(Debug, Default)]
 pub(super) struct Frontier {
     /// The recordings that have states left, by number.
-    open: BTreeMap<u64, Open>,
-    kinds: BTreeMap<Arc<str>, Kind>,
+    open: BTreeMap<u64, OpenRecording>,
+    kinds: BTreeMap<Arc<str>, PointKind>,
     /// What the states of each period have cost.
     spent: BTreeMap<Period, u64>,
-    groups: Vec<Group>,
+    groups: Vec<KindGroup>,
     /// The system calls at which a shutdown has been crashed.
     closing_calls: Vec<Call>,
     /// How many states of a first start have been admitted.
@@ -57,14 +54,14 @@ pub(super) struct Frontier {
 
 /// The kinds of one period that end with the same call, or with a reply.
 #[derive(Debug)]
-struct Group {
+struct KindGroup {
     name: String,
     spent: u64,
 }
 
-/// The place of a kind in the order. The fields are compared from top to bottom, and the least comes first.
+/// The position of a kind in the order. The fields are compared from top to bottom, and the least comes first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct SortKey {
     spent_on_period: u64,
     can_wait: bool,
     spent_on_kind: u64,
@@ -73,28 +70,28 @@ struct Place {
 
 /// A recording that has states left.
 #[derive(Debug)]
-struct Open {
+struct OpenRecording {
     recording: Arc<Recording>,
     /// How many points have states left.
     left: usize,
-    /// For each point, the number of misses in a row.
-    misses: Vec<u8>,
+    /// For each point, how many draws in a row gave a known state.
+    duplicates: Vec<u8>,
     /// For each state, the most requests that had ended when it was tried.
     seen: HashMap<StateKey, usize>,
 }
 
 /// A kind of crash point, with its points in each recording.
 #[derive(Debug)]
-struct Kind {
+struct PointKind {
     period: Period,
     group: usize,
     call: Call,
     is_tried: bool,
     spent: u64,
-    recordings: BTreeMap<u64, Queue>,
+    recordings: BTreeMap<u64, PointQueue>,
 }
 
-impl Open {
+impl OpenRecording {
     fn new(recording: &Arc<Recording>) -> Self {
         let recorded = &recording.recorded.points;
         let mut seen = HashMap::new();
@@ -105,30 +102,30 @@ impl Open {
             seen.insert(StateKey { is_kill: true, ..base }, ended);
         }
         let left = recorded.points.len();
-        Self { recording: Arc::clone(recording), left, misses: vec![0; left], seen }
+        Self { recording: Arc::clone(recording), left, duplicates: vec![0; left], seen }
     }
 
     /// Notes a drawn state. Returns whether it is new, or has to keep more requests than when it was tried.
-    fn note(&mut self, state: &State, digest: Digest) -> bool {
+    fn note(&mut self, state: &CrashState, digest: Digest) -> bool {
         let key = StateKey { digest, is_kill: state.is_kill() };
         let ended = state.call().progress.ended;
         let is_new = self.seen.get(&key).is_none_or(|tried| *tried < ended);
         if is_new {
             self.seen.insert(key, ended);
         }
-        let misses = &mut self.misses[state.point];
+        let duplicates = &mut self.duplicates[state.point];
         if state.crash == power(0) && state.lost.is_empty() {
-            *misses = NOTHING_TO_TEAR;
-        } else if is_new && *misses != NOTHING_TO_TEAR {
-            *misses = 0;
+            *duplicates = NOTHING_TO_TEAR;
+        } else if is_new && *duplicates != NOTHING_TO_TEAR {
+            *duplicates = 0;
         } else {
-            *misses = misses.saturating_add(1);
+            *duplicates = duplicates.saturating_add(1);
         }
         is_new
     }
 }
 
-impl Kind {
+impl PointKind {
     fn has_points(&self) -> bool {
         self.recordings.values().any(|queue| !queue.points.is_empty())
     }
@@ -142,7 +139,7 @@ impl Kind {
 
 /// The points of one kind in one recording.
 #[derive(Debug, Default)]
-struct Queue {
+struct PointQueue {
     spent: u64,
     /// The next draw and the position of each point. Of equal states the latest must keep most data, so it comes first.
     points: BTreeSet<(u32, Reverse<usize>)>,
@@ -158,7 +155,7 @@ pub(super) struct Draw {
 
 /// What a draw has given.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Drawn {
+pub(super) struct DrawResult {
     /// Whether the state has to be tried.
     pub is_new: bool,
     pub is_first_of_kind: bool,
@@ -181,7 +178,7 @@ impl Frontier {
             kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
         }
         if !points.is_empty() {
-            self.open.insert(recording.number, Open::new(recording));
+            self.open.insert(recording.number, OpenRecording::new(recording));
         }
         while let Some(number) = self.surplus(memory_max) {
             self.remove(number);
@@ -199,9 +196,9 @@ impl Frontier {
         let group = self.groups.iter().position(|group| group.name == name).unwrap_or(self.groups.len());
         if group == self.groups.len() {
             // Points after a reply win a tie, because a crash there can lose acknowledged data.
-            self.groups.push(Group { name, spent: u64::from(!point.follows_reply) });
+            self.groups.push(KindGroup { name, spent: u64::from(!point.follows_reply) });
         }
-        let kind = Kind { period, group, call: call.call, is_tried: false, spent: 0, recordings: BTreeMap::new() };
+        let kind = PointKind { period, group, call: call.call, is_tried: false, spent: 0, recordings: BTreeMap::new() };
         self.kinds.insert(Arc::clone(&point.kind), kind);
     }
 
@@ -231,10 +228,10 @@ impl Frontier {
             return Some(draw);
         }
 
-        let kind = self.kinds.values_mut().filter(|kind| kind.has_points()).min_by_key(|kind| Place {
+        let kind = self.kinds.values_mut().filter(|kind| kind.has_points()).min_by_key(|kind| SortKey {
             spent_on_period: self.spent.get(&kind.period).copied().unwrap_or(0),
             can_wait: !kind.is_urgent(&self.closing_calls),
-            spent_on_kind: kind.spent + self.groups[kind.group].spent / GROUP_FRACTION,
+            spent_on_kind: kind.spent + self.groups[kind.group].spent / GROUP_DIVISOR,
             spent_on_group: self.groups[kind.group].spent,
         })?;
         let queues = kind.recordings.iter_mut().filter(|(_, queue)| !queue.points.is_empty());
@@ -244,11 +241,11 @@ impl Frontier {
     }
 
     /// Charges the cost of a drawn state, and puts its point back if the point may have more states.
-    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, crashes: CrashKinds) -> Drawn {
+    pub fn admit(&mut self, state: &CrashState, digest: Digest, cost: u64, crashes: CrashKinds) -> DrawResult {
         let Recording { number, recorded, .. } = &*state.recording;
-        let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
+        let Some(open) = self.open.get_mut(number) else { return DrawResult::default() };
         let is_new = open.note(state, digest);
-        let cost = if is_new { cost } else { state.cost() / KNOWN_FRACTION };
+        let cost = if is_new { cost } else { state.cost() / DUPLICATE_DIVISOR };
 
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
         let is_first_of_kind = !kind.is_tried;
@@ -273,7 +270,7 @@ impl Frontier {
         let queue = kind.recordings.entry(*number).or_default();
         queue.spent += cost;
         let may_have_more =
-            state.draw + 1 < crashes.first_draws() || crashes.power && open.misses[state.point] < MISSES_MAX;
+            state.draw + 1 < crashes.first_draws() || crashes.power && open.duplicates[state.point] < DUPLICATES_MAX;
         if may_have_more {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
         } else {
@@ -283,16 +280,17 @@ impl Frontier {
         if is_over {
             self.remove(*number);
         }
-        Drawn { is_new, is_first_of_kind, has_exhausted: is_over && !recorded.points.is_thinned }
+        DrawResult { is_new, is_first_of_kind, has_exhausted: is_over && !recorded.points.is_thinned }
     }
 
     /// The recording that has to go, if any: the oldest of a sort that has too many, or else the largest.
     fn surplus(&self, memory_max: u64) -> Option<u64> {
         let all = || self.open.values().map(|open| &open.recording);
-        let (firsts, deeper): (Vec<_>, Vec<_>) = all().partition(|recording| recording.lineage.faults.is_empty());
+        let (from_first_start, deeper): (Vec<_>, Vec<_>) =
+            all().partition(|recording| recording.lineage.faults.is_empty());
         let memory: u64 = all().map(|recording| recording.recorded.memory).sum();
-        let surplus = if firsts.len() > FIRSTS_MAX {
-            firsts.first().copied()
+        let surplus = if from_first_start.len() > FROM_FIRST_START_MAX {
+            from_first_start.first().copied()
         } else if self.open.len() > RECORDINGS_MAX {
             deeper.first().copied()
         } else if self.open.len() > 1 && memory > memory_max {

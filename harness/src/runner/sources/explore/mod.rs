@@ -1,24 +1,24 @@
-//! `temblor explore`: records a store's disk calls on one node, and reopens the states that a crash could have left.
+//! `temblor explore`: records a store's disk calls on one node, and reopens the crash states that they could have left.
 //!
-//! - A *recording* is a short run whose disk calls are logged. It has a *crash point* before each sync and each change.
-//! - A *state* is the set of files that one crash at one point leaves.
-//! - A *lineage* is the workload of a recording, with the faults that led to it.
-//! - A *hasty* run has short timeouts. A failure that more time could mend is run again with the ordinary ones.
-//! - A *shortcut* reopens a state on a reused machine, without an ordinary start.
-//!
-//! Each state is judged in a run of its own, whose conductor gets the inputs of the recording up to the crash point,
+//! A recording is a short run whose disk calls are logged, with a crash point before each sync and each change. Each
+//! crash state is judged in a run of its own, whose conductor gets the inputs of the recording up to the crash point,
 //! and then the crash. So each state has an ordinary plan and an ordinary history.
+//!
+//! These runs have short timeouts. A failure that more time could mend is run again with the ordinary ones. Where it
+//! can, a *shortcut* reopens a state on a reused machine, without an ordinary start.
 //!
 //! This file has the main loop. Each thread is a [`Worker`] that takes its tasks from a shared [`Explorer`].
 
-mod blame;
 mod confirmation;
 mod counts;
+mod crash_case;
 mod crash_kinds;
 mod crash_report;
 mod errors;
 mod failures;
 mod frontier;
+mod groups;
+mod loss_cause;
 mod plans;
 mod queue;
 mod recordings;
@@ -43,25 +43,26 @@ use crate::config::options::Executor;
 use crate::executor::processes::Continuation;
 use crate::host::exit::usage;
 use crate::runner::engine::outcome::Doubt;
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 use crate::runner::sources::worklist::Outcome;
 use crate::store::excused_exits::ExcusedExits;
 use crate::systems::System;
 use crate::systems::launch::Launch;
-pub(crate) use counts::{Explored, Items, add_all};
+pub(crate) use counts::{ExplorationCounts, FaultCounts, add_all};
+use crash_case::CrashCase;
 use crash_kinds::CrashKinds;
 pub(crate) use crash_report::{ACCOUNT, DATA};
-use failures::{FailureGroups, Suspect};
 use frontier::Draw;
+use groups::FailureGroups;
 use plans::Lineage;
-use queue::{SHORTCUT_MS, START_MS, Task, WorkQueue};
+use queue::{Task, WorkQueue};
 use recordings::FIRST_START_SIZES;
 pub(crate) use runs::FailureGroup;
-use runs::{Finding, Run, Runs};
+use runs::{Finding, Run, StoreRunner};
 use shortcuts::{ReusedMachine, Shortcuts};
-use states::State;
+use states::{CrashState, SHORTCUT_MS, START_MS};
 
-/// The shortest time that a store gets to open in a hasty run, in us.
+/// The shortest time that a store gets to open in a run with short timeouts, in us.
 const READY_US: u64 = 5_000_000;
 /// A slow store gets this many times its longest first start instead.
 const READY_FACTOR: u64 = 10;
@@ -88,7 +89,7 @@ pub(crate) struct Store<'a> {
 /// One exploration, which threads share.
 #[derive(Debug)]
 pub(crate) struct Explorer<'a> {
-    runs: Runs<'a>,
+    runs: StoreRunner<'a>,
     kinds: CrashKinds,
     seed: u64,
     queue: Mutex<WorkQueue>,
@@ -100,22 +101,22 @@ pub(crate) struct Explorer<'a> {
     operation_us: AtomicU64,
 }
 
-/// A part of an exploration. It ends with the first run that has to be kept.
+/// What one thread has done in one call of [`Explorer::work`]. A batch ends with the first run that has to be kept.
 #[derive(Debug, Default)]
-pub(crate) struct Part {
-    pub counts: Explored,
+pub(crate) struct Batch {
+    pub counts: ExplorationCounts,
     /// How often each promised property could have failed.
     pub exercised: BTreeMap<String, u64>,
     /// How often each expected failure was met.
     pub expected: BTreeMap<String, u64>,
     /// The exits that errors have excused, except for those of the kept run.
     pub excused_exits: ExcusedExits,
-    pub kept: Option<Kept>,
+    pub kept: Option<KeptRun>,
 }
 
 /// A run with all its files.
 #[derive(Debug)]
-pub(crate) struct Kept {
+pub(crate) struct KeptRun {
     pub plan: Plan,
     pub verdict: Verdict,
     pub reason: KeptFor,
@@ -132,21 +133,21 @@ pub(crate) enum KeptFor {
     ExcusedExits(ExcusedExits),
 }
 
-/// The work of one thread on a part.
+/// One thread of an exploration, while it works on a batch.
 struct Worker<'w, 'a> {
     explorer: &'w Explorer<'a>,
-    place: &'w Place,
+    slot: &'w Slot,
     /// The folder that a kept run is moved to.
     folder: &'w Path,
-    part: Part,
+    batch: Batch,
     /// The machine for shortcuts, once one has been tried.
     machine: Option<ReusedMachine>,
-    /// Whether the part should have ended already.
-    is_late: bool,
+    /// Whether the batch should have ended already.
+    is_overdue: bool,
 }
 
 impl Store<'_> {
-    /// The faults that it is explored with, without `all` and classes. Empty if [`Store::check`] refuses them.
+    /// The faults that the store is explored with, without `all` and classes. Empty if [`Store::check`] refuses them.
     pub(crate) fn fault_names(&self) -> Vec<String> {
         let kinds = CrashKinds::named(self.faults, &self.system.setting(self.system.node_names(1)));
         kinds.unwrap_or_default().names_requested().map(str::to_owned).collect()
@@ -199,7 +200,7 @@ impl<'a> Explorer<'a> {
         let lineage = Lineage::draw(store.system, store.profile, FIRST_START_SIZES[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, kinds.final_crash(0, lineage.name())), Executor::Processes)?;
         Ok(Self {
-            runs: Runs::new(store, scratch)?,
+            runs: StoreRunner::new(store, scratch)?,
             kinds,
             seed,
             shortcuts: Shortcuts::of(&store),
@@ -211,12 +212,13 @@ impl<'a> Explorer<'a> {
     }
 
     /// Runs tasks until `is_enough` returns true, or a run has to be kept. A kept run is moved to `folder`.
-    pub fn work(&self, folder: &Path, place: &Place, is_enough: impl Fn(&Part) -> bool) -> Result<Part> {
-        let mut worker = Worker { explorer: self, place, folder, part: Part::default(), machine: None, is_late: false };
-        while worker.part.kept.is_none() && !self.is_done() && place.interrupts.count() == 0 {
-            worker.is_late = is_enough(&worker.part);
+    pub fn work(&self, folder: &Path, slot: &Slot, is_enough: impl Fn(&Batch) -> bool) -> Result<Batch> {
+        let mut worker =
+            Worker { explorer: self, slot, folder, batch: Batch::default(), machine: None, is_overdue: false };
+        while worker.batch.kept.is_none() && !self.is_done() && slot.interrupts.count() == 0 {
+            worker.is_overdue = is_enough(&worker.batch);
             // States that have failed are decided even when the time is up.
-            if worker.is_late && self.queue().retries.is_empty() {
+            if worker.is_overdue && self.queue().retries.is_empty() {
                 break;
             }
             let task = self.queue().next(self.kinds);
@@ -235,7 +237,7 @@ impl<'a> Explorer<'a> {
             drop(shortcut);
             self.runs.release(&folder);
         }
-        Ok(worker.part)
+        Ok(worker.batch)
     }
 
     /// Whether more work would be of no use.
@@ -245,8 +247,8 @@ impl<'a> Explorer<'a> {
         queue.is_hopeless || has_enough && queue.retries.is_empty()
     }
 
-    /// The counts of all parts so far.
-    pub fn total(&self) -> Explored {
+    /// The counts of all batches so far.
+    pub fn total(&self) -> ExplorationCounts {
         self.queue().total.clone()
     }
 
@@ -254,7 +256,7 @@ impl<'a> Explorer<'a> {
         self.queue.lock().expect("a panic ends the process")
     }
 
-    /// How long a store may take to open in a hasty run, in us.
+    /// How long a store may take to open in a run with short timeouts, in us.
     fn ready_us(&self) -> u64 {
         (READY_FACTOR * self.start_us.load(Ordering::Relaxed)).max(READY_US).min(self.runs.store.init_timeout_us)
     }
@@ -265,18 +267,18 @@ impl<'w> Worker<'w, '_> {
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
         let kinds = self.explorer.kinds;
         let crash_point = &recording.recorded.points.points[*point];
-        // The turn selects the crash with which this point begins.
-        let turn = if crash_point.is_rare_tear {
-            kinds.turn_of_tear()
+        // The rotation selects the crash with which this point begins.
+        let rotation = if crash_point.is_rare_tear {
+            kinds.rotation_for_tearing()
         } else if crash_point.follows_reply {
             // After a reply, the first crash drops all unsynced data.
             0
         } else {
             *point
         };
-        let state = State::new(recording, *point, kinds.crash(turn, *number), *number);
+        let state = CrashState::new(recording, *point, kinds.crash(rotation, *number), *number);
         let digest = state.disk.digest();
-        let mut counts = Explored::default();
+        let mut counts = ExplorationCounts::default();
         let start_ms = if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
         let cost = state.cost() + start_ms;
         let mut queue = self.explorer.queue();
@@ -286,10 +288,10 @@ impl<'w> Worker<'w, '_> {
             queue.count(&state, digest, cost, &mut counts);
         }
         drop(queue);
-        if kinds.is_first_of_its_kind(turn, *number) {
+        if kinds.is_first_of_its_kind(rotation, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
         }
-        self.count(&Explored {
+        self.count(&ExplorationCounts {
             exhausted: drawn.has_exhausted.into(),
             kinds_tried: drawn.is_first_of_kind.into(),
             ..counts
@@ -298,12 +300,12 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// Judges a state, and counts the outcome.
-    fn reopen(&mut self, state: State) -> Result<()> {
-        let mut counts = Explored::default();
+    fn reopen(&mut self, state: CrashState) -> Result<()> {
+        let mut counts = ExplorationCounts::default();
         let period = state.period();
         let fault = state.fault();
         let outcome = if let Some(result) = self.try_shortcut(&state)?
-            && result.has_held()
+            && result.has_passed()
         {
             counts.shortcuts = 1;
             counts.cached = result.is_cached.into();
@@ -313,24 +315,24 @@ impl<'w> Worker<'w, '_> {
             Outcome::Held
         } else {
             let run = self.try_state(&state)?;
-            if run.finding == Finding::Held {
+            if run.finding == Finding::Passed {
                 self.explorer.shortcuts.count_miss();
                 self.explorer.queue().offer(&state);
             }
-            self.follow_up(Suspect::State(Box::new(state)), run)?
+            self.handle_finding(CrashCase::CrashState(Box::new(state)), run)?
         };
         counts.items_of(period, fault).count(outcome);
         self.count(&counts);
         Ok(())
     }
 
-    /// Reopens a state in a hasty run with an ordinary start.
-    fn try_state(&self, state: &State) -> Result<Run<'w>> {
-        self.explorer.runs.run(state.plan(), self.hasty_continuation(state), self.place)
+    /// Reopens a state in a run with short timeouts with an ordinary start.
+    fn try_state(&self, state: &CrashState) -> Result<Run<'w>> {
+        self.explorer.runs.run(state.plan(), self.short_timeout_continuation(state), self.slot)
     }
 
-    /// The settings for a hasty run that continues from a state and does not record.
-    fn hasty_continuation<'s>(&self, state: &'s State) -> Continuation<'s> {
+    /// The settings for a run with short timeouts that continues from a state and does not record.
+    fn short_timeout_continuation<'s>(&self, state: &'s CrashState) -> Continuation<'s> {
         Continuation {
             node: state.recording.lineage.node,
             past: Some(state.past()),
@@ -340,16 +342,16 @@ impl<'w> Worker<'w, '_> {
         }
     }
 
-    /// Adds counts to this part and to the total.
-    fn count(&mut self, counts: &Explored) {
-        self.part.counts.add(counts);
+    /// Adds counts to this batch and to the total.
+    fn count(&mut self, counts: &ExplorationCounts) {
+        self.batch.counts.add(counts);
         self.explorer.queue().total.add(counts);
     }
 
-    /// Counts how often each promised property could have failed in a run that held.
+    /// Counts how often each promised property could have failed in a run that passed.
     fn count_exercised(&mut self, verdict: &Verdict) {
         for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
-            *self.part.exercised.entry(property.property.clone()).or_default() += property.exercised;
+            *self.batch.exercised.entry(property.property.clone()).or_default() += property.exercised;
         }
     }
 }

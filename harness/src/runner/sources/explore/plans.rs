@@ -1,8 +1,8 @@
 //! Builds the plans of an exploration. Each is an ordinary plan: a closed loop whose faults wait for single disk calls.
 //!
-//! A *recording* is a run whose disk calls are logged, so that crashes can be simulated at each of them. Further
-//! recordings continue from such a crash, or repeat a run with an error at one call. A [`Lineage`] holds the workload
-//! and the chain of faults so far, from which the plan of each of these runs is made.
+//! A first recording begins with the store's first start. Further recordings continue from a crash state, or repeat a
+//! run with an error at one call. A [`Lineage`] holds the workload and the faults so far, from which the plan of each
+//! of these runs is made.
 
 use std::sync::Arc;
 
@@ -129,8 +129,8 @@ impl Lineage {
 
     /// The plan in which a read and a power failure follow the last crash, which came at this progress.
     ///
-    /// A kill leaves unsynced writes in the page cache. A store that serves them has to keep them, but its next write would sync
-    /// them by accident.
+    /// A kill leaves unsynced writes in the page cache. A store that serves them has to keep them, but its next write
+    /// would sync them by accident.
     pub fn plan_read_after(&mut self, progress: Progress) -> Plan {
         self.insert_read(progress);
         self.close_by = None;

@@ -1,26 +1,20 @@
 //! Decides what the threads of an exploration do next: mostly try states, and now and then make a new recording.
 //!
-//! A *recording* is a run whose disk calls are logged. A *state* is the set of files that a crash leaves at one of
-//! those calls. A *shortcut* reopens a state without an ordinary start. All times here are estimated costs, not clock
-//! times.
+//! All times here are estimated costs, not clock times.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use temblor_workloads::plan::{Call, Crash};
 
-use super::counts::Explored;
+use super::counts::ExplorationCounts;
 use super::crash_kinds::CrashKinds;
-use super::errors::{Errors, Item};
+use super::errors::{ErrorItem, ErrorQueue};
 use super::frontier::{Draw, Frontier};
 use super::plans::DEPTH_MAX;
-use super::states::{Recording, State, StateKey};
+use super::states::{CrashState, Recording, SHORTCUT_MS, START_MS, StateKey};
 use crate::testbed::disk::served::{Digest, Period};
 
-/// About how long an ordinary start of a store takes, in ms.
-pub(super) const START_MS: u64 = 100;
-/// About how long a start by a shortcut takes, in ms.
-pub(super) const SHORTCUT_MS: u64 = 5;
 /// The time that states get between two recordings from the first start, in ms. Each brings thousands of states.
 const FIRST_START_INTERVAL_MS: u64 = 25_000;
 /// The second recording from the first start is the long one, which reaches rare work. So it comes sooner.
@@ -47,27 +41,27 @@ const EARLY: u64 = 100;
 pub(super) struct WorkQueue {
     /// The crash points that have states left.
     pub frontier: Frontier,
-    pub total: Explored,
+    pub total: ExplorationCounts,
     /// The states that have to be tried again.
-    pub retries: Vec<State>,
+    pub retries: Vec<CrashState>,
     /// Whether the system never started, or leaves its disk alone.
     pub is_hopeless: bool,
     /// How many recordings have begun.
     begun: u64,
     /// How many recordings from the first start have begun.
-    firsts: u64,
+    first_start_recordings: u64,
     pub recordings_in_progress: usize,
     /// The estimated time of all states so far.
     spent_ms: u64,
     /// What `spent_ms` was when the current interval of each kind of recording began.
     interval_starts: HashMap<RecordingKind, u64>,
     /// The state from which the next recording of a recovery continues.
-    base: Option<State>,
+    base: Option<CrashState>,
     /// The kills before a sync that have yet to be followed by a read, and how many each kind of sync has had.
-    unsynced: VecDeque<State>,
+    unsynced: VecDeque<CrashState>,
     unsynced_counts: HashMap<String, u32>,
     /// The calls that have yet to get an error.
-    pub errors: Errors,
+    pub errors: ErrorQueue,
     /// How many recordings from the first start have had each kind of file.
     pub first_starts_with: HashMap<String, u32>,
     /// The states of the first start, which all recordings have in common.
@@ -82,22 +76,22 @@ pub(super) enum Task {
     /// Build and try the next state of a crash point.
     Draw(Draw),
     /// Try a state again.
-    Reopen(Box<State>),
+    Reopen(Box<CrashState>),
     /// Make the recording with this number.
-    Record(u64, Source),
+    Record(u64, RecordingStart),
 }
 
 /// Where a recording begins.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum RecordingStart {
     /// At the first start. The number counts the recordings that began there.
     First(u64),
     /// At the recovery from a state.
-    After(Box<State>),
+    After(Box<CrashState>),
     /// At the recovery from a kill before a sync. One read follows, and then a power failure.
-    Unsynced(Box<State>),
+    Unsynced(Box<CrashState>),
     /// Where an earlier recording began, but with an error at one call.
-    Error(Box<Item>),
+    Error(Box<ErrorItem>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -144,7 +138,7 @@ impl WorkQueue {
     fn interval_ms(&self, kind: RecordingKind, crashes: CrashKinds) -> Option<u64> {
         let is_early = self.total.deeper < EARLY_DEEPER && self.total.reopened < EARLY_STATES;
         match kind {
-            RecordingKind::FirstStart if self.firsts == 1 => Some(LONG_RECORDING_INTERVAL_MS),
+            RecordingKind::FirstStart if self.first_start_recordings == 1 => Some(LONG_RECORDING_INTERVAL_MS),
             RecordingKind::FirstStart => Some(FIRST_START_INTERVAL_MS),
             RecordingKind::Unsynced if self.unsynced.is_empty() => None,
             RecordingKind::Unsynced => Some(UNSYNCED_INTERVAL_MS),
@@ -172,18 +166,20 @@ impl WorkQueue {
         let mut interval_start_ms = self.spent_ms;
         let source = match kind {
             RecordingKind::FirstStart => {
-                self.firsts += 1;
-                Source::First(self.firsts - 1)
+                self.first_start_recordings += 1;
+                RecordingStart::First(self.first_start_recordings - 1)
             }
             RecordingKind::Unsynced => {
-                Source::Unsynced(Box::new(self.unsynced.pop_front().expect("it is only due with one")))
+                RecordingStart::Unsynced(Box::new(self.unsynced.pop_front().expect("it is only due with one")))
             }
-            RecordingKind::Recovery => Source::After(Box::new(self.base.take().expect("it is only due with a base"))),
+            RecordingKind::Recovery => {
+                RecordingStart::After(Box::new(self.base.take().expect("it is only due with a base")))
+            }
             RecordingKind::Error => {
                 let item = self.errors.next().expect("it is only due with an item");
                 // The recording has to make all requests before its call again.
                 interval_start_ms += SHORTCUT_MS * item.progress.sent.saturating_sub(FREE_REQUESTS) as u64;
-                Source::Error(Box::new(item))
+                RecordingStart::Error(Box::new(item))
             }
         };
         self.interval_starts.insert(kind, interval_start_ms);
@@ -192,7 +188,8 @@ impl WorkQueue {
         Task::Record(self.begun - 1, source)
     }
 
-    /// Queues a kill before the first syncs of each kind. It leaves a whole write that is not durable, which the recovery may serve.
+    /// Queues a kill before the first syncs of each kind. It leaves a whole write that is not durable, which the
+    /// recovery may serve.
     pub fn add_unsynced(&mut self, recording: &Arc<Recording>) {
         let recorded = &recording.recorded.points;
         for (at, point) in recorded.points.iter().enumerate() {
@@ -204,13 +201,13 @@ impl WorkQueue {
             let count = self.unsynced_counts.entry(call.label()).or_default();
             if *count < UNSYNCED_MAX {
                 *count += 1;
-                self.unsynced.push_back(State::new(recording, at, Crash::Kill, 0));
+                self.unsynced.push_back(CrashState::new(recording, at, Crash::Kill, 0));
             }
         }
     }
 
     /// Claims a state for trying. Returns false for a state of the first start that was claimed before.
-    pub fn claim(&mut self, state: &State, digest: Digest) -> bool {
+    pub fn claim(&mut self, state: &CrashState, digest: Digest) -> bool {
         if state.call().progress.period != Some(Period::FirstStart) {
             return true;
         }
@@ -218,7 +215,7 @@ impl WorkQueue {
     }
 
     /// Counts a state that is about to be judged, at this cost.
-    pub fn count(&mut self, state: &State, digest: Digest, cost_ms: u64, counts: &mut Explored) {
+    pub fn count(&mut self, state: &CrashState, digest: Digest, cost_ms: u64, counts: &mut ExplorationCounts) {
         self.spent_ms += if self.total.reopened < EARLY { START_MS } else { cost_ms };
         counts.reopened += 1;
         *counts.faults.entry(state.fault().to_owned()).or_default() += 1;
@@ -236,8 +233,8 @@ impl WorkQueue {
         }
     }
 
-    /// Offers a state that has held as the base of the next recording of a recovery.
-    pub fn offer(&mut self, state: &State) {
+    /// Offers a state that has passed as the base of the next recording of a recovery.
+    pub fn offer(&mut self, state: &CrashState) {
         let lineage = &state.recording.lineage;
         // A recording gets only one error, so an early base with an error would keep errors out of the first
         // recoveries.
@@ -250,13 +247,13 @@ impl WorkQueue {
         }
     }
 
-    fn is_better_base(&self, state: &State, base: &State) -> bool {
+    fn is_better_base(&self, state: &CrashState, base: &CrashState) -> bool {
         // What a recovery leaves of a torn record shows only after further writes.
         if state.is_rare_tear != base.is_rare_tear {
             return state.is_rare_tear;
         }
         // The first recoveries should have data to lose.
-        let has_data = |state: &State| state.call().progress.ended > 0;
+        let has_data = |state: &CrashState| state.call().progress.ended > 0;
         if self.total.reopened <= EARLY / 2 && has_data(state) != has_data(base) {
             return has_data(state);
         }

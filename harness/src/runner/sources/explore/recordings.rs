@@ -1,8 +1,7 @@
-//! Makes *recordings*: runs whose disk calls are logged, with a *crash point* before each sync and each change.
+//! Makes the recordings of an exploration, and adds their crash points and calls to the work queue.
 //!
-//! A recording begins with the store's first start, continues from a *state* (the files that a crash left), or repeats
-//! an earlier recording with an error at one call. Its *lineage* is its workload and the faults that led to it. Its
-//! points and calls are then added to the work queue.
+//! A recording begins with the store's first start, continues from a crash state, or repeats an earlier recording with
+//! an error at one call.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,14 +12,15 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{CloseBy, Kind, Plan};
 
-use super::counts::Explored;
+use super::counts::ExplorationCounts;
+use super::crash_case::CrashCase;
 use super::crash_kinds::CrashKinds;
-use super::errors::Item;
-use super::failures::{Suspect, comes_after_points};
+use super::errors::ErrorItem;
+use super::failures::comes_after_points;
 use super::plans::{Lineage, RecordingSize};
-use super::queue::Source;
+use super::queue::RecordingStart;
 use super::runs::{Finding, Run};
-use super::states::{Recording, State, StateKey};
+use super::states::{CrashState, Recording, StateKey};
 use super::{Explorer, Worker};
 use crate::executor::processes::Continuation;
 use crate::runner::engine::outcome::RunOutcome;
@@ -52,28 +52,28 @@ const EMPTY_MAX: u64 = 3;
 /// How recordings end, in rotation: the store is closed, or (`None`) it crashes.
 const ENDINGS: [Option<CloseBy>; 5] = [Some(CloseBy::Stdin), Some(CloseBy::Sigterm), None, None, None];
 /// A position in [`ENDINGS`] at which the store crashes.
-const CRASH_TURN: u64 = ENDINGS.len() as u64 - 1;
+const CRASH_ENDING: u64 = ENDINGS.len() as u64 - 1;
 
 /// A recording that is about to be made.
 struct PlannedRecording {
     plan: Plan,
     lineage: Lineage,
     /// The state from which the recording continues; `None` if it begins with the first start.
-    base: Option<State>,
+    base: Option<CrashState>,
 }
 
 impl Explorer<'_> {
     /// Plans the recording with this number.
-    fn plan_recording(&self, number: u64, source: &Source) -> Result<PlannedRecording> {
+    fn plan_recording(&self, number: u64, source: &RecordingStart) -> Result<PlannedRecording> {
         match source {
-            Source::First(nth) => self.plan_first_start(number, *nth),
-            Source::Error(item) => Ok(self.plan_error(number, item)),
-            Source::Unsynced(state) => {
+            RecordingStart::First(nth) => self.plan_first_start(number, *nth),
+            RecordingStart::Error(item) => Ok(self.plan_error(number, item)),
+            RecordingStart::Unsynced(state) => {
                 let mut lineage = state.lineage();
                 let plan = lineage.plan_read_after(state.call().progress);
                 Ok(PlannedRecording { plan, lineage, base: Some((**state).clone()) })
             }
-            Source::After(state) => {
+            RecordingStart::After(state) => {
                 let mut lineage = state.lineage();
                 let last = self.choose_ending(&mut lineage, number, number, self.kinds);
                 let plan = lineage.plan_beyond(state.call().progress, last);
@@ -100,24 +100,24 @@ impl Explorer<'_> {
     }
 
     /// Plans a recording in which one call gets an error.
-    fn plan_error(&self, number: u64, item: &Item) -> PlannedRecording {
+    fn plan_error(&self, number: u64, item: &ErrorItem) -> PlannedRecording {
         let mut lineage = item.lineage.clone();
         let plan = if item.progress.period == Some(Period::Closing) {
             lineage.plan_until(item.progress)
         } else {
             // A power failure would hide what the store itself has lost, and a close could repair it. So the former is
             // never used, and the latter only for items that are not urgent.
-            let turn = if item.is_urgent() { CRASH_TURN } else { number };
-            let last = self.choose_ending(&mut lineage, number, turn, CrashKinds { power: false, ..self.kinds });
+            let ending = if item.is_urgent() { CRASH_ENDING } else { number };
+            let last = self.choose_ending(&mut lineage, number, ending, CrashKinds { power: false, ..self.kinds });
             lineage.plan_beyond(item.progress, last)
         };
         PlannedRecording { plan, lineage, base: item.base.as_deref().cloned() }
     }
 
     /// Returns the fault that ends the recording with this number, and notes in its lineage how a library is closed.
-    /// `turn` selects one of the [`ENDINGS`].
-    fn choose_ending(&self, lineage: &mut Lineage, number: u64, turn: u64, kinds: CrashKinds) -> Kind {
-        let close_by = ENDINGS[turn as usize % ENDINGS.len()];
+    /// `ending` selects one of the [`ENDINGS`].
+    fn choose_ending(&self, lineage: &mut Lineage, number: u64, ending: u64, kinds: CrashKinds) -> Kind {
+        let close_by = ENDINGS[ending as usize % ENDINGS.len()];
         if close_by.is_none() || !lineage.has_operations() {
             lineage.close_by = None;
             return kinds.final_crash(number, lineage.name());
@@ -142,39 +142,39 @@ impl Explorer<'_> {
 
 impl Worker<'_, '_> {
     /// Makes the recording with this number, queues its crash points, and judges its run.
-    pub(super) fn record(&mut self, number: u64, source: Source) -> Result<()> {
+    pub(super) fn record(&mut self, number: u64, source: RecordingStart) -> Result<()> {
         let explorer = self.explorer;
         let PlannedRecording { plan, lineage, base } = explorer.plan_recording(number, &source)?;
         let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.runs.store.init_timeout_us };
-        let past = base.as_ref().map(State::past);
+        let past = base.as_ref().map(CrashState::past);
         let continuation =
             Continuation { node: lineage.node, past, hasty_ready_us: Some(ready_us), records: true, recorded: None };
-        let mut run = explorer.runs.run(plan, continuation, self.place)?;
+        let mut run = explorer.runs.run(plan, continuation, self.slot)?;
         if run.finding == Finding::Aborted {
             return Ok(());
         }
 
         let mut recorded = run.recorded.take().expect("it has recorded");
         let has_hit_error = recorded.points.has_failed;
-        if matches!(source, Source::Error(_)) {
+        if matches!(source, RecordingStart::Error(_)) {
             // The points before the error repeat an earlier recording.
             let all = &mut recorded.points;
             all.points.retain(|point| all.calls[point.call].progress.period == Some(Period::AfterError));
         }
-        let is_approximate = base.as_ref().is_some_and(State::is_approximate);
+        let is_approximate = base.as_ref().is_some_and(CrashState::is_approximate);
         let base_key = base.as_ref().map(|base| StateKey { digest: base.disk.digest(), is_kill: base.is_kill() });
         let recording = Arc::new(Recording { number, lineage, recorded, is_approximate, base: base_key });
         self.add_recording(&recording, base.as_ref(), &run);
-        if let Source::Error(item) = &source
+        if let RecordingStart::Error(item) = &source
             && let Some(point) = point_after_swallowed_error(item, &recording, &run)
         {
             explorer.queue().frontier.promote(&recording, point);
         }
 
-        let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), run)?;
-        if let Source::Error(item) = source {
+        let outcome = self.handle_finding(CrashCase::Recording(recording, base.map(Box::new)), run)?;
+        if let RecordingStart::Error(item) = source {
             let outcome = if has_hit_error { outcome } else { Outcome::NotMet };
-            let mut counts = Explored::default();
+            let mut counts = ExplorationCounts::default();
             explorer.queue().errors.finish(*item, outcome, &mut counts);
             self.count(&counts);
         }
@@ -182,7 +182,7 @@ impl Worker<'_, '_> {
     }
 
     /// Counts a recording, and queues its points and calls if they can be judged.
-    fn add_recording(&mut self, recording: &Arc<Recording>, base: Option<&State>, run: &Run<'_>) {
+    fn add_recording(&mut self, recording: &Arc<Recording>, base: Option<&CrashState>, run: &Run<'_>) {
         let explorer = self.explorer;
         let points = &recording.recorded.points;
         // A failure before the last point would be in the history of the states too, whatever their crash did.
@@ -219,9 +219,9 @@ impl Worker<'_, '_> {
     }
 }
 
-/// The first crash point of the request after an urgent error, if the store kept running. Its later requests may overwrite
-/// all that the error has cost, so the recording's own final read proves little.
-fn point_after_swallowed_error(item: &Item, recording: &Recording, run: &Run<'_>) -> Option<usize> {
+/// The first crash point of the request after an urgent error, if the store kept running. Its later requests may
+/// overwrite all that the error has cost, so the recording's own final read proves little.
+fn point_after_swallowed_error(item: &ErrorItem, recording: &Recording, run: &Run<'_>) -> Option<usize> {
     let reached = run.execution.record.facts().reached.as_ref();
     let has_exited = reached.is_some_and(|reached| !reached.excused_exits.is_empty());
     if has_exited || !item.is_urgent() {
@@ -233,17 +233,17 @@ fn point_after_swallowed_error(item: &Item, recording: &Recording, run: &Run<'_>
 }
 
 /// Counts what a recording with this plan has reached.
-fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, kinds: CrashKinds) -> Explored {
+fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, kinds: CrashKinds) -> ExplorationCounts {
     let points = &recorded.points;
     let disks = points.points.iter().map(|point| &point.disk).chain([&recorded.disk]);
-    let mut counts = Explored {
+    let mut counts = ExplorationCounts {
         recordings: 1,
         most_requests: points.calls.last().map_or(0, |call| call.progress.sent as u64),
         most_bytes: disks.map(|disk| disk.data_bytes()).max().unwrap_or(0),
         closed: plan.faults.iter().any(|fault| matches!(fault.fault, Kind::Shutdown { .. })).into(),
         thinned: points.is_thinned.into(),
         left_out: kinds.names_left_out().map(str::to_owned).collect(),
-        ..Explored::default()
+        ..ExplorationCounts::default()
     };
     if points.has_failed
         && let Some(error) = lineage.error()

@@ -24,7 +24,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::{Continuation, Recorded};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 use crate::runner::engine::scheduler::{Attempt, Policy, Request};
 use crate::runner::engine::settings::attempt;
 use crate::runner::engine::settings::{RunSettings, Runner};
@@ -39,7 +39,7 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// Executes runs, and owns their folders.
 #[derive(Debug)]
-pub(super) struct Runs<'a> {
+pub(super) struct StoreRunner<'a> {
     pub store: Store<'a>,
     runner: Runner,
     scratch: tempfile::TempDir,
@@ -47,7 +47,7 @@ pub(super) struct Runs<'a> {
     free: Mutex<Vec<PathBuf>>,
 }
 
-/// A run that has ended. Its folder is used again, unless it is [kept](Runs::keep).
+/// A run that has ended. Its folder is used again, unless it is [kept](StoreRunner::keep).
 pub(super) struct Run<'t> {
     pub plan: Plan,
     pub execution: ExecutedRun,
@@ -59,13 +59,14 @@ pub(super) struct Run<'t> {
 /// What a run has shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
-    Held,
+    /// The store kept its promises.
+    Passed,
     /// The store stayed down after an error that it does not claim to survive.
     Stopped,
     /// A promised property lacks its events. Other states can make up for that.
     Untested,
     /// The run could not be judged.
-    Undecided {
+    NoVerdict {
         doubt: Doubt,
         why: String,
     },
@@ -108,7 +109,7 @@ pub(super) enum Detail {
     /// The store's own error message.
     Error(String),
     /// Why data was lost, such as "a directory was not synced".
-    Blame(String),
+    LossCause(String),
 }
 
 impl Finding {
@@ -129,7 +130,7 @@ impl GroupName {
     /// Names a violation. `injected_error` is the name of the error in the plan, if it has one.
     fn of_violation(cause: &Cause, injected_error: Option<&str>) -> Self {
         let mut kind = format!("{} ({})", cause.property, cause.shape);
-        // For a loss of data, the blame names the injected error instead.
+        // For a loss of data, the cause of the loss names the injected error instead.
         if let Some(error) = injected_error
             && !is_loss(cause)
         {
@@ -159,13 +160,13 @@ impl fmt::Display for GroupName {
         write!(formatter, "{prefix}{}", self.kind)?;
         match &self.detail {
             Some(Detail::Error(message)) => write!(formatter, ": \"{message}\""),
-            Some(Detail::Blame(blame)) => write!(formatter, ": {blame}"),
+            Some(Detail::LossCause(loss_cause)) => write!(formatter, ": {loss_cause}"),
             None => Ok(()),
         }
     }
 }
 
-impl<'a> Runs<'a> {
+impl<'a> StoreRunner<'a> {
     /// Prepares to run a store. The folders of the runs are created in `scratch`.
     pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
         let settings = RunSettings {
@@ -180,11 +181,11 @@ impl<'a> Runs<'a> {
     }
 
     /// Executes a plan and judges it.
-    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, place: &Place) -> Result<Run<'_>> {
-        let repeated = place.attempts(Request::new(Policy::ONCE), |stop| {
+    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, slot: &Slot) -> Result<Run<'_>> {
+        let repeated = slot.attempts(Request::new(Policy::ONCE), |stop| {
             let execute = |folder| block_on(execute_continued(&self.spec(&plan), folder, stop, &mut continuation));
             let execution = self.run_folder().and_then(execute);
-            // Hasty runs are late all the time, which says nothing about the host.
+            // Runs with short timeouts are late all the time, which says nothing about the host.
             (Attempt { is_late: false, ..attempt(&execution, self.store.system, &plan) }, execution)
         });
         for earlier in repeated.earlier.iter().flatten() {
@@ -200,7 +201,7 @@ impl<'a> Runs<'a> {
             return Err(failure);
         }
         let mut finding = self.finding(&plan, &execution.record);
-        if !finding.is_proven_failure() && place.interrupts.count() > 0 {
+        if !finding.is_proven_failure() && slot.interrupts.count() > 0 {
             finding = Finding::Aborted;
         }
         Ok(Run { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
@@ -260,10 +261,10 @@ impl<'a> Runs<'a> {
         let may_stay_down = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
         match outcome(&run.judged) {
             RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, error, run)),
-            RunOutcome::Held => Finding::Held,
+            RunOutcome::Held => Finding::Passed,
             _ if may_stay_down => Finding::Stopped,
             RunOutcome::Untested { .. } => Finding::Untested,
-            RunOutcome::Undecided(doubt) => Finding::Undecided { doubt, why: reason(run.verdict()) },
+            RunOutcome::Undecided(doubt) => Finding::NoVerdict { doubt, why: reason(run.verdict()) },
         }
     }
 

@@ -1,6 +1,7 @@
-//! Shortcuts: reopening a crash state (the files that a crash left) on a reused machine, without an ordinary start.
+//! Shortcuts: reopening a crash state on a reused machine, without an ordinary start.
 //!
-//! A shortcut is only trusted if the state holds. After any other result, the state is reopened with an ordinary start.
+//! A shortcut is only trusted if the state passes. After any other result, the state is reopened with an ordinary
+//! start.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -10,7 +11,7 @@ use temblor_checkers::check::check_typed;
 use temblor_checkers::steps::TypedVerdict;
 
 use super::runs::outcome;
-use super::states::State;
+use super::states::CrashState;
 use super::{Store, Worker};
 use crate::executor::processes::{ReplyCache, Setup, Shortcut};
 use crate::runner::engine::outcome::RunOutcome;
@@ -42,7 +43,7 @@ pub(super) struct ShortcutResult {
 }
 
 impl ShortcutResult {
-    pub fn has_held(&self) -> bool {
+    pub fn has_passed(&self) -> bool {
         outcome(&self.judged) == RunOutcome::Held
     }
 }
@@ -67,12 +68,12 @@ impl Shortcuts {
         self.credit.load(Ordering::Relaxed) > 0
     }
 
-    /// Counts a state that held by a shortcut.
+    /// Counts a state that passed by a shortcut.
     pub fn count_hit(&self) {
         self.credit.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a state that held only with an ordinary start.
+    /// Counts a state that passed only with an ordinary start.
     pub fn count_miss(&self) {
         self.credit.fetch_sub(1, Ordering::Relaxed);
     }
@@ -80,14 +81,14 @@ impl Shortcuts {
 
 impl Worker<'_, '_> {
     /// Reopens a state by a shortcut. Returns `None` if shortcuts are off or gave no verdict.
-    pub(super) fn try_shortcut(&mut self, state: &State) -> Result<Option<ShortcutResult>> {
+    pub(super) fn try_shortcut(&mut self, state: &CrashState) -> Result<Option<ShortcutResult>> {
         let runs = &self.explorer.runs;
         let shortcuts = &self.explorer.shortcuts;
         if !shortcuts.are_used() {
             return Ok(None);
         }
         let plan = &state.plan();
-        let continuation = self.hasty_continuation(state);
+        let continuation = self.short_timeout_continuation(state);
         let spec = runs.spec(plan);
         let Store { system, launch, init_timeout_us, .. } = runs.store;
         let header = &header(&spec)?;
@@ -105,9 +106,9 @@ impl Worker<'_, '_> {
             folder,
             bound_ms: system.bound_ms(plan),
             init_timeout_us,
-            interrupts: &self.place.interrupts,
+            interrupts: &self.slot.interrupts,
         };
-        let reopened = self.place.beside_runs(|| shortcut.history(&setup, &continuation, &shortcuts.cache));
+        let reopened = self.slot.beside_runs(|| shortcut.history(&setup, &continuation, &shortcuts.cache));
         let Some((history, is_cached)) = reopened else {
             return Ok(None);
         };

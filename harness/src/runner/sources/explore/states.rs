@@ -1,7 +1,6 @@
 //! Recordings and crash states, the two things that an exploration works on.
 //!
-//! A *recording* is a run whose disk calls were logged, with a copy of the disk at each *crash point*. A *state* is the
-//! set of files that one crash at one point leaves. A *lineage* is the workload and the faults that led to either.
+//! A [`Recording`] has a copy of the disk at each crash point, from which each [`CrashState`] is computed.
 
 use std::sync::Arc;
 
@@ -16,6 +15,10 @@ use crate::testbed::disk::served::{Digest, DiskState, Period, RecordedCall, evid
 
 /// In the size of an example, one fault weighs as much as this many requests.
 pub(super) const FAULT_SIZE: usize = 1_000;
+/// About how long an ordinary start of a store takes, in ms.
+pub(super) const START_MS: u64 = 100;
+/// About how long a start by a shortcut takes, in ms.
+pub(super) const SHORTCUT_MS: u64 = 5;
 /// This many earlier requests add 1 ms to the estimated cost of a state.
 const REQUESTS_PER_MS: u64 = 8;
 /// This many bytes on disk add 1 ms to the estimated cost of a state.
@@ -42,7 +45,7 @@ pub(super) struct StateKey {
 
 /// The files that one crash at one point leaves.
 #[derive(Clone, Debug)]
-pub(super) struct State {
+pub(super) struct CrashState {
     pub recording: Arc<Recording>,
     /// The position of the crash point in the recording.
     pub point: usize,
@@ -56,7 +59,7 @@ pub(super) struct State {
     pub lost: Vec<Value>,
 }
 
-impl State {
+impl CrashState {
     /// Simulates a crash at a point. The number of the draw decides what is torn.
     pub fn new(recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         Self::from_disk(&recording.recorded.points.points[point].disk, recording, point, crash, draw)

@@ -5,66 +5,69 @@ use std::collections::BTreeSet;
 use temblor_workloads::draw::{Guide, Revisit};
 use temblor_workloads::generator::Generator;
 
-use super::{Known, Memory, file_of};
+use super::{BehaviourStats, Memory, file_of};
 use crate::host::sort::SortCold;
 
-/// So many scenes of a plan may take something from earlier ones.
+/// This many scenes of a plan may take something from earlier ones.
 const REVISITS: usize = 40;
-/// One scene in so many is a variant of an earlier one. The others are new, or a few scenes would take over the search.
-const VARIED: u32 = 12;
-/// One run in so many has faults during the first start.
-const FIRST_STARTS: u32 = 12;
-/// One run in so many has served disks whatever its faults are, so that the calls are seen.
-const SERVED: u32 = 4;
+/// One scene in this many is a variant of an earlier one. The others are new, or a few scenes would take over the
+/// search.
+const VARIANT_ONE_IN: u32 = 12;
+/// One run in this many has faults during the first start.
+const FIRST_START_ONE_IN: u32 = 12;
+/// One run in this many has served disks whatever its faults are, so that the calls are seen.
+const SERVED_DISKS_ONE_IN: u32 = 4;
 
 impl Memory {
-    /// How long a first start takes, in us, once this search has seen one. A start that fails by itself would look like the result of
-    /// a fault.
+    /// How long a first start takes, in us, once this search has seen one. A start that fails by itself would look like
+    /// the result of a fault.
     pub fn start_us(&self) -> Option<u64> {
         self.start_us.filter(|_| self.runs > self.search.1)
     }
 
     /// A guide that takes nothing from earlier runs but the time of a start.
-    pub fn blind_guide(&self, chance: &mut Generator, can_serve_disks: bool) -> Guide {
+    pub fn blind_guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
         let mut guide = Guide::default();
 
         guide.start_us = self.start_us();
-        let has_first_start = guide.start_us.is_some() && chance.random_range(0..FIRST_STARTS) == 0;
+        let has_first_start = guide.start_us.is_some() && rng.random_range(0..FIRST_START_ONE_IN) == 0;
         guide.first_start = has_first_start.then(Revisit::default);
-        guide.serves_disks = can_serve_disks && chance.random_range(0..SERVED) == 0;
+        guide.serves_disks = can_serve_disks && rng.random_range(0..SERVED_DISKS_ONE_IN) == 0;
         guide
     }
 
     /// The guide for the next plan.
-    pub fn guide(&self, chance: &mut Generator, can_serve_disks: bool) -> Guide {
-        let mut guide = self.blind_guide(chance, can_serve_disks);
+    pub fn guide(&self, rng: &mut Generator, can_serve_disks: bool) -> Guide {
+        let mut guide = self.blind_guide(rng, can_serve_disks);
         guide.serves_disks |= can_serve_disks && self.runs == 0;
         guide.tried.clone_from(&self.pairs);
         guide.connections = self.connections.iter().cloned().collect();
         let mut files = Vec::from_iter(self.files.iter().filter(|_| can_serve_disks));
         // A name that only one run has had may be random.
-        let again = self.behaviours.values().filter(|known| known.runs > 1);
-        let again = BTreeSet::from_iter(again.filter_map(|known| file_of(&known.spot.behaviour)));
-        files.retain(|(file, _)| again.is_empty() || again.contains(file.as_str()));
+        let repeated = self.behaviours.values().filter(|stats| stats.runs > 1);
+        let repeated = BTreeSet::from_iter(repeated.filter_map(|stats| file_of(&stats.spot.behaviour)));
+        files.retain(|(file, _)| repeated.is_empty() || repeated.contains(file.as_str()));
         files.sort_cold_by_key(|(_, (aimed, _))| *aimed);
         guide.files = files.into_iter().map(|(file, _)| file.clone()).collect();
-        guide.revisits =
-            (0..REVISITS).map(|_| (chance.random_range(0..VARIED) == 0).then(|| self.vary(chance)).flatten()).collect();
+        guide.revisits = (0..REVISITS)
+            .map(|_| (rng.random_range(0..VARIANT_ONE_IN) == 0).then(|| self.vary(rng)).flatten())
+            .collect();
         guide
     }
 
     /// A scene that reached a behaviour which few runs have.
-    fn vary(&self, chance: &mut Generator) -> Option<Revisit> {
-        let weight = |known: &Known| {
-            if known.scene.is_some() { self.freshness(known) / (known.runs as f64).powi(2) } else { 0.0 }
+    fn vary(&self, rng: &mut Generator) -> Option<Revisit> {
+        let weight = |stats: &BehaviourStats| {
+            if stats.scene.is_some() { self.freshness(stats) / (stats.runs as f64).powi(2) } else { 0.0 }
         };
         let mut revisit = Revisit::default();
-        revisit.scene = self.behaviours[&self.pick(chance, weight)?].scene.clone();
+        revisit.scene = self.behaviours[&self.pick(rng, weight)?].scene.clone();
         Some(revisit)
     }
 
-    /// From 1 down, the longer it has not come again: it may be a line with a random word, or one of an older version.
-    fn freshness(&self, known: &Known) -> f64 {
-        (1.0 + self.runs.saturating_sub(known.last_run) as f64 / 50.0).recip()
+    /// A weight that falls from 1 the longer a behaviour has not been seen. It may be a line with a random word, or one
+    /// of an older version.
+    fn freshness(&self, stats: &BehaviourStats) -> f64 {
+        (1.0 + self.runs.saturating_sub(stats.last_run) as f64 / 50.0).recip()
     }
 }

@@ -1,7 +1,8 @@
-//! Feedback: what a search learns from its runs, and how that shapes its next plans. It learns between runs, never within one.
+//! Feedback: what a search learns from its runs, and how that shapes its next plans. It learns between runs, never
+//! within one.
 //!
-//! A real system gets scenes with the pairs of the grammar that were tried least, and scenes like those that reached rare behaviours
-//! (`guide`). Other nodes get variants of the plans that reached rare behaviours (`variants`).
+//! A real system gets scenes with the pairs of options that were tried least, and scenes like those that reached rare
+//! behaviours (`guide`). Other nodes get variants of the plans that reached rare behaviours (`variants`).
 
 mod guide;
 mod trace;
@@ -41,12 +42,12 @@ pub(crate) struct Memory {
     start_us: Option<u64>,
     /// How many scenes have had each pair of the grammar.
     pub pairs: BTreeMap<String, u32>,
-    /// By their texts, after the state of their node unless it is in service.
-    pub behaviours: BTreeMap<String, Known>,
+    /// The behaviours by their texts, prefixed with the state of their node unless it is in service.
+    pub behaviours: BTreeMap<String, BehaviourStats>,
     /// For each kind of file, how many faults were aimed at it and how many had an effect.
     pub files: BTreeMap<String, (u32, u32)>,
-    /// The kinds of connection that the runs of this search have had. Another version may use other ports, so they are not
-    /// saved.
+    /// The kinds of connection that the runs of this search have had. Another version may use other ports, so they are
+    /// not saved.
     #[serde(skip)]
     pub connections: BTreeSet<ConnectionKind>,
 }
@@ -54,13 +55,13 @@ pub(crate) struct Memory {
 /// What is known of a behaviour.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Known {
-    /// How many runs have had it, and the number of the latest one.
+pub(crate) struct BehaviourStats {
+    /// How many runs have had the behaviour, and the number of the latest one.
     runs: u64,
     pub last_run: u64,
-    /// Where it was seen last.
+    /// Where the behaviour was seen last.
     pub spot: Spot,
-    /// What led to it.
+    /// The scene, or the recipe of the plan, that led to the behaviour.
     #[serde(skip_serializing_if = "Option::is_none")]
     scene: Option<DrawnScene>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,15 +71,15 @@ pub(crate) struct Known {
     plan: Option<Arc<Plan>>,
 }
 
-/// A plan, with how it was chosen.
+/// A generated plan, with its scenes or the recipe that can generate it again.
 #[derive(Debug)]
-pub(crate) struct Choice {
+pub(crate) struct GeneratedPlan {
     pub plan: Arc<Plan>,
     pub scenes: Vec<DrawnScene>,
     recipe: Option<Recipe>,
 }
 
-impl Choice {
+impl GeneratedPlan {
     /// A plan with these scenes.
     pub fn new(plan: Plan, scenes: Vec<DrawnScene>) -> Self {
         Self { plan: Arc::new(plan), scenes, recipe: None }
@@ -91,10 +92,10 @@ impl Choice {
 }
 
 impl Memory {
-    /// Whether its times and counts are ones that a search can have written.
+    /// Whether the memory's times and counts are ones that a search can have written.
     pub fn is_plausible(&self) -> bool {
         let is_count = |count: u32| count < u32::MAX / 2;
-        let is_known = |Known { runs, spot, .. }: &Known| {
+        let is_valid = |BehaviourStats { runs, spot, .. }: &BehaviourStats| {
             (1..=self.runs).contains(runs) && is_count(spot.tries) && spot.after_us <= TIME_MAX_US
         };
         self.runs < u64::from(u32::MAX) << 8
@@ -104,28 +105,28 @@ impl Memory {
                 .pairs
                 .values()
                 .chain(self.files.values().flat_map(|(aimed, hit)| [aimed, hit]))
-                .all(|of| is_count(*of))
-            && self.behaviours.values().all(is_known)
+                .all(|count| is_count(*count))
+            && self.behaviours.values().all(is_valid)
     }
 
-    /// Takes what the run of a plan has shown. Returns how many behaviours were new.
-    pub fn learn(&mut self, choice: &Choice, observed: Observed) -> u64 {
+    /// Records what the run of a plan has shown. Returns how many behaviours were new.
+    pub fn learn(&mut self, generated: &GeneratedPlan, observed: Observed) -> u64 {
         self.runs += 1;
         *self.shares.entry(self.search.0.clone()).or_default() += 1;
         self.start_us = observed.start_us.map(|us| (us + self.start_us.unwrap_or(us)) / 2).or(self.start_us);
-        for scene in &choice.scenes {
+        for scene in &generated.scenes {
             scene.pairs().into_iter().for_each(|pair| *self.pairs.entry(pair).or_default() += 1);
 
             for (id, file) in &scene.files {
                 let is_hit = observed.effective.contains(id);
-                self.files.get_mut(file).into_iter().for_each(|of| *of = (of.0 + 1, of.1 + u32::from(is_hit)));
+                self.count_aim_at_file(file, is_hit);
             }
         }
         let room = CONNECTIONS_MAX.saturating_sub(self.connections.len());
         self.connections.extend(observed.connections.into_iter().take(room));
 
         let before = self.behaviours.len();
-        observed.sightings.into_iter().for_each(|sighting| self.saw(choice, sighting));
+        observed.sightings.into_iter().for_each(|sighting| self.observe(generated, sighting));
         let new = self.behaviours.len() - before;
         self.forget_oldest();
         new as u64
@@ -137,31 +138,42 @@ impl Memory {
 
     /// Counts a fault of the worklist at this behaviour.
     pub fn count_aim(&mut self, behaviour: &str, is_hit: bool) {
-        let known = ["", "recovery: ", "first start: "]
+        let known_key = ["", "recovery: ", "first start: "]
             .map(|stage| format!("{stage}{behaviour}"))
             .into_iter()
             .find(|key| self.behaviours.contains_key(key));
-        if let Some(known) = known.and_then(|key| self.behaviours.get_mut(&key)) {
-            known.spot.tries += 1;
+        if let Some(stats) = known_key.and_then(|key| self.behaviours.get_mut(&key)) {
+            stats.spot.tries += 1;
         }
-        if let Some((aimed, hit)) = file_of(behaviour).and_then(|file| self.files.get_mut(file)) {
-            (*aimed, *hit) = (*aimed + 1, *hit + u32::from(is_hit));
+        if let Some(file) = file_of(behaviour) {
+            self.count_aim_at_file(file, is_hit);
         }
     }
 
-    /// Adds what another shard or search knows. Both may have begun with the same knowledge, so of two counts the greater one stays.
+    /// Counts a fault that was aimed at this kind of file, if that is a known one.
+    fn count_aim_at_file(&mut self, file: &str, is_hit: bool) {
+        let Some((aimed, hits)) = self.files.get_mut(file) else { return };
+        *aimed += 1;
+        if is_hit {
+            *hits += 1;
+        }
+    }
+
+    /// Adds what another shard or search knows. Both may have begun with the same knowledge, so of two counts the
+    /// greater one stays.
     pub fn unite(&mut self, other: Self) {
         let unshared = (self.runs - self.shared_runs()).max(other.runs - other.shared_runs());
         keep_greater(&mut self.shares, other.shares);
         keep_greater(&mut self.pairs, other.pairs);
         keep_greater(&mut self.files, other.files);
-        (self.runs, self.start_us) = (unshared.saturating_add(self.shared_runs()), self.start_us.or(other.start_us));
+        self.runs = unshared.saturating_add(self.shared_runs());
+        self.start_us = self.start_us.or(other.start_us);
         if self.search.0.is_empty() {
             self.search = other.search;
         }
-        for (key, known) in other.behaviours {
-            if self.behaviours.get(&key).is_none_or(|own| own.runs < known.runs) {
-                self.behaviours.insert(key, known);
+        for (key, stats) in other.behaviours {
+            if self.behaviours.get(&key).is_none_or(|own| own.runs < stats.runs) {
+                self.behaviours.insert(key, stats);
             }
         }
         self.forget_oldest();
@@ -169,38 +181,42 @@ impl Memory {
 
     fn forget_oldest(&mut self) {
         if self.behaviours.len() > BEHAVIOURS_MAX {
-            let mut ages: Vec<u64> = self.behaviours.values().map(|known| known.last_run).collect();
+            let mut ages: Vec<u64> = self.behaviours.values().map(|stats| stats.last_run).collect();
             let (_, oldest, _) = ages.select_nth_unstable(BEHAVIOURS_MAX / 10);
-            self.behaviours.retain(|_, known| known.last_run > *oldest);
+            self.behaviours.retain(|_, stats| stats.last_run > *oldest);
         }
     }
 
-    fn saw(&mut self, choice: &Choice, Sighting { spot, scene_us }: Sighting) {
+    fn observe(&mut self, generated: &GeneratedPlan, Sighting { spot, scene_us }: Sighting) {
         if let Some(file) = file_of(&spot.behaviour).filter(|_| self.files.len() < FILES_MAX) {
             // Directories are only synced.
             let is_written = spot.behaviour.starts_with("disk:write");
-            self.files.extend((is_written && !self.files.contains_key(file)).then(|| (file.to_owned(), (0, 0))));
+            if is_written && !self.files.contains_key(file) {
+                self.files.insert(file.to_owned(), (0, 0));
+            }
         }
-        let known = self.behaviours.entry(key(&spot)).or_default();
-        (known.runs, known.last_run) = (known.runs + 1, self.runs);
-        let scene = scene_us.and_then(|at_us| choice.scenes.iter().rfind(|scene| scene.at_us <= at_us));
+        let stats = self.behaviours.entry(key(&spot)).or_default();
+        stats.runs += 1;
+        stats.last_run = self.runs;
+        let scene = scene_us.and_then(|at_us| generated.scenes.iter().rfind(|scene| scene.at_us <= at_us));
 
-        if known.scene.is_none() || scene.is_some() {
-            let tries = known.spot.tries;
-            (known.spot, known.scene) = (spot, scene.cloned());
-            known.spot.tries = tries;
+        if stats.scene.is_none() || scene.is_some() {
+            let tries = stats.spot.tries;
+            stats.spot = spot;
+            stats.scene = scene.cloned();
+            stats.spot.tries = tries;
         }
-        let is_rare = choice.recipe.is_some() && variants::is_rare(known.runs, self.runs);
-        (known.recipe, known.plan) =
-            if is_rare { (choice.recipe.clone(), Some(Arc::clone(&choice.plan))) } else { (None, None) };
+        let is_rare = generated.recipe.is_some() && variants::is_rare(stats.runs, self.runs);
+        (stats.recipe, stats.plan) =
+            if is_rare { (generated.recipe.clone(), Some(Arc::clone(&generated.plan))) } else { (None, None) };
     }
 
     /// The key of one behaviour, by these weights; `None` if none has any.
-    fn pick(&self, chance: &mut Generator, weight: impl Fn(&Known) -> f64) -> Option<String> {
+    fn pick(&self, rng: &mut Generator, weight: impl Fn(&BehaviourStats) -> f64) -> Option<String> {
         let sum: f64 = self.behaviours.values().map(&weight).sum();
-        let mut left = sum * f64::from(chance.random_range(1..u32::MAX)) / f64::from(u32::MAX);
+        let mut left = sum * f64::from(rng.random_range(1..u32::MAX)) / f64::from(u32::MAX);
         let mut weighed =
-            self.behaviours.iter().map(|(key, known)| (key, weight(known))).filter(|(_, weight)| *weight > 0.0);
+            self.behaviours.iter().map(|(key, stats)| (key, weight(stats))).filter(|(_, weight)| *weight > 0.0);
         let (key, _) = weighed.find(|(_, weight)| {
             left -= weight;
             left <= 0.0

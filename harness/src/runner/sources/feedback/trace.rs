@@ -1,4 +1,4 @@
-//! Finds the *behaviours* of a finished run: the coverage signal by which a search chooses the plans to build on.
+//! Finds the behaviours of a finished run: the coverage signal by which a search chooses the plans to build on.
 //!
 //! On a real system they are collected during the run. Otherwise they are derived here, from the order in which each
 //! node started, crashed (both in the history) and received messages (in the trace).

@@ -9,22 +9,23 @@ use temblor_workloads::draw::{Wishes, mutate};
 use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Plan;
 
-use super::{Choice, Known, Memory};
+use super::{BehaviourStats, GeneratedPlan, Memory};
 use crate::config::options::Executor;
 use crate::runner::sources::generator::draw_for;
 use crate::systems::System;
 
-/// Until so many runs, everything is rare.
+/// Until this many runs, everything is rare.
 const WARM_UP: u64 = 20;
-/// The runs before the first variant, and one run in how many is one. Plans of seeds find most mistakes sooner than variants do.
-const BLIND: u64 = 200;
-const VARIED: u32 = 3;
-/// A behaviour is rare if at most one run in so many has it.
-const RARE: u64 = 8;
+/// The number of runs before the first variant. Plans of seeds find most mistakes sooner than variants do.
+const RUNS_BEFORE_VARIANTS: u64 = 200;
+/// After that, one run in this many is a variant.
+const VARIANT_ONE_IN: u32 = 3;
+/// A behaviour is rare if at most one run in this many has it.
+const RARE_ONE_IN: u64 = 8;
 /// The most variants of variants.
 const STEPS_MAX: usize = 24;
-/// Sets these draws apart from all others.
-const PURPOSE: u64 = 0x56_41_52_59;
+/// Mixed into the seed, to make this file's random choices independent of all others.
+const SALT: u64 = 0x56_41_52_59;
 
 /// How a plan came about: its seed, and for each variation the promising moment, in us, and a seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,34 +51,34 @@ impl Recipe {
 }
 
 pub(super) fn is_rare(runs: u64, of: u64) -> bool {
-    runs.saturating_mul(RARE) <= of.max(WARM_UP)
+    runs.saturating_mul(RARE_ONE_IN) <= of.max(WARM_UP)
 }
 
 impl Planner<'_> {
     /// The plan of a seed.
-    pub fn blind(&self, seed: u64) -> Result<Choice> {
-        Ok(Choice {
+    pub fn blind(&self, seed: u64) -> Result<GeneratedPlan> {
+        Ok(GeneratedPlan {
             recipe: Some(Recipe { seed, steps: Vec::new() }),
-            ..Choice::new((self.original)(seed)?, Vec::new())
+            ..GeneratedPlan::new((self.original)(seed)?, Vec::new())
         })
     }
 
     /// The next plan.
-    pub fn next(&self, memory: &Memory, seed: u64) -> Result<Choice> {
-        let mut chance = Generator::new(mix(seed, &[PURPOSE]));
-        let is_usable = |known: &Known| known.recipe.as_ref().is_some_and(|recipe| recipe.steps.len() < STEPS_MAX);
-        let weight = |known: &Known| if is_usable(known) { (known.runs as f64).powi(-2) } else { 0.0 };
-        let varies = memory.runs >= BLIND && chance.random_range(0..VARIED) == 0;
-        let Some(known) =
-            varies.then(|| memory.pick(&mut chance, weight)).flatten().map(|key| &memory.behaviours[&key])
+    pub fn next(&self, memory: &Memory, seed: u64) -> Result<GeneratedPlan> {
+        let mut rng = Generator::new(mix(seed, &[SALT]));
+        let is_usable =
+            |stats: &BehaviourStats| stats.recipe.as_ref().is_some_and(|recipe| recipe.steps.len() < STEPS_MAX);
+        let weight = |stats: &BehaviourStats| if is_usable(stats) { (stats.runs as f64).powi(-2) } else { 0.0 };
+        let varies = memory.runs >= RUNS_BEFORE_VARIANTS && rng.random_range(0..VARIANT_ONE_IN) == 0;
+        let Some(stats) = varies.then(|| memory.pick(&mut rng, weight)).flatten().map(|key| &memory.behaviours[&key])
         else {
             return self.blind(seed);
         };
-        let mut recipe = known.recipe.clone().expect("it is usable");
-        let parent = known.plan.clone().map_or_else(|| self.plan_of(&recipe).map(Arc::new), Ok)?;
-        recipe.steps.push((known.spot.after_us, seed));
-        match self.variant(&parent, known.spot.after_us, seed)? {
-            Some(plan) => Ok(Choice { recipe: Some(recipe), ..Choice::new(plan, Vec::new()) }),
+        let mut recipe = stats.recipe.clone().expect("it is usable");
+        let parent = stats.plan.clone().map_or_else(|| self.plan_of(&recipe).map(Arc::new), Ok)?;
+        recipe.steps.push((stats.spot.after_us, seed));
+        match self.variant(&parent, stats.spot.after_us, seed)? {
+            Some(plan) => Ok(GeneratedPlan { recipe: Some(recipe), ..GeneratedPlan::new(plan, Vec::new()) }),
             None => self.blind(seed),
         }
     }

@@ -34,7 +34,11 @@ pub(super) fn summary(captured: &Captured) -> DiskSummary {
     let mut summary = DiskSummary::default();
     summary.files = captured.last.kinds_of_files().into_iter().take(LISTED_MAX).collect();
     let mut seen = BTreeSet::new();
-    let firsts = captured.points.calls.iter().filter(|of| of.tearable.is_some() && seen.insert((of.call, &of.pattern)));
+    let firsts = captured
+        .points
+        .calls
+        .iter()
+        .filter(|recorded| recorded.tearable.is_some() && seen.insert((recorded.call, &recorded.pattern)));
     summary.tearable = firsts.take(LISTED_MAX).map(RecordedCall::point).collect();
     summary
 }
@@ -54,7 +58,8 @@ pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item)
     let points = || captured.points.points.iter().map(|point| (point, &captured.points.calls[point.call])).enumerate();
 
     // Tears come first, since the worklist tries only one of each, and has a crash at every step anyway.
-    let calls = captured.points.calls.iter().map(|of| (of.call, &*of.path, of.tearable.is_some()));
+    let calls =
+        captured.points.calls.iter().map(|recorded| (recorded.call, &*recorded.path, recorded.tearable.is_some()));
     let of_new_files = first_tears_of_new_files(calls);
     for (at, (point, call)) in points().filter(|(_, (_, call))| may_lose_power && call.tearable.is_some()) {
         let age = if of_new_files.contains(&point.call) { "new" } else { "old" };
@@ -82,8 +87,8 @@ pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item)
     all
 }
 
-/// The position of the first call that can tear each newly created file. Such a file has no earlier content to fall back on.
-/// Each call comes with its file, and whether a write can be torn there.
+/// The position of the first call that can tear each newly created file. Such a file has no earlier content to fall
+/// back on. Each call comes with its file, and whether a write can be torn there.
 fn first_tears_of_new_files<'a>(calls: impl Iterator<Item = (Call, &'a str, bool)>) -> BTreeSet<usize> {
     let mut new_files = BTreeSet::new();
     let mut positions = BTreeSet::new();
@@ -98,7 +103,7 @@ fn first_tears_of_new_files<'a>(calls: impl Iterator<Item = (Call, &'a str, bool
 }
 
 impl Candidate {
-    /// Its files.
+    /// The files of the state.
     pub fn disk(&self, captured: &Captured) -> DiskState {
         let point = self.point.map(|at| &captured.points.points[at]);
         let before = point.map_or(&captured.last, |point| &point.disk);
@@ -114,7 +119,8 @@ impl Candidate {
         }
     }
 
-    /// The faults that leave it: before its call, and after the previous one. A rare call is a better aim than a frequent one.
+    /// The faults that leave this state: a crash before its call, and one after the previous call. A rare call is a
+    /// better aim than a frequent one.
     pub fn examples(&self, captured: &Captured, recording: &Item) -> Vec<Example> {
         let calls = &captured.points.calls;
         let mut states = vec![self.state.clone()];
@@ -126,7 +132,9 @@ impl Candidate {
         let example = |state: CrashState| {
             let mut rank = if recording.is_of_first_start() { FIRST_START } else { 0 };
             if let CrashState::AtCall { at, .. } = &state {
-                let alike = calls.iter().filter(|of| of.call == at.call && at.file.as_deref() == Some(&*of.pattern));
+                let alike = calls
+                    .iter()
+                    .filter(|recorded| recorded.call == at.call && at.file.as_deref() == Some(&*recorded.pattern));
                 rank += at.nth + alike.count().max(1).ilog2();
             } else {
                 rank += DAMAGED;

@@ -1,4 +1,4 @@
-//! Groups recoveries by how they differ from that of a quiet state.
+//! Groups recoveries by how they differ from the *baseline*: the recovery from a kill before the recorded situation.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ const NOISE_MAX: usize = 2_000;
 /// If one of two recoveries of a state has more steps beyond the other, the other was cut short.
 const BY_CHANCE_MAX: usize = 12;
 
-/// How a recovery differs from that of a quiet state.
+/// How a recovery differs from the baseline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "StoredDifference", into = "StoredDifference")]
 pub(crate) struct Difference {
-    /// If it fails in a way of its own, its steps don't matter.
+    /// How the recovery fails, if the baseline does not fail that way. Its steps then don't matter.
     pub failure: Option<RecoveryFailure>,
     pub added: BTreeSet<String>,
     pub(super) missing: BTreeSet<String>,
@@ -33,7 +33,7 @@ pub(crate) struct RecoveryKind {
     pub role: usize,
     pub difference: Difference,
     pub states: u64,
-    /// The ways to bring it about, the most reliable first.
+    /// The faults that lead to such a state, the most reliable first.
     pub examples: Vec<Example>,
     /// The number of its runs in a cluster.
     pub tries: u32,
@@ -49,7 +49,7 @@ pub(crate) struct Example {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Kinds {
+pub(crate) struct RecoveryKinds {
     pub all: Vec<RecoveryKind>,
     /// The steps in which two recoveries of one state have differed, such as those of timers.
     noise: BTreeSet<String>,
@@ -65,7 +65,8 @@ impl Difference {
         }
     }
 
-    /// The id of the recoveries of a role with this difference. Learned files have these ids, so the hashed text is frozen.
+    /// The id of the recoveries of a role with this difference. Learned files have these ids, so the hashed text is
+    /// frozen.
     fn id(&self, role: usize) -> u32 {
         let Self { failure, added, missing } = self;
         let failure = failure.as_ref().map(|failure| &failure.text);
@@ -74,24 +75,24 @@ impl Difference {
     }
 }
 
-impl Kinds {
-    pub fn difference(&self, recovery: &Recovery, quiet: &Recovery) -> Difference {
-        let mut failure = if recovery.failure == quiet.failure { None } else { recovery.failure.clone() };
-        if quiet.is_ready && !recovery.is_ready {
+impl RecoveryKinds {
+    pub fn difference(&self, recovery: &Recovery, baseline: &Recovery) -> Difference {
+        let mut failure = if recovery.failure == baseline.failure { None } else { recovery.failure.clone() };
+        if baseline.is_ready && !recovery.is_ready {
             failure.get_or_insert_with(|| RecoveryFailure::new(FailureKind::Unready, "does not become ready"));
         }
         if failure.is_some() {
             return Difference { failure, ..Difference::default() };
         }
         let only = |one: &Recovery, other: &Recovery| &(&one.steps - &other.steps) - &self.noise;
-        Difference { failure, added: only(recovery, quiet), missing: only(quiet, recovery) }
+        Difference { failure, added: only(recovery, baseline), missing: only(baseline, recovery) }
     }
 
     pub fn has(&self, role: usize, difference: &Difference) -> bool {
         self.all.iter().any(|kind| kind.role == role && kind.difference == *difference)
     }
 
-    /// Takes two recoveries of one state, and returns what they have in common. Kinds that differ only by chance become one.
+    /// Returns what two recoveries of one state have in common. Kinds that differ only by chance become one.
     pub fn reconcile(&mut self, mut one: Recovery, other: Recovery) -> Recovery {
         if one.failure != other.failure || one.is_ready != other.is_ready {
             // One was cut short, perhaps by a busy host, so the steps that it lacks are no noise.
@@ -107,7 +108,8 @@ impl Kinds {
         one
     }
 
-    /// Adds the kinds of another shard or search. Both may have inherited a kind, so of two counts the greater one stays.
+    /// Adds the kinds of another shard or search. Both may have inherited a kind, so of two counts the greater one
+    /// stays.
     pub fn unite(&mut self, mut other: Self) {
         let room = NOISE_MAX.saturating_sub(self.noise.len());
         self.noise.extend((&other.noise - &self.noise).into_iter().take(room));
@@ -131,9 +133,9 @@ impl Kinds {
         }
     }
 
-    /// Like [`Self::reconcile`], for a quiet state. If its node exited only once, a busy host has cut the other recovery short.
-    /// Without that exit, every state that has it too would become a suspect.
-    pub fn reconcile_quiet(&mut self, one: Recovery, other: Recovery) -> Recovery {
+    /// Like [`Self::reconcile`], for the baseline. If its node exited only once, a busy host has cut the other recovery
+    /// short. Without that exit, every state that has it too would count as a failed recovery.
+    pub fn reconcile_baseline(&mut self, one: Recovery, other: Recovery) -> Recovery {
         let has_exited = |recovery: &Recovery| recovery.failure.is_some() && !recovery.is_endless();
         let is_undecided = |recovery: &Recovery| !has_exited(recovery) && !recovery.is_ready;
         if has_exited(&one) && is_undecided(&other) {
@@ -145,7 +147,7 @@ impl Kinds {
         }
     }
 
-    /// Adds so many states, and the ways to them.
+    /// Adds this many states, and the ways to them.
     pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
         let id = difference.id(role);
         self.merge(RecoveryKind { id, role, difference, states, examples, tries: 0 });
@@ -170,7 +172,7 @@ impl Kinds {
 }
 
 impl RecoveryKind {
-    /// Whether its node fails to start. To refuse a damaged file is no failure.
+    /// Whether the node fails to start. To refuse a damaged file is no failure.
     pub fn fails(&self) -> bool {
         let needs_damage = self.examples.iter().all(|example| matches!(example.state, CrashState::Damaged { .. }));
         self.difference.failure.as_ref().is_some_and(|failure| !needs_damage || failure.kind != FailureKind::Refusal)
@@ -207,7 +209,7 @@ impl RecoveryKind {
 
 #[cfg(test)]
 mod tests {
-    use super::{FailureKind, Kinds, Recovery, RecoveryFailure};
+    use super::{FailureKind, Recovery, RecoveryFailure, RecoveryKinds};
 
     fn recovery(steps: &str, failure: Option<&str>) -> Recovery {
         let steps = steps.split(' ').map(str::to_owned).collect();
@@ -220,16 +222,17 @@ mod tests {
 
     #[test]
     fn only_a_failure_that_the_quiet_state_lacks_is_a_suspect() {
-        let quiet = recovery("open", Some("no peers"));
-        let failure =
-            |words| Kinds::default().difference(&recovery("open", words), &quiet).failure.map(|failure| failure.text);
+        let baseline = recovery("open", Some("no peers"));
+        let failure = |words| {
+            RecoveryKinds::default().difference(&recovery("open", words), &baseline).failure.map(|failure| failure.text)
+        };
         assert_eq!([None, Some("no peers"), Some("bad log")].map(failure), [None, None, Some("bad log".to_owned())]);
     }
 
     #[test]
     fn a_quiet_state_keeps_its_exit_unless_its_node_has_also_become_ready() {
         let exits = || recovery("open", Some("no peers"));
-        let failure = |one, other| Kinds::default().reconcile_quiet(one, other).failure;
+        let failure = |one, other| RecoveryKinds::default().reconcile_baseline(one, other).failure;
         assert_eq!(failure(exits(), recovery("open", None)), exits().failure);
         assert_eq!(failure(recovery("open", None), exits()), exits().failure);
         assert_eq!(failure(exits(), Recovery { is_ready: true, ..recovery("open", None) }), None);
@@ -237,7 +240,7 @@ mod tests {
 
     #[test]
     fn kinds_that_differ_by_chance_become_one() {
-        let mut kinds = Kinds::default();
+        let mut kinds = RecoveryKinds::default();
         for steps in ["open", "open tick", "open repair", "open repair tick", "tick"] {
             kinds.add(0, kinds.difference(&recovery(steps, None), &recovery("open", None)), 1, Vec::new());
         }

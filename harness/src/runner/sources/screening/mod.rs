@@ -1,6 +1,8 @@
-//! Screening: starts one node alone on each crash state of a recording, and groups the states by what its recovery does.
+//! Screening: starts one node alone on each crash state of a recording, and groups the states by what its recovery
+//! does.
 //!
-//! That costs a fraction of a cluster's run, but proves nothing. It only tells a search which states to bring about first.
+//! That costs a fraction of a cluster's run, but proves nothing. It only tells a search which states to bring about
+//! first.
 
 mod candidates;
 mod kinds;
@@ -15,24 +17,25 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::items::{DiskSummary, ItemPlanner};
 
-use super::worklist::Context;
+use super::worklist::SearchContext;
 use candidates::Candidate;
-use kinds::Kinds;
 pub(crate) use kinds::RecoveryKind;
-use queue::Queue;
-pub(crate) use queue::Recording;
-pub(crate) use recoveries::Site;
+use kinds::RecoveryKinds;
+use queue::CandidateQueue;
+pub(crate) use queue::CapturedRun;
+pub(crate) use recoveries::ScreeningContext;
 
-/// Screening gets this part of the time of runs for the first state of each class, and this part for the others.
-const URGENT_PART: u32 = 10;
-const OTHER_PART: u32 = 50;
+/// Screening gets the time of the runs divided by this for the first state of each class.
+const URGENT_DIVISOR: u32 = 10;
+/// Screening gets the time of the runs divided by this for all other states.
+const OTHER_DIVISOR: u32 = 50;
 /// Up to this much, the first states get half the time of runs. A short search would hardly screen any otherwise.
 const HEAD_START: Duration = Duration::from_secs(30);
 /// The most states for one setup of a machine.
 const BATCH: usize = 10;
 /// The longest time for a batch. It is charged in advance, so that not all threads take one at once.
 const ADVANCE: Duration = Duration::from_secs(4);
-/// If so many states have all recovered alike, the summary says that screening did not help.
+/// If this many states have all recovered alike, the summary says that screening did not help.
 const ALIKE_MAX: u64 = 60;
 
 /// What screening has learned about one build.
@@ -43,10 +46,11 @@ pub(crate) struct Findings {
     /// When that build was first screened, in seconds since 1970.
     pub at: u64,
     pub states: u64,
-    /// How many of those each search and shard has screened. Shards inherit the same count, so theirs can't just be added.
+    /// How many of those each search and shard has screened. Shards inherit the same count, so theirs can't just be
+    /// added.
     shares: BTreeMap<String, u64>,
-    pub kinds: Kinds,
-    /// By situation.
+    pub kinds: RecoveryKinds,
+    /// The files of the victim in each situation.
     pub disks: BTreeMap<String, DiskSummary>,
     /// The role of each situation with states to screen.
     roles: BTreeMap<String, usize>,
@@ -59,26 +63,26 @@ pub(crate) struct Findings {
 /// Screens the recordings of one worklist. Threads share it.
 #[derive(Debug, Default)]
 pub(crate) struct Screener {
-    state: Mutex<State>,
+    state: Mutex<ScreenerState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ScreenerState {
     findings: Findings,
     /// The name of this search.
     search: String,
-    queue: Queue,
-    /// The situations that this session has captured.
+    queue: CandidateQueue,
+    /// The situations that this invocation has captured.
     captured: BTreeSet<String>,
     /// For how long a node of each role has to be idle until its recovery counts as over.
-    quiet: BTreeMap<usize, Duration>,
+    idle_times: BTreeMap<usize, Duration>,
     spent: Duration,
     spent_on_runs: Duration,
     runs: u32,
 }
 
 impl Findings {
-    /// Adds those of another shard or search. Of two builds, only the newer one stays.
+    /// Adds the findings of another shard or search. Of two builds, only the newer one stays.
     pub fn unite(&mut self, other: Self) {
         if self.build != other.build {
             if other.at > self.at || self.build.is_empty() {
@@ -120,28 +124,30 @@ impl Findings {
     }
 
     /// Whether many states of a role have all recovered alike.
-    pub fn tells_nothing(&self, role: usize) -> bool {
+    pub fn all_recovered_alike(&self, role: usize) -> bool {
         let own = Vec::from_iter(self.kinds.all.iter().filter(|kind| kind.role == role));
         matches!(own[..], [only] if only.states >= ALIKE_MAX)
     }
 }
 
 impl Screener {
-    /// Goes on from earlier findings if they are about this build.
-    pub fn new(earlier: &Findings, context: &Context, now: u64) -> Self {
+    /// Continues from earlier findings if they are about this build.
+    pub fn new(earlier: &Findings, context: &SearchContext, now: u64) -> Self {
         let findings = if earlier.build == context.build {
             earlier.clone()
         } else {
             Findings { build: context.build.clone(), at: now, ..Findings::default() }
         };
-        Self { state: Mutex::new(State { findings, search: context.search.clone(), ..State::default() }) }
+        Self {
+            state: Mutex::new(ScreenerState { findings, search: context.search.clone(), ..ScreenerState::default() }),
+        }
     }
 
     pub fn with_findings<T>(&self, work: impl FnOnce(&mut Findings) -> T) -> T {
         work(&mut self.state().findings)
     }
 
-    /// The number of states that this session has recorded, but not screened.
+    /// The number of states that this invocation has recorded, but not screened.
     pub fn left(&self) -> u64 {
         let queue = &self.state().queue;
         queue.len() + queue.dropped
@@ -152,20 +158,20 @@ impl Screener {
     }
 
     /// Queues the states of a recording.
-    pub fn add(&self, recording: Recording, planner: &ItemPlanner) {
-        let candidates = self.take_in(&recording, planner);
+    pub fn add(&self, recording: CapturedRun, planner: &ItemPlanner) {
+        let candidates = self.record_files(&recording, planner);
         if !candidates.is_empty() {
             self.state().queue.add(recording, candidates);
         }
     }
 
     /// Keeps only what a recording shows about the files, because another shard screens its situation.
-    pub fn add_files(&self, recording: &Recording, planner: &ItemPlanner) {
-        self.take_in(recording, planner);
+    pub fn add_files(&self, recording: &CapturedRun, planner: &ItemPlanner) {
+        self.record_files(recording, planner);
     }
 
     /// Records a situation's files, and returns its states that need screening.
-    fn take_in(&self, Recording { item, captured, .. }: &Recording, planner: &ItemPlanner) -> Vec<Candidate> {
+    fn record_files(&self, CapturedRun { item, captured, .. }: &CapturedRun, planner: &ItemPlanner) -> Vec<Candidate> {
         let candidates = candidates::list(captured, planner, item);
         let state = &mut *self.state();
         state.captured.insert(item.situation.clone());
@@ -179,13 +185,13 @@ impl Screener {
 
     /// Counts a state that no earlier one of its recording was equal to.
     fn count_state(&self) {
-        let State { findings, search, .. } = &mut *self.state();
+        let ScreenerState { findings, search, .. } = &mut *self.state();
         findings.states = findings.states.saturating_add(1);
         let share = findings.shares.entry(search.clone()).or_default();
         *share = share.saturating_add(1);
     }
 
-    /// Takes the time of a run, of which screening gets its share.
+    /// Records the time of a run, of which screening gets its share.
     pub fn count_run(&self, took: Duration) {
         let mut state = self.state();
         state.spent_on_runs += took;
@@ -193,12 +199,12 @@ impl Screener {
     }
 
     /// Screens some states if it is their turn. Returns whether it has.
-    pub fn work(&self, site: &Site<'_>) -> bool {
+    pub fn work(&self, context: &ScreeningContext<'_>) -> bool {
         let mut state = self.state();
         let Some(is_urgent) = state.queue.is_urgent() else { return false };
         let share = match is_urgent {
-            true => (state.spent_on_runs / URGENT_PART).max(HEAD_START.min(state.spent_on_runs / 2)),
-            false => state.spent_on_runs / OTHER_PART,
+            true => (state.spent_on_runs / URGENT_DIVISOR).max(HEAD_START.min(state.spent_on_runs / 2)),
+            false => state.spent_on_runs / OTHER_DIVISOR,
         };
         if state.spent > share {
             return false;
@@ -209,8 +215,8 @@ impl Screener {
 
         let begun = Instant::now();
         let turns = (0..BATCH).take_while(|done| *done == 0 || begun.elapsed() < ADVANCE);
-        let result = self.screen(&recording, turns.map_while(|_| self.state().queue.pop(&recording)), site);
-        let is_cut_short = !site.has_time();
+        let result = self.screen(&recording, turns.map_while(|_| self.state().queue.pop(&recording)), context);
+        let is_cut_short = !context.has_time();
         let state = &mut *self.state();
         state.spent = state.spent + begun.elapsed() - ADVANCE;
         match result {
@@ -225,7 +231,7 @@ impl Screener {
         true
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ScreenerState> {
         self.state.lock().expect("a panic ends the process")
     }
 }
@@ -234,11 +240,12 @@ impl Screener {
 mod tests {
     use serde_json::json;
 
-    use super::{Context, Findings, Screener};
+    use super::{Findings, Screener, SearchContext};
 
-    /// The findings of a shard that inherits these, and screens so many states of one situation, in which a node panics.
+    /// The findings of a shard that inherits these, and screens this many states of one situation, in which a node
+    /// panics.
     fn shard(inherited: &Findings, name: &str, states: u64) -> Findings {
-        let context = Context { build: "v1".to_owned(), search: name.to_owned(), ..Context::default() };
+        let context = SearchContext { build: "v1".to_owned(), search: name.to_owned(), ..SearchContext::default() };
         let screener = Screener::new(inherited, &context, 1);
         (0..states).for_each(|_| screener.count_state());
 

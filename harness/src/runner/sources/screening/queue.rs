@@ -12,57 +12,57 @@ use crate::host::info::available_memory;
 use crate::runner::engine::settings::RunSettings;
 use crate::testbed::disk::served::Digest;
 
-/// The most memory for all recordings, in bytes, and as a part of what is available.
+/// The most memory for all recordings, in bytes, and at most what is available divided by `MEMORY_DIVISOR`.
 const MEMORY_MAX: u64 = 500_000_000;
-const MEMORY_PART: u64 = 4;
+const MEMORY_DIVISOR: u64 = 4;
 
 /// A run whose victim's disk was captured.
 #[derive(Debug)]
-pub(crate) struct Recording {
+pub(crate) struct CapturedRun {
     pub(super) item: Item,
     pub(super) settings: RunSettings,
     pub(super) plan: Plan,
     pub(super) captured: Captured,
-    /// The recovery of its quiet state, and those of its other states so far.
-    pub(super) quiet: OnceLock<Recovery>,
+    /// The recovery of its baseline state, and those of its other states so far.
+    pub(super) baseline: OnceLock<Recovery>,
     pub(super) screened: Mutex<HashMap<Digest, Recovery>>,
 }
 
-/// A state's place in the order. The fields are compared from top to bottom, and the least comes first.
+/// A state's position in the order. The fields are compared from top to bottom, and the least comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct SortKey {
     depth: u32,
     /// The number of earlier recordings with its class.
-    elsewhere: u32,
+    earlier_recordings: u32,
     position: usize,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Queue {
-    open: Vec<(Arc<Recording>, BTreeMap<Place, Candidate>)>,
+pub(super) struct CandidateQueue {
+    open: Vec<(Arc<CapturedRun>, BTreeMap<SortKey, Candidate>)>,
     classes: HashMap<String, u32>,
     /// The states that were given up for lack of memory.
     pub dropped: u64,
 }
 
-impl Recording {
+impl CapturedRun {
     pub fn new(item: Item, settings: RunSettings, plan: Plan, captured: Captured) -> Self {
-        Self { item, settings, plan, captured, quiet: OnceLock::new(), screened: Mutex::default() }
+        Self { item, settings, plan, captured, baseline: OnceLock::new(), screened: Mutex::default() }
     }
 }
 
-impl Queue {
-    pub fn add(&mut self, recording: Recording, candidates: Vec<Candidate>) {
+impl CandidateQueue {
+    pub fn add(&mut self, recording: CapturedRun, candidates: Vec<Candidate>) {
         let mut states = BTreeMap::new();
         for (position, candidate) in candidates.into_iter().enumerate() {
             let recordings = self.classes.entry(candidate.class.clone()).or_default();
             *recordings += u32::from(candidate.depth == 0);
-            states.insert(Place { depth: candidate.depth, elsewhere: *recordings - 1, position }, candidate);
+            states.insert(SortKey { depth: candidate.depth, earlier_recordings: *recordings - 1, position }, candidate);
         }
         self.open.push((Arc::new(recording), states));
         self.sort();
 
-        let most = MEMORY_MAX.min(available_memory().unwrap_or(u64::MAX) / MEMORY_PART);
+        let most = MEMORY_MAX.min(available_memory().unwrap_or(u64::MAX) / MEMORY_DIVISOR);
         while self.open.len() > 1 && self.open.iter().map(|(of, _)| of.captured.memory).sum::<u64>() > most {
             self.dropped += self.open.pop().map_or(0, |(_, states)| states.len() as u64);
         }
@@ -76,16 +76,16 @@ impl Queue {
     /// Whether a situation has such a state left.
     pub fn has_urgent(&self, situation: &str) -> bool {
         let own = self.open.iter().filter(|(recording, _)| recording.item.situation == situation);
-        own.filter_map(|(_, states)| states.keys().next()).any(|place| place.depth == 0)
+        own.filter_map(|(_, states)| states.keys().next()).any(|key| key.depth == 0)
     }
 
     /// The recording of the next state.
-    pub fn front(&self) -> Option<Arc<Recording>> {
+    pub fn front(&self) -> Option<Arc<CapturedRun>> {
         self.open.first().map(|(recording, _)| Arc::clone(recording))
     }
 
     /// Takes the next state of a recording.
-    pub fn pop(&mut self, recording: &Arc<Recording>) -> Option<Candidate> {
+    pub fn pop(&mut self, recording: &Arc<CapturedRun>) -> Option<Candidate> {
         let (_, states) = self.open.iter_mut().find(|(its, _)| Arc::ptr_eq(its, recording))?;
         let (_, state) = states.pop_first()?;
         self.sort();

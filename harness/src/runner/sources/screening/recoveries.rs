@@ -8,30 +8,31 @@ use temblor_workloads::draw::items::CrashState;
 use temblor_workloads::plan::Crash;
 
 use super::candidates::Candidate;
-use super::{Recording, Screener};
+use super::{CapturedRun, Screener};
 use crate::executor::processes::{FailureKind, Recovery, RecoveryFailure, Setup, Solo};
-use crate::runner::engine::pool::Place;
+use crate::runner::engine::pool::Slot;
 use crate::runner::execution::block_on;
 use crate::store::folder::RunFolder;
 use crate::testbed::disk::served::DiskState;
 
-/// A recovery is over after at least this idle time. The first one of a role is watched for longer, in case its node sleeps.
-const QUIET_MIN: Duration = Duration::from_millis(80);
-const FIRST_QUIET: Duration = Duration::from_millis(1_200);
-/// A start is worth its processor time if that is short, or if a full run takes so many times as long.
+/// A recovery is over after at least this idle time. The first one of a role is watched for longer, in case its node
+/// sleeps.
+const IDLE_MIN: Duration = Duration::from_millis(80);
+const FIRST_IDLE: Duration = Duration::from_millis(1_200);
+/// A start is worth its processor time if that is short, or if a full run takes this many times as long.
 const CPU_SHORT: Duration = Duration::from_millis(500);
 const STARTS_PER_RUN: u32 = 4;
 
 /// Where, and for how long, a thread may start nodes.
-pub(crate) struct Site<'a> {
+pub(crate) struct ScreeningContext<'a> {
     pub scratch: &'a Path,
-    pub place: &'a Place,
+    pub slot: &'a Slot,
     pub goes_on: &'a dyn Fn() -> bool,
 }
 
-impl Site<'_> {
+impl ScreeningContext<'_> {
     pub(super) fn has_time(&self) -> bool {
-        (self.goes_on)() && self.place.interrupts.count() == 0
+        (self.goes_on)() && self.slot.interrupts.count() == 0
     }
 }
 
@@ -39,15 +40,15 @@ impl Screener {
     /// Screens these states. An error says why their role can't be screened.
     pub(super) fn screen(
         &self,
-        recording: &Recording,
+        recording: &CapturedRun,
         batch: impl Iterator<Item = Candidate>,
-        site: &Site<'_>,
+        context: &ScreeningContext<'_>,
     ) -> Result<()> {
-        let Recording { item, captured, screened, .. } = recording;
+        let CapturedRun { item, captured, screened, .. } = recording;
         let screened = || screened.lock().expect("a panic ends the process");
-        with_solo(recording, site, async |solo| {
+        with_solo(recording, context, async |solo| {
             let idle = self.idle_time(solo, recording).await?;
-            let quiet = self.quiet_recovery(solo, recording, idle).await?;
+            let baseline = self.baseline_recovery(solo, recording, idle).await?;
             for candidate in batch {
                 let disk = candidate.disk(captured);
                 // A node without files would be set up anew.
@@ -60,10 +61,13 @@ impl Screener {
                     Some(known) => known,
                     None => recover(solo, &disk, boots(&candidate.state), idle).await?,
                 };
-                if is_new && !self.with_findings(|of| of.kinds.has(item.role(), &of.kinds.difference(&recovery, quiet)))
+                if is_new
+                    && !self.with_findings(|findings| {
+                        findings.kinds.has(item.role(), &findings.kinds.difference(&recovery, baseline))
+                    })
                 {
                     // A repair may sleep for a while.
-                    let idle = if quiet.is_ready && !recovery.is_ready { idle + 2 * FIRST_QUIET } else { idle };
+                    let idle = if baseline.is_ready && !recovery.is_ready { idle + 2 * FIRST_IDLE } else { idle };
                     let again = recover(solo, &disk, boots(&candidate.state), idle).await?;
                     recovery = self.with_findings(|findings| findings.kinds.reconcile(recovery, again));
                 }
@@ -74,7 +78,7 @@ impl Screener {
                 self.with_findings(|findings| {
                     findings.kinds.add(
                         item.role(),
-                        findings.kinds.difference(&recovery, quiet),
+                        findings.kinds.difference(&recovery, baseline),
                         is_new.into(),
                         examples,
                     );
@@ -85,31 +89,38 @@ impl Screener {
         })
     }
 
-    /// Whether a run that was aimed at this state has left its victim with files of the kind with this id; `None` if there was
-    /// no time to find out.
-    pub fn is_of_kind(&self, run: &Recording, aim: &CrashState, id: u32, site: &Site<'_>) -> Option<bool> {
-        let idle = self.state().quiet.get(&run.item.role()).copied().unwrap_or(QUIET_MIN);
-        let result = with_solo(run, site, async |solo| {
-            for idle in [idle, idle + FIRST_QUIET] {
+    /// Whether a run that was aimed at this state has left its victim with files of the kind with this id; `None` if
+    /// there was no time to find out.
+    pub fn is_of_kind(
+        &self,
+        run: &CapturedRun,
+        aim: &CrashState,
+        id: u32,
+        context: &ScreeningContext<'_>,
+    ) -> Option<bool> {
+        let idle = self.state().idle_times.get(&run.item.role()).copied().unwrap_or(IDLE_MIN);
+        let result = with_solo(run, context, async |solo| {
+            for idle in [idle, idle + FIRST_IDLE] {
                 let recovery = recover(solo, &run.captured.last, boots(aim), idle).await?;
-                if self.with_findings(|of| {
-                    of.kinds.all.iter().any(|kind| kind.id == id && kind.difference.is_shown_by(&recovery))
+                if self.with_findings(|findings| {
+                    findings.kinds.all.iter().any(|kind| kind.id == id && kind.difference.is_shown_by(&recovery))
                 }) {
                     return Ok(true);
                 }
             }
             Ok(false)
         });
-        result.ok().or_else(|| site.has_time().then_some(false))
+        result.ok().or_else(|| context.has_time().then_some(false))
     }
 
-    /// For how long a node of this role has to be idle. The first start of a role also shows whether screening suits it.
-    async fn idle_time(&self, solo: &mut Solo<'_>, recording: &Recording) -> Result<Duration> {
-        if let Some(known) = self.state().quiet.get(&recording.item.role()) {
+    /// For how long a node of this role has to be idle. The first start of a role also shows whether screening suits
+    /// it.
+    async fn idle_time(&self, solo: &mut Solo<'_>, recording: &CapturedRun) -> Result<Duration> {
+        if let Some(known) = self.state().idle_times.get(&recording.item.role()) {
             return Ok(*known);
         }
-        let (mut recovery, _) = solo.recover(&quiet_state(recording), 0, QUIET_MIN).await?;
-        let mut idle = QUIET_MIN;
+        let (mut recovery, _) = solo.recover(&baseline_state(recording), 0, IDLE_MIN).await?;
+        let mut idle = IDLE_MIN;
         ensure!(!recovery.is_endless(), "a node that is started alone never becomes idle");
         let run = self.mean_run();
         ensure!(
@@ -119,15 +130,15 @@ impl Screener {
             run.as_secs_f64()
         );
         if !recovery.is_ready {
-            let (patient, _) = solo.recover(&quiet_state(recording), 0, FIRST_QUIET).await?;
+            let (patient, _) = solo.recover(&baseline_state(recording), 0, FIRST_IDLE).await?;
             if patient.is_ready || patient.failure != recovery.failure || patient.pages_read > recovery.pages_read {
                 idle += patient.longest_pause * 5 / 4;
             }
             recovery = patient;
         }
-        let has_data = !quiet_state(recording).kinds_of_files().is_empty();
+        let has_data = !baseline_state(recording).kinds_of_files().is_empty();
         ensure!(recovery.pages_read > 0 || !has_data, "a node that is started alone does not read its files");
-        self.state().quiet.insert(recording.item.role(), idle);
+        self.state().idle_times.insert(recording.item.role(), idle);
         Ok(idle)
     }
 
@@ -136,23 +147,26 @@ impl Screener {
         state.spent_on_runs / state.runs.max(1)
     }
 
-    async fn quiet_recovery<'r>(
+    async fn baseline_recovery<'r>(
         &self,
         solo: &mut Solo<'_>,
-        recording: &'r Recording,
+        recording: &'r CapturedRun,
         idle: Duration,
     ) -> Result<&'r Recovery> {
-        if let Some(known) = recording.quiet.get() {
+        if let Some(known) = recording.baseline.get() {
             return Ok(known);
         }
-        let one = recover(solo, &quiet_state(recording), 0, idle).await?;
-        let other = recover(solo, &quiet_state(recording), 0, idle).await?;
-        Ok(recording.quiet.get_or_init(|| self.with_findings(|findings| findings.kinds.reconcile_quiet(one, other))))
+        let one = recover(solo, &baseline_state(recording), 0, idle).await?;
+        let other = recover(solo, &baseline_state(recording), 0, idle).await?;
+        Ok(recording
+            .baseline
+            .get_or_init(|| self.with_findings(|findings| findings.kinds.reconcile_baseline(one, other))))
     }
 }
 
-/// What a kill leaves before the situation or, if the node had no data then, after it.
-fn quiet_state(Recording { captured, .. }: &Recording) -> DiskState {
+/// The state whose recovery is the baseline: what a kill leaves before the situation or, if the node had no data then,
+/// after it.
+fn baseline_state(CapturedRun { captured, .. }: &CapturedRun) -> DiskState {
     if captured.first.kinds_of_files().is_empty() { captured.last.killed() } else { captured.first.killed() }
 }
 
@@ -160,7 +174,8 @@ fn boots(state: &CrashState) -> u64 {
     matches!(state, CrashState::AtCall { crash: Crash::PowerFailure { .. }, .. }).into()
 }
 
-/// Starts the node, and once more if it has changed its files: a repair may leave damage that only the next start meets.
+/// Starts the node, and once more if it has changed its files: a repair may leave damage that only the next start
+/// meets.
 async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Duration) -> Result<Recovery> {
     let (mut recovery, left) = solo.recover(disk, boots, idle).await?;
     if left.digest() != disk.digest() && !left.is_empty() && !recovery.is_endless() {
@@ -176,13 +191,13 @@ async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Durati
 }
 
 fn with_solo<T>(
-    recording: &Recording,
-    site: &Site<'_>,
+    recording: &CapturedRun,
+    context: &ScreeningContext<'_>,
     work: impl AsyncFnOnce(&mut Solo<'_>) -> Result<T>,
 ) -> Result<T> {
-    let Recording { settings, plan, captured, .. } = recording;
+    let CapturedRun { settings, plan, captured, .. } = recording;
     // With a sign in its name, the machine sees the same paths as in the recording.
-    let scratch = tempfile::Builder::new().prefix("solo+").tempdir_in(site.scratch)?;
+    let scratch = tempfile::Builder::new().prefix("solo+").tempdir_in(context.scratch)?;
     let setup = Setup {
         plan,
         header: &settings.system.header_on(plan, settings.executor, &settings.options)?,
@@ -190,7 +205,9 @@ fn with_solo<T>(
         folder: &RunFolder::again(scratch.path().to_owned())?,
         bound_ms: settings.system.bound_ms(plan),
         init_timeout_us: settings.init_timeout_us,
-        interrupts: &site.place.interrupts,
+        interrupts: &context.slot.interrupts,
     };
-    site.place.beside_runs(|| block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await }))
+    context
+        .slot
+        .beside_runs(|| block_on(async { work(&mut Solo::open(&setup, captured, &|| context.has_time())?).await }))
 }

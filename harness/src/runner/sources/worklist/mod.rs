@@ -1,8 +1,7 @@
-//! The results of a *worklist*: the list of *items* that a search tries systematically, such as one fault at one step
-//! of the system. Here an item is only a key.
+//! The results of a worklist's items. Here an item is only a key.
 //!
-//! Results outlast a *search* (one session of testing) and a *build* (one version of the programs under test). From
-//! them, [`Results::urgency`] tells the scheduler which items to run next.
+//! Results outlast a search and a build (one version of the programs under test). From them, [`Results::urgency`]
+//! decides which items to run next.
 
 mod table;
 #[cfg(test)]
@@ -68,7 +67,7 @@ pub(crate) enum Urgency {
 
 /// The workload, build and search under which items are being tried.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Context {
+pub(crate) struct SearchContext {
     pub workload: String,
     /// Whether that is the first workload, which reports the items of all.
     pub is_first_workload: bool,
@@ -80,7 +79,7 @@ pub(crate) struct Context {
 
 /// The latest result of an item under one workload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Tried {
+struct LatestTry {
     outcome: Outcome,
     build: String,
     search: String,
@@ -106,7 +105,7 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-impl Tried {
+impl LatestTry {
     fn is_unfinished(&self) -> bool {
         self.cut || self.outcome == Outcome::NotTried
     }
@@ -124,7 +123,7 @@ impl Tried {
     }
 
     /// Whether this result has not expired.
-    fn is_current(&self, expiry: Expiry, context: &Context) -> bool {
+    fn is_current(&self, expiry: Expiry, context: &SearchContext) -> bool {
         match expiry {
             Expiry::NewBuild => self.build == context.build,
             Expiry::NewSearch => self.search == context.search,
@@ -155,10 +154,10 @@ impl Tried {
     }
 }
 
-/// The results, by item and workload. This is a hash map because the scheduler looks up every item for each plan while
-/// other workers wait, and the keys have long common prefixes, so a tree would be too slow.
+/// The results, by item and workload. This is a hash map because a search looks up every item for each plan while other
+/// workers wait, and the keys have long common prefixes, so a tree would be too slow.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct Results(HashMap<String, BTreeMap<String, Tried>, RandomState>);
+pub(crate) struct Results(HashMap<String, BTreeMap<String, LatestTry>, RandomState>);
 
 /// The keys are sorted, so equal results give equal files.
 impl Serialize for Results {
@@ -169,12 +168,12 @@ impl Serialize for Results {
 
 impl Results {
     /// Whether some item's last run with this workload did not get to its end.
-    pub fn has_unfinished(&self, context: &Context) -> bool {
-        self.0.values().filter_map(|by_workload| by_workload.get(&context.workload)).any(Tried::is_unfinished)
+    pub fn has_unfinished(&self, context: &SearchContext) -> bool {
+        self.0.values().filter_map(|by_workload| by_workload.get(&context.workload)).any(LatestTry::is_unfinished)
     }
 
     /// How much an item needs a run; `None` if this search should leave it alone.
-    pub fn urgency(&self, entry: &Entry, context: &Context) -> Option<Urgency> {
+    pub fn urgency(&self, entry: &Entry, context: &SearchContext) -> Option<Urgency> {
         let Some(by_workload) = self.0.get(&entry.key) else { return Some(Urgency::Untried) };
         if by_workload.values().any(|tried| tried.search == context.search && tried.is_final(entry.expiry)) {
             return None;
@@ -202,17 +201,17 @@ impl Results {
     }
 
     /// The result of an item under the context's workload.
-    fn own(&self, key: &str, context: &Context) -> Option<&Tried> {
+    fn own(&self, key: &str, context: &SearchContext) -> Option<&LatestTry> {
         self.0.get(key)?.get(&context.workload)
     }
 
     /// How often an item has been tried.
-    pub fn tries(&self, key: &str, context: &Context) -> u32 {
+    pub fn tries(&self, key: &str, context: &SearchContext) -> u32 {
         self.own(key, context).map_or(0, |tried| tried.tries)
     }
 
     /// Records the outcome of an item's run. `at` is in seconds since 1970.
-    pub fn record(&mut self, key: &str, context: &Context, outcome: Outcome, at: u64) {
+    pub fn record(&mut self, key: &str, context: &SearchContext, outcome: Outcome, at: u64) {
         let tried = self.0.entry(key.to_owned()).or_default().entry(context.workload.clone()).or_default();
 
         // A repetition that proves nothing leaves the evidence of the earlier try.
@@ -227,7 +226,7 @@ impl Results {
             Outcome::Blocked => (Outcome::NotMet, 1),
             outcome => (outcome, 0),
         };
-        *tried = Tried {
+        *tried = LatestTry {
             outcome,
             build: context.build.clone(),
             search: context.search.clone(),
@@ -241,7 +240,7 @@ impl Results {
     }
 
     /// Adds to the latest result of an item why it was not met.
-    pub fn set_reason(&mut self, key: &str, context: &Context, reason: &str) {
+    pub fn set_reason(&mut self, key: &str, context: &SearchContext, reason: &str) {
         let tried = self.0.get_mut(key).and_then(|all| all.get_mut(&context.workload));
         if let Some(tried) = tried.filter(|tried| tried.outcome() == Outcome::NotMet) {
             tried.reason = Some(reason.to_owned());
@@ -282,7 +281,7 @@ impl Results {
 
     /// Drops the least recently tried items until at most [`RESULTS_MAX`] remain. Items of equal age go together.
     fn evict_oldest(&mut self) {
-        let latest = |all: &BTreeMap<String, Tried>| all.values().map(|tried| tried.at).max();
+        let latest = |all: &BTreeMap<String, LatestTry>| all.values().map(|tried| tried.at).max();
         if let Some(surplus) = self.0.len().checked_sub(RESULTS_MAX + 1) {
             let oldest = *Vec::from_iter(self.0.values().map(latest)).select_nth_unstable(surplus).1;
             self.0.retain(|_, all| latest(all) > oldest);

@@ -1,8 +1,5 @@
-//! Counts the outcomes of a *worklist*, and formats them for the terminal and the HTML report.
-//!
-//! A worklist has the *items* that a search tries systematically. Each is a fault in a *situation*: something that a
-//! node is doing, or a remote call. An item has *held* or *failed* if its run gave a verdict, is *not met* if its fault
-//! had no effect, and is *blocked* if a known failure got in the way. A *build* is a version of the tested programs.
+//! Counts the outcomes of a worklist's items by situation and fault, and formats them for the terminal and the HTML
+//! report.
 
 use std::collections::{BTreeMap, BTreeSet};
 

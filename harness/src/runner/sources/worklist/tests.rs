@@ -1,7 +1,7 @@
-use super::{Context, Entry, Expiry, Outcome, Results, Urgency};
+use super::{Entry, Expiry, Outcome, Results, SearchContext, Urgency};
 
-fn context(build: &str, search: &str) -> Context {
-    Context {
+fn context(build: &str, search: &str) -> SearchContext {
+    SearchContext {
         workload: "lin-kv".to_owned(),
         is_first_workload: true,
         build: build.to_owned(),
@@ -9,7 +9,7 @@ fn context(build: &str, search: &str) -> Context {
     }
 }
 
-fn urgency(results: &Results, expiry: Expiry, context: &Context) -> Option<Urgency> {
+fn urgency(results: &Results, expiry: Expiry, context: &SearchContext) -> Option<Urgency> {
     results.urgency(&Entry { key: "a".to_owned(), expiry }, context)
 }
 

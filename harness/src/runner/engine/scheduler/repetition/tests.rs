@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::slice::from_ref;
 use std::time::Duration;
 
-use super::{Attempt, Class, Company, Doubt, Gap, Limit, Next, Policy, RunOutcome, final_class, next};
+use super::{Attempt, Class, Concurrency, Doubt, Gap, Limit, Next, Policy, RunOutcome, final_class, next};
 use crate::runner::engine::tally::{Tally, Tolerance};
 
 const MANUAL: &str = include_str!("../../../../../docs/verdicts.md");
@@ -25,13 +25,17 @@ fn course(policy: &Policy, attempt: &Attempt) -> (Vec<Next>, Vec<Attempt>) {
     let (mut steps, mut attempts) = (Vec::new(), vec![attempt.clone()]);
     loop {
         steps.push(next(policy, &attempts, Duration::MAX));
-        let Some(&Next::Repeat(company)) = steps.last() else { return (steps, attempts) };
-        attempts.push(Attempt { company, had_company: company != Company::Alone, ..attempt.clone() });
+        let Some(&Next::Repeat(concurrency)) = steps.last() else { return (steps, attempts) };
+        attempts.push(Attempt {
+            concurrency,
+            had_concurrent_runs: concurrency != Concurrency::Alone,
+            ..attempt.clone()
+        });
     }
 }
 
 fn steps_in_words(steps: &[Next]) -> &'static str {
-    use Company::{Alone, Any, Fewer};
+    use Concurrency::{Alone, Any, Fewer};
     use Next::{Keep, Repeat, ReplacePlan};
     match steps {
         [Keep] => "",
@@ -91,17 +95,17 @@ fn the_manual_has_the_table_of_policies_and_tolerances() {
 #[test]
 fn a_limit_excuses_a_violation_only_beside_other_runs_and_whatever_the_time() {
     let killed = Attempt { limit: Some(Limit::Memory), ..Attempt::new(RunOutcome::Failed) };
-    let in_company = Attempt { had_company: true, ..killed.clone() };
-    assert_eq!(next(&Policy::ONCE, from_ref(&in_company), Duration::ZERO), Next::Repeat(Company::Alone));
-    assert_eq!(next(&Policy::SEARCH, &[in_company, killed], Duration::MAX), Next::Keep);
+    let beside_others = Attempt { had_concurrent_runs: true, ..killed.clone() };
+    assert_eq!(next(&Policy::ONCE, from_ref(&beside_others), Duration::ZERO), Next::Repeat(Concurrency::Alone));
+    assert_eq!(next(&Policy::SEARCH, &[beside_others, killed], Duration::MAX), Next::Keep);
 }
 
 #[test]
-fn a_run_that_made_way_is_repeated_unless_it_has_a_violation() {
-    let stopped = Attempt { made_way: true, had_company: true, ..undecided(Doubt::Unchecked) };
+fn a_preempted_run_is_repeated_unless_it_has_a_violation() {
+    let stopped = Attempt { was_preempted: true, had_concurrent_runs: true, ..undecided(Doubt::Unchecked) };
     let after = |attempts: &[Attempt]| next(&Policy::ONCE, attempts, Duration::MAX);
-    assert_eq!(after(from_ref(&stopped)), Next::Repeat(Company::Any));
-    assert_eq!(after(&[stopped.clone(), stopped.clone()]), Next::Repeat(Company::Alone));
+    assert_eq!(after(from_ref(&stopped)), Next::Repeat(Concurrency::Any));
+    assert_eq!(after(&[stopped.clone(), stopped.clone()]), Next::Repeat(Concurrency::Alone));
     assert_eq!(after(&[Attempt { outcome: RunOutcome::Failed, ..stopped }]), Next::Keep);
 }
 
@@ -117,9 +121,9 @@ fn a_late_host_stays_an_excuse_only_while_repetitions_are_left() {
 }
 
 #[test]
-fn shrinking_gives_a_late_run_less_and_less_company() {
+fn shrinking_repeats_a_late_run_beside_fewer_and_fewer_runs() {
     let late = Attempt { is_late: true, ..undecided(Doubt::Unchecked) };
     let (steps, _) = course(&Policy::SHRINK, &late);
-    assert_eq!(steps, [Next::Repeat(Company::Fewer), Next::Repeat(Company::Alone), Next::Keep]);
+    assert_eq!(steps, [Next::Repeat(Concurrency::Fewer), Next::Repeat(Concurrency::Alone), Next::Keep]);
     assert_eq!(course(&Policy::SHRINK, &undecided(Doubt::Unchecked)).0, [Next::Keep]);
 }

@@ -1,4 +1,5 @@
-//! A job's side of a pool: it asks the scheduler before it starts any node, and is told whether to do so again.
+//! A job's side of a pool. Through its [`Slot`], a job asks the scheduler before it starts any node, and learns whether
+//! to repeat the run.
 
 use std::path::Path;
 
@@ -11,12 +12,12 @@ use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::scheduler::{Attempt, Input, JobId, Next, Policy, Request};
 use crate::runner::engine::settings::{Finished, Runner};
 
-/// What a running job holds.
-pub(crate) struct Place {
+/// A running job's permission for one run at a time.
+pub(crate) struct Slot {
     pub(super) id: JobId,
-    /// Its places, for jobs of its own.
+    /// The job's slots, as a pool for jobs of its own.
     pub pool: Pool,
-    /// Tells it when nobody needs its result any more.
+    /// Signals that nobody needs the job's result any more.
     pub interrupts: Interrupts,
 }
 
@@ -28,7 +29,7 @@ pub(super) enum Reply {
 
 /// The attempts at one plan.
 pub(crate) struct Repeated<T> {
-    /// All of them, as the scheduler has seen them.
+    /// All attempts, as the scheduler has seen them.
     pub attempts: Vec<Attempt>,
     /// The results of those that were repeated, and of the one that counts.
     pub earlier: Vec<T>,
@@ -36,7 +37,7 @@ pub(crate) struct Repeated<T> {
     pub next: Next,
 }
 
-impl Place {
+impl Slot {
     /// Calls `work` for each attempt that the scheduler starts. Its argument tells it when to stop.
     pub fn attempts<T>(&self, request: Request, mut work: impl FnMut(&Interrupts) -> (Attempt, T)) -> Repeated<T> {
         let mut results = Vec::new();
@@ -66,7 +67,7 @@ impl Place {
         self.run_with(Request::new(Policy::ONCE), |stop| runner.run(plan, scratch, stop))
     }
 
-    /// Like [`Place::attempts`], for runs in a scratch folder. Only the last one keeps its files.
+    /// Like [`Slot::attempts`], for runs in a scratch folder. Only the last one keeps its files.
     pub fn run_with(&self, request: Request, mut run: impl FnMut(&Interrupts) -> Finished) -> Finished {
         let repeated = self.attempts(request, |stop| {
             let finished = run(stop);
@@ -76,12 +77,12 @@ impl Place {
             // Whatever stays goes with the scratch folder.
             let _ = std::fs::remove_dir_all(execution.record.path());
         }
-        // A run that has made way only counts if it has a violation, which the caller still needs.
-        let made_way = repeated.attempts.last().is_some_and(|attempt| attempt.made_way);
-        Finished { is_stopped: repeated.last.is_stopped && !made_way, ..repeated.last }
+        // A preempted run only counts if it has a violation, which the caller still needs.
+        let was_preempted = repeated.attempts.last().is_some_and(|attempt| attempt.was_preempted);
+        Finished { is_stopped: repeated.last.is_stopped && !was_preempted, ..repeated.last }
     }
 
-    /// Does other work that loads the host. It counts as company, and waits while a run is alone.
+    /// Does other work that loads the host. It counts as a concurrent run, and waits while a run is alone.
     pub fn beside_runs<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut work = Some(work);
         let request = Request { is_opaque: true, ..Request::new(Policy::ONCE) };

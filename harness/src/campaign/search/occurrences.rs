@@ -1,4 +1,5 @@
-//! Under which faults each failure has appeared. An item is not to blame for one that also appears without its fault.
+//! Remembers under which faults each failure has appeared. An item is not to blame for a failure that also appears
+//! without the item's fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +10,9 @@ use temblor_workloads::plan::Plan;
 use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::RunLine;
 
-/// The failures of this session, by system.
+/// The failures of this invocation, by system.
 #[derive(Default)]
-pub(super) struct Sightings(BTreeMap<(String, Failure), BTreeSet<Faults>>);
+pub(super) struct FailureOccurrences(BTreeMap<(String, Failure), BTreeSet<Faults>>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Failure {
@@ -46,7 +47,7 @@ fn failures(run: &RunLine) -> Vec<Failure> {
     run.expected_causes().cloned().map(Failure::Expected).collect()
 }
 
-impl Sightings {
+impl FailureOccurrences {
     pub fn add(&mut self, system: &str, run: &RunLine, faults: &Faults) {
         for failure in failures(run) {
             self.0.entry((system.to_owned(), failure)).or_default().insert(faults.clone());
@@ -54,7 +55,7 @@ impl Sightings {
     }
 
     /// Whether a run failed, and each of its failures has appeared without these faults before.
-    pub fn explain(&self, system: &str, run: &RunLine, faults: &Faults) -> bool {
+    pub fn have_occurred_without(&self, system: &str, run: &RunLine, faults: &Faults) -> bool {
         let is_unrelated = |failure: &Failure| {
             let seen = self.0.get(&(system.to_owned(), failure.clone()));
             seen.is_some_and(|all| all.iter().any(|other| other.is_unrelated_to(faults)))
@@ -68,7 +69,7 @@ impl Sightings {
 mod tests {
     use serde_json::json;
 
-    use super::{Faults, RunLine, Sightings};
+    use super::{FailureOccurrences, Faults, RunLine};
 
     fn expected_crash(error: &str) -> RunLine {
         let reached =
@@ -82,9 +83,9 @@ mod tests {
     #[test]
     fn an_expected_failure_blocks_only_items_that_fail_with_the_same_error() {
         let under = |name: &'static str| Faults { names: [name].into(), step: None };
-        let mut sightings = Sightings::default();
-        sightings.add("store", &expected_crash("torn page"), &under("crash-at-io"));
-        assert!(sightings.explain("store", &expected_crash("torn page"), &under("fsync-error")));
-        assert!(!sightings.explain("store", &expected_crash("nil pointer"), &under("fsync-error")));
+        let mut occurrences = FailureOccurrences::default();
+        occurrences.add("store", &expected_crash("torn page"), &under("crash-at-io"));
+        assert!(occurrences.have_occurred_without("store", &expected_crash("torn page"), &under("fsync-error")));
+        assert!(!occurrences.have_occurred_without("store", &expected_crash("nil pointer"), &under("fsync-error")));
     }
 }

@@ -1,8 +1,7 @@
-//! Finds the *blame* for lost writes: a phrase such as "a directory was not synced", which tells failures apart.
+//! Finds the cause of lost writes, as a phrase such as "a directory was not synced", which tells failures apart.
 //!
-//! A store that opens with wrong data gives no error message. So similar *states* (the files that a crash leaves at one
-//! point of a recorded run) are reopened, to find the sync that would have saved the data, or else the call that turned
-//! a good state into a bad one.
+//! A store that opens with wrong data gives no error message. So similar crash states are reopened, to find the sync
+//! that would have saved the data, or else the call that turned a good state into a bad one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,11 +11,11 @@ use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind, Plan};
 
 use super::Worker;
+use super::crash_case::CrashCase;
 use super::crash_kinds::{KEEP_ALL, power};
-use super::failures::Suspect;
 use super::plans::Lineage;
 use super::runs::{Detail, FailureGroup, Finding, is_loss};
-use super::states::{Recording, State};
+use super::states::{CrashState, Recording};
 use crate::host::pattern::template;
 
 /// The most file patterns whose sync is tried.
@@ -31,10 +30,10 @@ const STEP_DIVISOR: usize = 4;
 type Losses = BTreeSet<(String, bool)>;
 
 impl Worker<'_, '_> {
-    /// Gives a failure its final name. If data was lost, the blame is added to its name and its sentence.
-    pub(super) fn assign_blame(
+    /// Gives a failure its final name. If data was lost, the cause of the loss is added to its name and its sentence.
+    pub(super) fn name_failure(
         &mut self,
-        suspect: &Suspect,
+        case: &CrashCase,
         plan: &Plan,
         mut group: FailureGroup,
     ) -> Result<FailureGroup> {
@@ -42,11 +41,11 @@ impl Worker<'_, '_> {
         if let Some(violation) = &mut group.violation
             && is_loss(violation)
         {
-            if let Some(blame) = self.find_blame(suspect, plan)? {
-                violation.sentence = format!("{} ({blame})", violation.sentence);
-                name.detail = Some(Detail::Blame(blame));
+            if let Some(loss_cause) = self.find_loss_cause(case, plan)? {
+                violation.sentence = format!("{} ({loss_cause})", violation.sentence);
+                name.detail = Some(Detail::LossCause(loss_cause));
             } else if let Some(known) = self.groups().first_like(&name) {
-                // Without a blame, nothing shows that this failure differs from the known one.
+                // Without a cause, nothing shows that this failure differs from the known one.
                 name = known;
             }
         }
@@ -56,30 +55,30 @@ impl Worker<'_, '_> {
     }
 
     /// Blames the injected error if there is one, and otherwise the crash.
-    fn find_blame(&mut self, suspect: &Suspect, plan: &Plan) -> Result<Option<String>> {
-        let crash_blame = match suspect {
-            Suspect::State(state) => self.blame_state(state)?,
-            Suspect::Recording(recording, _) => self.blame_end(recording, plan)?,
+    fn find_loss_cause(&mut self, case: &CrashCase, plan: &Plan) -> Result<Option<String>> {
+        let from_crash = match case {
+            CrashCase::CrashState(state) => self.loss_cause_of_state(state)?,
+            CrashCase::Recording(recording, _) => self.loss_cause_at_end(recording, plan)?,
         };
         // An injected error may merely have come before a known failure that needs none.
-        if let Some(blame) = &crash_blame
-            && self.groups().has_blame(blame)
+        if let Some(loss_cause) = &from_crash
+            && self.groups().has_loss_cause(loss_cause)
         {
-            return Ok(crash_blame);
+            return Ok(from_crash);
         }
-        Ok(error_blame(&suspect.lineage()).or(crash_blame))
+        Ok(injected_error_as_cause(&case.lineage()).or(from_crash))
     }
 
-    /// Finds the blame for a failure at the end of a recording, by making the same crash at its last points.
-    fn blame_end(&mut self, recording: &Arc<Recording>, plan: &Plan) -> Result<Option<String>> {
+    /// Finds the cause of a loss at the end of a recording, by making the same crash at its last points.
+    fn loss_cause_at_end(&mut self, recording: &Arc<Recording>, plan: &Plan) -> Result<Option<String>> {
         let last_fault = plan.faults.last().map(|fault| &fault.fault);
         let crash = last_fault.and_then(Kind::keep_ppm).map_or(Crash::Kill, power);
         if recording.lineage.error().is_none() {
             let point_count = recording.recorded.points.points.len();
             for point in (0..point_count).rev().take(LAST_POINTS) {
-                let state = State::new(recording, point, crash, 0);
-                if !self.holds(&state)? {
-                    return self.blame_state(&state);
+                let state = CrashState::new(recording, point, crash, 0);
+                if !self.passes(&state)? {
+                    return self.loss_cause_of_state(&state);
                 }
             }
         }
@@ -89,8 +88,9 @@ impl Worker<'_, '_> {
         Ok(None)
     }
 
-    /// Finds the blame for a state. The result is reused for states with the same kind of point and the same losses.
-    fn blame_state(&mut self, state: &State) -> Result<Option<String>> {
+    /// Finds the cause of a state's loss. The result is reused for states with the same kind of point and the same
+    /// losses.
+    fn loss_cause_of_state(&mut self, state: &CrashState) -> Result<Option<String>> {
         let mut losses = Losses::new();
         for lost in &state.lost {
             if let Some(path) = lost["file"].as_str() {
@@ -98,38 +98,38 @@ impl Worker<'_, '_> {
             }
         }
         let key = format!("{} {losses:?}", state.recording.recorded.points.points[state.point].kind);
-        if let Some(known) = self.groups().blames.get(&key) {
+        if let Some(known) = self.groups().loss_causes.get(&key) {
             return Ok(known.clone());
         }
-        let syncs_would_help = !losses.is_empty() && self.holds(&state.with_syncs(|_| true))?;
-        let blame = if syncs_would_help {
+        let syncs_would_help = !losses.is_empty() && self.passes(&state.with_syncs(|_| true))?;
+        let loss_cause = if syncs_would_help {
             Some(self.find_missing_sync(state, &losses)?)
         } else {
             self.find_harmful_call(state)?
         };
-        self.groups().blames.insert(key, blame.clone());
-        Ok(blame)
+        self.groups().loss_causes.insert(key, loss_cause.clone());
+        Ok(loss_cause)
     }
 
-    /// Finds the sync that makes a state hold: first the directories alone, then one file pattern at a time.
-    fn find_missing_sync(&mut self, state: &State, losses: &Losses) -> Result<String> {
+    /// Finds the sync that makes a state pass: first the directories alone, then one file pattern at a time.
+    fn find_missing_sync(&mut self, state: &CrashState, losses: &Losses) -> Result<String> {
         let has_lost_name = losses.iter().any(|(_, is_name)| *is_name);
-        if has_lost_name && self.holds(&state.with_syncs(|_| false))? {
+        if has_lost_name && self.passes(&state.with_syncs(|_| false))? {
             return Ok("a directory was not synced".to_owned());
         }
         for (pattern, _) in losses.iter().take(FILES_MAX) {
-            if losses.len() == 1 || self.holds(&state.with_syncs(|path| template(path) == *pattern))? {
+            if losses.len() == 1 || self.passes(&state.with_syncs(|path| template(path) == *pattern))? {
                 return Ok(format!("{pattern} was not synced"));
             }
         }
         Ok("several files were not synced".to_owned())
     }
 
-    /// Searches backwards for two adjacent crash points of which only the first holds, and blames the call between
+    /// Searches backwards for two adjacent crash points of which only the first passes, and blames the call between
     /// them.
-    fn find_harmful_call(&mut self, state: &State) -> Result<Option<String>> {
+    fn find_harmful_call(&mut self, state: &CrashState) -> Result<Option<String>> {
         let crash = if state.is_kill() { Crash::Kill } else { KEEP_ALL };
-        let state_at = |point| State::new(&state.recording, point, crash, 0);
+        let state_at = |point| CrashState::new(&state.recording, point, crash, 0);
         let mut bad_point = state.point;
         let mut good_point: Option<usize> = None;
         while bad_point > good_point.map_or(0, |good| good + 1) {
@@ -138,7 +138,7 @@ impl Worker<'_, '_> {
                 // Steps grow slowly, because the good points between two writes may be few.
                 None => bad_point.saturating_sub(1 + (state.point - bad_point) / STEP_DIVISOR),
             };
-            if self.holds(&state_at(point))? {
+            if self.passes(&state_at(point))? {
                 good_point = Some(point);
             } else {
                 bad_point = point;
@@ -147,7 +147,7 @@ impl Worker<'_, '_> {
         let Some(good_point) = good_point else { return Ok(None) };
         let good = state_at(good_point);
         let bad = state_at(bad_point);
-        // The recording may have dropped points between the two, so that several calls are suspects.
+        // The recording may have dropped points between the two, so that several calls may be the cause.
         if good.calls().len() + 1 != bad.calls().len() {
             return Ok(None);
         }
@@ -159,16 +159,17 @@ impl Worker<'_, '_> {
     }
 
     /// Reopens a state, and returns whether it keeps all promises.
-    fn holds(&mut self, state: &State) -> Result<bool> {
+    fn passes(&mut self, state: &CrashState) -> Result<bool> {
         if let Some(result) = self.try_shortcut(state)? {
-            return Ok(result.has_held());
+            return Ok(result.has_passed());
         }
-        Ok(self.place.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held)
+        Ok(self.slot.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Passed)
     }
 }
 
-/// The blame for an injected error. It names no file, because one mistake in error handling usually shows at many.
-fn error_blame(lineage: &Lineage) -> Option<String> {
+/// Names an injected error as the cause of a loss. It names no file, because one mistake in error handling usually
+/// shows at many.
+fn injected_error_as_cause(lineage: &Lineage) -> Option<String> {
     let point = lineage.error()?.on.as_ref()?.at.as_ref()?;
     Some(format!("after a failed {}", point.call.name()))
 }

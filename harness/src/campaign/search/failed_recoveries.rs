@@ -1,4 +1,5 @@
-//! The items that bring each failed recovery, or *suspect*, about in a cluster, and what a search says about its screening.
+//! Turns each *failed recovery* into an item: a node failed when screening started it alone on a crash state, and the
+//! item has to reproduce that in a cluster. Also counts and describes a search's screening for its report.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +11,13 @@ use crate::host::text::{clipped, counted};
 use crate::runner::sources::screening::{Findings, RecoveryKind};
 use crate::runner::sources::worklist::{Outcome, Results};
 
-/// The most runs to bring a suspect about, and how many of them come before all other items.
+/// The most runs to reproduce a failed recovery, and how many of them come before all other items.
 const TRIES: u32 = 4;
 const URGENT_TRIES: u32 = 2;
-/// The rank of a suspect that is not urgent. A single node has no peer to repair it, so its first try is not held back.
+/// The rank of a failed recovery that is not urgent. A single node has no peer to repair it, so its first try is not
+/// held back.
 const RANK: u32 = 24;
-/// The most suspects in a summary, and the longest words for one's failure.
+/// The most failed recoveries in a summary, and the most columns for the failure of each.
 const NAMED: usize = 5;
 const FAILURE_MAX: usize = 200;
 
@@ -24,15 +26,15 @@ const FAILURE_MAX: usize = 200;
 pub(crate) struct Goal {
     pub id: u32,
     pub state: CrashState,
-    /// Whether it comes before all other items.
+    /// Whether the item comes before all others.
     pub is_urgent: bool,
-    /// Whether it needs another run.
+    /// Whether the item needs another run.
     pub is_open: bool,
     is_untried: bool,
 }
 
 impl Goal {
-    /// Whether it is a suspect that has had no full run. One that is not urgent gets it when the time is up, at the latest.
+    /// Whether the recovery has had no full run. One that is not urgent gets it when the time is up, at the latest.
     pub fn is_owed(&self) -> bool {
         self.is_open && self.is_untried
     }
@@ -50,7 +52,7 @@ pub(super) struct Screening {
     kinds_tried: u64,
     /// The recoveries that failed alone, but in no run.
     suspects: BTreeSet<String>,
-    /// Why crashes were tried without its help.
+    /// Why crashes were tried without the help of screening.
     skipped: BTreeSet<String>,
 }
 
@@ -66,7 +68,7 @@ fn outcome(kind: &RecoveryKind, findings: &Findings, results: &Results) -> Outco
     }
 }
 
-/// An item for each suspect whose situation is among these recordings.
+/// An item for each failed recovery whose situation is among these recordings.
 pub(super) fn items(
     findings: &Findings,
     results: &Results,
@@ -93,7 +95,7 @@ pub(super) fn items(
 }
 
 impl Screening {
-    /// The counts of the worklists with these names, of which so many states were left unscreened.
+    /// The counts of the worklists with these names, of which this many states were left unscreened.
     pub fn of(learned: &Learned, worklists: &BTreeSet<String>, left: u64) -> Self {
         let mut screening = Self { left, ..Self::default() };
         for (name, progress) in learned.worklists.iter().filter(|(name, _)| worklists.contains(*name)) {
@@ -111,7 +113,7 @@ impl Screening {
             let outcome = outcome(kind, findings, results);
             self.kinds += 1;
             self.kinds_tried += u64::from(outcome >= Outcome::Held);
-            if findings.tells_nothing(kind.role) {
+            if findings.all_recovered_alike(kind.role) {
                 self.skipped.insert(format!("{prefix}all states recovered alike"));
             }
             let (Some(failure), Some(example)) = (&kind.difference.failure, kind.examples.first()) else { continue };

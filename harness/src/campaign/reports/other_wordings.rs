@@ -1,4 +1,5 @@
-//! The further wordings of a failure. Two bugs can share a property and a shape, so each wording gets a witness.
+//! Lists the witnesses of a failure that are worded differently from its example. Two bugs can share a property and a
+//! shape, so each wording gets a witness.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,7 +21,7 @@ use crate::store::ranking::violations;
 /// The most wordings of one failure to explain step by step. The others get their sentences.
 const EXPLAINED: usize = 5;
 
-/// Those of the failure at this position.
+/// The other wordings of the failure at this position.
 pub(super) fn of(summary: &Summary, failure: usize) -> impl Iterator<Item = &Wording> {
     let all = summary.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.wordings);
     all.filter(move |wording| wording.failure == failure)
@@ -30,7 +31,7 @@ fn in_words(Wording { sentence, count, .. }: &Wording) -> String {
     format!("Worded differently in {}, so possibly another bug: {sentence}", counted(count, "run", "runs"))
 }
 
-/// For FAILURES.md; `folder` is that of the campaign.
+/// The other wordings of a failure, for FAILURES.md. `folder` is that of the campaign.
 pub(super) fn markdown(summary: &Summary, failure: usize, folder: &Path) -> String {
     let mut text = String::new();
     for (at, wording) in of(summary, failure).enumerate() {
@@ -55,14 +56,18 @@ fn explained(run: &Path, sentence: &str) -> Option<String> {
     in_full(run, &history, violation, Style { charset: Charset::Unicode, colours: Colours::Without }).ok()
 }
 
-/// For the page.
+/// The other wordings of a failure, for the HTML page.
 pub(super) fn markup(summary: &Summary, failure: usize, folder: &Path) -> Markup {
     html! {
         @for wording in of(summary, failure) {
             @let page = format!("{}/{REPORT}", CampaignFolder::run(wording.run));
             p {
                 (safe_text(&in_words(wording))) " ("
-                @if folder.join(&page).exists() { a href=(format!("./{page}")) { "run " (wording.run) } } @else { "run " (wording.run) }
+                @if folder.join(&page).exists() {
+                    a href=(format!("./{page}")) { "run " (wording.run) }
+                } @else {
+                    "run " (wording.run)
+                }
                 ")"
             }
         }
