@@ -25,7 +25,7 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
           fifo over durable-eager under kill: 13 restarts
           fifo over durable-eager under disk: 8 restarts
 
-        OK: 25 of 25 runs: 1 found, 24 held. Seed 1.
+        OK: 25 of 25 runs: 24 OK, 1 found the planted bug. Seed 1.
     "#]]
     .assert_eq(&ended.out);
     assert!(ended.out.lines().chain(ended.err.lines()).all(|line| line.chars().count() <= 80 || !line.contains(' ')));

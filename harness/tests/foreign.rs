@@ -157,7 +157,7 @@ fn the_export_for_jepsen_is_edn_and_keeps_the_verdict() {
         exported.lines().for_each(|line| drop(edn_rs::Edn::from_str(line).expect(line)));
         temblor.write("exported", exported);
         let closing =
-            |name: &str| temblor.run(&format!("check {name}")).expect(1).out.lines().last().map(str::to_owned);
+            |name: &str| temblor.run(&format!("check {name}")).expect(1).out.lines().nth(1).map(str::to_owned);
         assert_eq!(closing("exported"), closing("history"));
     }
 }

@@ -111,7 +111,7 @@ fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
 #[test]
 fn github_is_told_in_its_commands() {
     expect![[r#"
-        ::error title=fifo violated fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo: fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001
+        ::error title=fifo violated fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo violated fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001
     "#]].assert_eq(&annotations(&summary("violation", true), Path::new("c")));
     expect![[r#"
         ::warning title=temblor::INCONCLUSIVE: 2 of 2 runs: 2 held; temblor missed the planted bug skips-gap in sim. Seed 7.
@@ -141,7 +141,7 @@ fn gitlab_is_told_in_a_section() {
         ../fifo     ok
 
         new: n1 delivered m2 | <b>, 100% early: never m1
-          fifo: fifo-order (gap), in 1 run of shop
+          fifo violated fifo-order (gap), in 1 run of shop
           temblor explain results/c/runs/000001
           temblor shrink results/c/runs/000001
 
@@ -163,7 +163,7 @@ fn junit_has_a_case_for_each_scenario_and_failure() {
             <testcase classname="shop: fifo" name="fifo-order (gap)">
               <failure message="new: n1 delivered m2 | &lt;b&gt;, 100% early:">new: n1 delivered m2 | &lt;b&gt;, 100% early:
         never m1
-        fifo: fifo-order (gap), in 1 run of shop
+        fifo violated fifo-order (gap), in 1 run of shop
         seed 8, run 1
         temblor explain c/runs/000001
         temblor replay c/runs/000001
@@ -229,7 +229,7 @@ fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
 fn a_recording_is_not_hardly_tested() {
     let (recording, held) = (("idle", RECORDING), ("held", ""));
     let clean = of_runs(&[recording, held, held]);
-    assert_eq!(report::closing(&clean), "OK: 3 runs: 2 held, 1 recording only. Seed 7.");
+    assert_eq!(report::closing(&clean), "OK: 3 runs: 2 OK, 1 recorded without faults. Seed 7.");
     assert_eq!(clean.matrix[0].result(), "ok");
     let short = of_runs(&[recording; 2]);
     assert_eq!(short.exit, 4);

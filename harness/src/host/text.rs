@@ -216,6 +216,14 @@ pub fn wrap(text: &str, indent: usize) -> String {
     wrapped
 }
 
+/// A summary that opens with its verdict. If it is longer than a screen, the verdict also ends it.
+pub(crate) fn verdict_first(verdict: &str, body: &str) -> String {
+    const SCREEN_LINES: usize = 24;
+
+    let text = format!("{verdict}\n\n{}", body.trim_matches('\n')).trim_end().to_owned();
+    if text.lines().count() > SCREEN_LINES { format!("{text}\n\n{verdict}\n") } else { text + "\n" }
+}
+
 /// The first few of `count` names, and the number of the others.
 pub(crate) fn first_listed(names: impl Iterator<Item = String>, count: usize) -> String {
     let first = Vec::from_iter(names.take(8));

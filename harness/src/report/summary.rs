@@ -17,7 +17,7 @@ use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
 use temblor_checkers::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Verdict};
 use temblor_workloads::faults::{FAULTS, FaultEntry};
 
-use crate::host::text::{counted, listed, wrap};
+use crate::host::text::{counted, listed, verdict_first, wrap};
 use crate::report::excused_losses;
 use crate::report::unexercised::{IMPLIED, Promises};
 use crate::store::ranking::names;
@@ -30,35 +30,29 @@ const REQUESTS_MIN: u64 = 20;
 
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
-    verdict_with(verdict, None)
+    in_full(verdict, "", None, None)
 }
 
-/// Like [`verdict`], with the times during which a *real system* (third-party servers) did not serve.
-pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
-    in_full(verdict, outages, None)
-}
-
-/// Like [`verdict_with`]. `promising` is the line that would promise, in the system's description file, the properties
-/// that did not hold.
-pub(crate) fn in_full(verdict: &Verdict, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
+/// Like [`verdict`]. `setup` has lines on the nodes, and `outages` the times during which a real system did not serve.
+/// `promising` is the line of a description that would promise the properties that did not hold.
+pub(crate) fn in_full(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, promising: Option<&str>) -> String {
     let body = properties::all(verdict) + &how_to_require(verdict, promising) + &witnesses::of_each_property(verdict);
-    framed(verdict, outages, &body)
+    framed(verdict, setup, outages, &body)
 }
 
 /// The verdict at the end of a run: one line for what nobody promised, and only the first violation's witness.
-pub(crate) fn in_brief(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
+pub(crate) fn in_brief(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>) -> String {
     let body = properties::promised(verdict) + &witnesses::first(verdict);
-    framed(verdict, outages, &body)
+    framed(verdict, setup, outages, &body)
 }
 
-/// Puts the run's figures above `body`, and the closing line below it.
-fn framed(verdict: &Verdict, outages: Option<&[Outage]>, body: &str) -> String {
-    let mut text = String::new();
+/// Puts the verdict and the run's figures above `body`.
+fn framed(verdict: &Verdict, setup: &str, outages: Option<&[Outage]>, body: &str) -> String {
+    let mut text = setup.to_owned();
     for figure in figures_with(verdict, outages) {
         push_line(&mut text, &figure);
     }
-    let _ = writeln!(text, "\n{body}\n{}", closing(verdict));
-    text
+    verdict_first(&closing(verdict), &format!("{text}\n{body}"))
 }
 
 /// How to turn the properties that did not hold, and that nobody promised, into violations. Empty if there are none.
@@ -129,6 +123,14 @@ fn activity(verdict: &Verdict) -> Option<String> {
 pub fn is_worth_a_line(property: &PropertyVerdict, counts: &Counts) -> bool {
     // That no node crashed means nothing in another tool's history, which records no starts and exits.
     if property.property == "survives" && property.exercised == 0 && property.judgement == Judgement::Valid {
+        return false;
+    }
+
+    // Only requests can show that a system serves again.
+    if property.property == "recovers"
+        && property.judgement == Judgement::Valid
+        && property.exercised + counts.invoked == 0
+    {
         return false;
     }
 

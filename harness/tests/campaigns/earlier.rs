@@ -38,7 +38,7 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
     let ended = temblor.run("campaign night.toml --seed 1").expect(1);
     let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     for said in [
-        "total-sequencer with orders-twice: no-duplication (duplicate), in 1 run",
+        "total-sequencer with orders-twice violated no-duplication (duplicate), in 1 run",
         "unclear: total-sequencer with orders-twice: no-duplication (duplicate): its plan now fails without faults too",
         "fixed: total-sequencer: no-duplication (duplicate): its plan now passes in sim",
         "not run: 1 regression (not part of this campaign)",
@@ -122,12 +122,9 @@ fn a_new_failure_without_time_for_another_try_is_tried_by_the_next_campaign() {
     temblor.write("night.toml", text);
     let said = |ended: Ended| ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     let short = said(temblor.run("campaign night.toml --seed 1 --jobs 1").expect(1));
-    assert!(short.contains("in 1 run; not replayed yet; not shrunk automatically"), "{short}");
+    assert!(short.contains("in 1 run not replayed yet not shrunk automatically"), "{short}");
     let long = said(temblor.run("campaign night.toml --seed 1 --runs 1").expect(1));
-    assert!(
-        long.contains("in 1 run; fails in 4 of 4 replays on real processes without any fault; not shrunk"),
-        "{long}"
-    );
+    assert!(long.contains("in 1 run fails in 4 of 4 replays on real processes without any fault not shrunk"), "{long}");
 }
 
 #[apply(trial!)]

@@ -17,7 +17,7 @@ fn a_run_without_deliveries_is_hardly_tested_in_every_command() {
     let temblor = Temblor::new();
     let series = temblor.run(&format!("{SHORT} --seed 1 --runs 40")).expect(0);
     assert!(series.out_has("no node reported `deliver`"), "{}", series.said());
-    assert!(series.out_has("hardly tested") && !series.out_has("could not be checked"));
+    assert!(series.out_has("hardly tested") && !series.out_has("without a verdict"));
 
     // It does not pass by itself, or as one of a few.
     let line = series.out.split("seed ").find(|line| line.contains("`deliver`")).unwrap();

@@ -111,7 +111,8 @@ fn item(temblor: &Temblor, file: &str) -> Value {
 
 fn refused_reads() {
     let temblor = store("refuses");
-    assert_says(&temblor.in_time(|| search_renames(&temblor), 0), "faults tried: at each step 4 of");
+    temblor.in_time(|| search_renames(&temblor), 0);
+    assert!(temblor.read("results/latest/matrix.txt").contains("tried 4 of"));
     assert_eq!(FILES.map(|file| item(&temblor, file)["outcome"].take()), ["held", "held", "not-met", "held"]);
 }
 

@@ -90,7 +90,7 @@ fn unsynced_rename() {
 fn without_peers() {
     let temblor = peers("repairs");
     let ended = temblor.in_time(|| search(&temblor, "crash-at-io", 10), 0);
-    assert_says(&ended, "at this rate, the items not tried would take");
+    assert_says(&ended, "more), ");
     let counts = screening(&temblor);
     assert_eq!(counts["suspects"], json!([]));
     assert!(counts["kinds"].as_u64() >= Some(2) && counts["states"].as_u64() > counts["kinds"].as_u64(), "{counts}");

@@ -161,7 +161,7 @@ fn interrupted() {
     let runs = || journal().unwrap().matches(r#""line":"run""#).count();
     let (finished, ended) = (runs(), running.end().expect(3));
     assert!(runs() <= finished + 1, "no run begins after the signal");
-    assert_says(&ended, "all items:");
+    assert_says(&ended, "targeted faults (items)");
     temblor.nothing_is_left();
     let before = read(&temblor, "campaign.json")["finished"].as_u64();
     let (finished, resumed) = (runs(), temblor.start("run --resume results/latest"));

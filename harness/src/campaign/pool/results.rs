@@ -82,7 +82,7 @@ impl WorkerPool<'_> {
         if is_terminal {
             let (system, faults) = line.place();
             let setup = format!("{system} under {faults}, {} nodes, {}", line.nodes, line.executor);
-            progress(&format!("{done}{of_total} done; run {}: {setup}: {}, {}", line.k, line.mark.name(), line.why));
+            progress(&format!("{done}{of_total} done; run {}: {setup}: {}, {}", line.k, line.mark.label(), line.why));
         } else {
             progress(&format!("{done}{of_total} runs done; {} with a violation", state.violations));
         }

@@ -131,7 +131,16 @@ pub(crate) enum Shrinking {
     NeedsProcesses,
 }
 
+/// Begins the note on a longer wait that could not be tried.
+pub(crate) const NO_LONGER_WAIT: &str = "not tried with a longer wait";
+
 impl TriageState {
+    /// What a longer wait has shown, if one was tried.
+    pub fn result_of_longer_wait(&self) -> Option<&str> {
+        let note = self.longer_wait.trim_end_matches("; ");
+        (!note.is_empty() && !note.starts_with(NO_LONGER_WAIT)).then_some(note)
+    }
+
     /// Records what became of shrinking, with the words for the reports.
     pub fn set_shrinking(&mut self, shrinking: Shrinking, note: impl Into<String>) {
         self.shrinking = shrinking;

@@ -36,7 +36,7 @@ impl RunMark {
 }
 
 impl RunMark {
-    /// The mark's name in files and in progress lines.
+    /// The mark's name in files.
     pub fn name(self) -> &'static str {
         match self {
             RunMark::Held => "held",
@@ -46,6 +46,15 @@ impl RunMark {
             RunMark::Missed => "not found",
             RunMark::Failed => "did not run",
             RunMark::Violation => "violation",
+        }
+    }
+
+    /// The mark's name on the screen.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            RunMark::Ok => "OK",
+            RunMark::NoVerdict => "no verdict",
+            mark => mark.name(),
         }
     }
 

@@ -88,9 +88,15 @@ pub(crate) fn forget(regressions: &Path, name: &str) -> Result<()> {
 impl FailedItems {
     /// One line, with at most this many items.
     pub(crate) fn in_words(&self, most: usize) -> String {
-        let mut items = Vec::from_iter(self.items.iter().take(most).cloned());
-        items.extend((self.items.len() > most).then(|| format!("{} more in FAILURES.md", self.items.len() - most)));
-        let news = if self.is_new { "in a new situation, " } else { "" };
-        format!("{news}{} (run {}): {}", occasion(&self.situation), self.run, items.join("; "))
+        let items = Vec::from_iter(self.items.iter().take(most).cloned());
+        let more = match self.items.len().saturating_sub(most) {
+            0 => String::new(),
+            count => format!("; {count} more in FAILURES.md"),
+        };
+        let label = if self.is_new { "new trigger" } else { "trigger" };
+        // These words are keys in stored files, and say too little by themselves.
+        let items = items.join(" or ").replace("the last step", "the node's last disk call or log line");
+        let occasion = occasion(&self.situation).replace(" serves", " is serving requests");
+        format!("{label} (run {}): {items}, {occasion}{more}", self.run)
     }
 }

@@ -1,77 +1,156 @@
-//! Renders the result of a search on one screen: the failures, the counts, the next command and the verdict. The HTML
-//! page has the tables.
+//! The summary of a search on one screen: whether it failed, what it tested, what it did not, and what to do next. The
+//! page and `--verbose` have the rest.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
 use super::report::{
-    closing_line, commands_in, details, failed_item_lines, first_at_same_step, headline_at, next_steps,
+    closing_line, commands_in, failed_item_lines, first_at_same_step, headline_at, next_steps, violated_promise,
 };
-use super::summary::Summary;
+use super::summary::{FailureSummary, Summary};
 use super::{coverage, explored, other_wordings};
+use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::Today;
 use crate::campaign::regression::earlier;
 use crate::campaign::search::report::Exploration;
+use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
-use crate::host::text::{clipped, counted, harmless, wrap};
+use crate::host::text::{and_listed, clipped, counted, harmless, verdict_first, wrap};
 
 /// The most failures and regressions to show. New failures are all shown.
 const SHOWN: usize = 3;
 /// The most columns of a sentence that may quote the system.
 const SENTENCE_MAX: usize = 230;
+/// The width of labels such as `not tested: `.
+const LABEL_WIDTH: usize = 12;
 
-/// That text for the campaign in this folder; `None` if it is no search.
+/// The summary of the campaign in this folder; `None` if it is no search.
 pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     let search = Exploration::read(folder).filter(|_| explored::of_all(summary).is_none())?;
-    let mut text = String::new();
-    let shown = summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN, |last| SHOWN.max(last + 1));
-    for at in 0..summary.failures.len().min(shown) {
-        text += &failure(summary, at, folder);
-        text.extend((at + 1 == shown || first_at_same_step(summary, at + 1).is_none()).then_some('\n'));
-    }
-    // Those that change the exit code come first.
-    let mut regressions = summary.regressions.clone();
-    regressions.sort_cold_by_key(|line| matches!(line.today, Today::Fixed | Today::NotSeen));
-    let earlier = earlier::lines(&regressions, &summary.failures);
-    let more = |all: usize, shown: usize, one: &str, many: &str| {
-        (all > shown).then(|| format!("FAILURES.md has {}", counted(all - shown, one, many)))
-    };
-    let mut lines = Vec::from_iter(more(summary.failures.len(), shown, "more failure", "more failures"));
-    lines.extend(earlier.iter().take(SHOWN).cloned());
-    lines.extend(more(earlier.len(), SHOWN, "more regression", "more regressions"));
-    lines.extend(coverage::versions(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
-    lines.extend(coverage::caveats(summary));
-    lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
-    lines.extend(search.items_in_words());
-    lines.extend(coverage::only_counted(summary, folder));
+    let mut text = failures(summary, folder) + &regressions(summary);
+
+    let mut tested = Vec::from_iter(coverage::version_names(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
+    tested.extend(search.tried());
+    text += &labelled("tested:", &tested);
+
     let mut gaps = search.gap_counts();
     if let count @ 1.. = summary.left_out.len() {
         gaps.push(format!("{} outside the fault model", counted(count, "combination", "combinations")));
     }
     if !gaps.is_empty() {
-        lines.push(format!("left out: {}; see the page or --verbose", gaps.join(", ")));
+        text += &labelled("not tested:", &[gaps.join(", ")]);
     }
-    for line in lines {
-        let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
-    }
-    text += &coverage::unjudged_errors(summary);
-    text += &coverage::kept_runs_in_brief(summary, folder);
+
+    text += &caveats(summary, &search, folder);
     text += &next_steps(summary, folder);
-    Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_line(summary, folder), 0)).trim_start().to_owned())
+    text += &labelled("next:", &[advice(summary, &search).to_owned()]);
+    Some(verdict_first(&wrap(&closing_line(summary, folder), 0), &text))
 }
 
-/// What failed, where, and the command that explains it.
+/// These sentences below each other, after one label.
+fn labelled(mut label: &str, sentences: &[String]) -> String {
+    let mut text = String::new();
+    for sentence in sentences {
+        let _ = writeln!(text, "{label:LABEL_WIDTH$}{}", wrap(&harmless(sentence), LABEL_WIDTH));
+        label = "";
+    }
+    text
+}
+
+fn paragraphs(lines: &[String]) -> String {
+    lines.iter().map(|line| wrap(&harmless(line), 2) + "\n").collect()
+}
+
+/// A paragraph for each new failure, and for the first known ones.
+fn failures(summary: &Summary, folder: &Path) -> String {
+    let all = summary.failures.len();
+    let shown = summary.failures.iter().rposition(|failure| failure.is_new).map_or(SHOWN, |last| SHOWN.max(last + 1));
+    let mut text = String::new();
+    for at in 0..all.min(shown) {
+        text += &failure(summary, at, folder);
+        if at + 1 == shown || first_at_same_step(summary, at + 1).is_none() {
+            text.push('\n');
+        }
+    }
+    if all > shown {
+        let _ = writeln!(text, "FAILURES.md has {}", counted(all - shown, "more failure", "more failures"));
+    }
+    text
+}
+
+/// What failed, what triggered it, whether it repeats, and the command that explains it.
 fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
     let failure = &summary.failures[at];
-    let mut text = wrap(&clipped(&harmless(&headline_at(summary, at)), SENTENCE_MAX), 0) + "\n";
-    let mut details = details(failure);
+    let triage = summary.triage_of(failure);
+    let mut promise = violated_promise(failure);
     if let count @ 1.. = other_wordings::of(summary, at).count() {
-        details += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
+        promise += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
     }
-    let is_alone = (1..summary.failures.len()).all(|at| first_at_same_step(summary, at).is_some()) && at == 0;
-    for line in [details].into_iter().chain(failed_item_lines(summary, at, 1).take(usize::from(is_alone))) {
-        let _ = writeln!(text, "  {}", wrap(&harmless(&line), 2));
+    let mut lines = vec![promise];
+    lines.extend(failed_item_lines(summary, at, 1).next());
+    lines.extend(triage.result_of_longer_wait().map(str::to_owned));
+    lines.extend(reproduction(failure, &triage));
+
+    let mut text = wrap(&clipped(&harmless(&headline_at(summary, at)), SENTENCE_MAX), 0) + "\n";
+    for line in lines {
+        let _ = writeln!(text, "  {}", wrap(&harmless(&line), 4));
     }
     text.extend(commands_in(summary, failure, folder).first().map(|explain| format!("  {explain}\n")));
     text
+}
+
+/// Whether a failure of real processes returns in replays, and the faults that it needs.
+fn reproduction(failure: &FailureSummary, triage: &TriageState) -> Option<String> {
+    if failure.count == 0 {
+        return None;
+    }
+    let replays = match triage.replays {
+        Replays::NotNeeded => return None,
+        Replays::Pending => return Some("not replayed yet".to_owned()),
+        Replays::Unreproduced => return Some("replays did not reproduce it, so it may be rare".to_owned()),
+        Replays::Reproduced => "replays reproduce it",
+    };
+
+    let needed = Vec::from_iter(triage.needed_faults.iter().map(|class| format!("the {class}")));
+    Some(match (triage.shrinking, failure.size) {
+        (_, Some((_, 0))) => format!("{replays}, without any fault"),
+        _ if !needed.is_empty() => format!("{replays}; it needs {}", and_listed(needed.iter().map(String::as_str))),
+        (Shrinking::Finished | Shrinking::Unfinished, Some((_, faults))) => {
+            format!("{replays}; the smallest plan so far has {}", counted(faults, "fault", "faults"))
+        }
+        (Shrinking::Pending, _) => format!("{replays}; shrinking its plan has not finished"),
+        _ => format!("{replays}; its plan has not been shrunk"),
+    })
+}
+
+/// The regressions that are not among the failures. Those that change the exit code come first.
+fn regressions(summary: &Summary) -> String {
+    let mut regressions = summary.regressions.clone();
+    regressions.sort_cold_by_key(|line| matches!(line.today, Today::Fixed | Today::NotSeen));
+    let mut lines = earlier::lines(&regressions, &summary.failures);
+    if let more @ 1.. = lines.len().saturating_sub(SHOWN) {
+        lines.truncate(SHOWN);
+        lines.push(format!("FAILURES.md has {}", counted(more, "more regression", "more regressions")));
+    }
+    paragraphs(&lines)
+}
+
+/// All that was expected, excused, skipped or never hit.
+fn caveats(summary: &Summary, search: &Exploration, folder: &Path) -> String {
+    let mut lines = coverage::caveats(summary);
+    lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
+    lines.extend(search.warnings());
+    lines.extend(coverage::only_counted(summary, folder));
+    paragraphs(&lines) + &coverage::unjudged_errors(summary) + &coverage::kept_runs_in_brief(summary, folder)
+}
+
+fn advice(summary: &Summary, search: &Exploration) -> &'static str {
+    let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
+    match Exit::of_code(summary.exit) {
+        Exit::Violation => "run `temblor explain` as above, to see what happened",
+        Exit::Clean if search.has_items_left() => "repeat this command to test the rest; --verbose shows details",
+        Exit::Clean => "repeat this command to try more plans; --verbose shows details",
+        _ if is_interrupted => "repeat this command to continue",
+        _ => "address the reason in the first line; --verbose shows details",
+    }
 }

@@ -70,8 +70,13 @@ pub(super) fn kept_runs_in_brief(summary: &Summary, folder: &Path) -> String {
 
 /// A line for each version of a real system that was tested.
 pub(super) fn versions(summary: &Summary) -> Vec<String> {
+    version_names(summary).iter().map(|version| format!("tested {version}")).collect()
+}
+
+/// The versions of real systems that were tested, each with its system.
+pub(super) fn version_names(summary: &Summary) -> Vec<String> {
     let all = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().versions;
-    all.iter().map(|version| format!("tested {version}")).collect()
+    all.iter().map(ToString::to_string).collect()
 }
 
 /// Sentences about the runs of which only counts are left. `folder` is that of the campaign.

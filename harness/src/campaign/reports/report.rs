@@ -27,7 +27,7 @@ use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::reports::summary::UNSTARTED;
 use crate::campaign::search::report::Exploration;
-use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, wrap};
+use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, verdict_first, wrap};
 use crate::report::violations;
 use crate::runner::sources::explore::{ACCOUNT, DATA};
 use crate::systems::daemons::ASSERTIONS_HOLD;
@@ -69,13 +69,12 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
 
-    // Advice, notes on the files and journal lines that were not kept, and the verdict. `summary.here` has the facts
+    // Advice, and notes on the files and journal lines that were not kept. `summary.here` has the facts
     // that differ from host to host.
     text.push_str(&next_steps(summary, folder));
     text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     text.extend(coverage::only_counted(summary, folder).iter().map(|line| format!("\n{}\n", wrap(line, 0))));
-    let _ = writeln!(text, "\n{}", wrap(&closing_line(summary, folder), 0));
-    text.trim_start_matches('\n').to_owned()
+    verdict_first(&wrap(&closing_line(summary, folder), 0), &text)
 }
 
 /// The paragraph on the failure at this position. A failure at the same step as another continues that one's paragraph.
@@ -83,10 +82,11 @@ fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
     let failure = &summary.failures[at];
     let separator = if first_at_same_step(summary, at).is_none() { "\n" } else { "" };
     let headline = wrap(&harmless(&headline_at(summary, at)), 0);
-    let details = wrap(&harmless(&details(failure)), 2);
-    let mut text = String::new();
-    let _ = writeln!(text, "{separator}{headline}\n  {details}");
-    text.extend(failed_item_lines(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
+    let mut text = format!("{separator}{headline}\n  {}\n", wrap(&harmless(&violated_promise(failure)), 2));
+    let notes = triage_note(failure).into_iter().flat_map(|note| note.split("; ")).map(str::to_owned);
+    for line in failed_item_lines(summary, at, ITEMS).chain(notes) {
+        let _ = writeln!(text, "  {}", wrap(&harmless(&line), 4));
+    }
     text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
 
     let triage = summary.triage_of(failure);
@@ -195,7 +195,7 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
         if reason.is_some_and(MarkReason::is_failed_start) {
             text += &violations::notes_of(&run);
         }
-        let _ = writeln!(text, "to see why a run could not be checked:\n  temblor check {}", quoted_path(&run));
+        let _ = writeln!(text, "to see why a run has no verdict:\n  temblor check {}", quoted_path(&run));
     }
     text
 }
@@ -289,8 +289,19 @@ pub fn headline(failure: &FailureSummary) -> String {
     format!("{}: {}", news(failure), failure.sentence)
 }
 
-/// Which system broke which promise, and how often.
+/// Which system broke which promise, how often, and what replays and shrinking have shown.
 pub fn details(failure: &FailureSummary) -> String {
+    let note = triage_note(failure).map_or(String::new(), |note| format!("; {note}"));
+    violated_promise(failure) + &note
+}
+
+/// What replays and shrinking have shown of a failure, as clauses between semicolons.
+fn triage_note(failure: &FailureSummary) -> Option<&str> {
+    (failure.count > 0 && !failure.unshrunk.is_empty()).then_some(&failure.unshrunk)
+}
+
+/// Which system broke which promise, and how often.
+pub(super) fn violated_promise(failure: &FailureSummary) -> String {
     let FailureSummary { system, property, .. } = failure;
     // After a colon, a shape names the faults that the failure needs.
     let shape = match failure.shape.strip_suffix(NEEDS_FAULTS) {
@@ -308,7 +319,7 @@ pub fn details(failure: &FailureSummary) -> String {
             (true, None) => "the plan of another regression",
             (false, _) => "the plan of its regression",
         };
-        return format!("{system}: {property} ({shape}), only in {plan}{changed}");
+        return format!("{system} violated {property} ({shape}), only in {plan}{changed}");
     }
 
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
@@ -323,9 +334,8 @@ pub fn details(failure: &FailureSummary) -> String {
         ),
         _ => String::new(),
     };
-    let unshrunk = if failure.unshrunk.is_empty() { String::new() } else { format!("; {}", failure.unshrunk) };
     let times = counted(failure.count, "run", "runs");
-    format!("{system}: {property} ({shape}){also}, in {times}{scenarios}{size}{changed}{unshrunk}")
+    format!("{system} violated {property} ({shape}){also}, in {times}{scenarios}{size}{changed}")
 }
 
 /// A clause on how a failure relates to earlier campaigns; empty if there is nothing to add.

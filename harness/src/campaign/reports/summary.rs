@@ -155,14 +155,14 @@ impl CellSummary {
         let matching = match self.mark {
             // The runs of an idle cell may be listed under other results, such as a failed start.
             RunMark::Idle => all,
-            RunMark::Held | RunMark::Found => {
-                self.count(RunMark::Held.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
+            RunMark::Ok | RunMark::Found => {
+                self.count(RunMark::Ok.name()) + self.count(RunMark::Found.name()) + self.count(EXPECTED)
             }
             mark => self.count(mark.name()),
         };
         match self.mark {
             RunMark::Violation => format!("{matching} of {} failed", all + recordings),
-            RunMark::Undecided if self.count(UNSTARTED) == all => UNSTARTED.to_owned(),
+            RunMark::NoVerdict if self.count(UNSTARTED) == all => UNSTARTED.to_owned(),
             _ if all == 1 => word.to_owned(),
             _ => format!("{word} {matching}/{all}"),
         }
@@ -195,7 +195,7 @@ impl CellSummary {
 
     /// Whether the cell passed: all properties held, or the planted bug was found.
     pub(crate) fn is_green(&self) -> bool {
-        matches!(self.mark, RunMark::Held | RunMark::Found)
+        matches!(self.mark, RunMark::Ok | RunMark::Found)
     }
 }
 
@@ -315,7 +315,12 @@ impl Summary {
     /// The result of a cell, for a table. Nothing is `ok` in a campaign that has no verdict.
     pub(crate) fn result_of(&self, cell: &CellSummary) -> String {
         let has_verdict = matches!(Exit::of_code(self.exit), Exit::Clean | Exit::Violation);
-        cell.result_as(if has_verdict { cell.mark.sign() } else { cell.mark.name() })
+        let word = match cell.mark {
+            mark if cell.is_green() && has_verdict => mark.sign(),
+            mark if cell.is_green() => mark.name(),
+            mark => mark.label(),
+        };
+        cell.result_as(word)
     }
 }
 
@@ -328,7 +333,22 @@ fn results(counts: &BTreeMap<String, u64>, untested: u64) -> Vec<String> {
         *idle -= untested;
         counts.insert(UNTESTED.to_owned(), untested);
     }
-    counts.iter().filter(|(_, count)| **count > 0).map(|(result, count)| format!("{count} {result}")).collect()
+    let mut results = Vec::from_iter(counts.iter().filter(|(_, count)| **count > 0));
+    results.sort_cold_by_key(|(result, _)| *result != RunMark::Ok.name());
+    results.into_iter().map(|(result, count)| format!("{count} {}", result_in_words(result))).collect()
+}
+
+/// What follows a count of runs, for a key of [`Summary::runs`].
+fn result_in_words(result: &str) -> &str {
+    match result {
+        EXPECTED => "with an expected failure",
+        RECORDED => "recorded without faults",
+        _ if result == RunMark::Ok.name() => RunMark::Ok.label(),
+        _ if result == RunMark::NoVerdict.name() => "without a verdict",
+        _ if result == RunMark::Found.name() => "found the planted bug",
+        _ if result == RunMark::Missed.name() => "missed the planted bug",
+        _ => result,
+    }
 }
 
 /// The word for an exit code.

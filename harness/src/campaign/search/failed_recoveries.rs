@@ -133,20 +133,24 @@ impl Screening {
         }
     }
 
-    pub fn sentences(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        if self.states > 0 {
-            lines.push(format!(
-                "screened, without a verdict: {}, with {}; {} had a full run",
-                counted(self.states, "crash state", "crash states"),
-                counted(self.kinds, "kind of recovery", "kinds of recovery"),
-                self.kinds_tried
-            ));
-        }
-        lines.extend(self.skipped.iter().map(|why| format!("crashes were tried without the help of screening: {why}")));
-        lines.extend(self.suspects.iter().take(NAMED).map(|suspect| format!("unconfirmed suspect: {suspect}")));
+    /// How many crash states were screened, in a sentence.
+    pub fn amount(&self) -> Option<String> {
+        let states = counted(self.states, "crash state", "crash states");
+        let kinds = counted(self.kinds, "way", "ways");
+        let tried = self.kinds_tried;
+        (self.states > 0)
+            .then(|| format!("screened {states}, from which a node recovered in {kinds}; {tried} had a full run"))
+    }
+
+    /// Lines on what was not screened, and on the crash states that failed only in screening.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.skipped.iter().map(|why| format!("crash states were not screened: {why}")));
+        let unconfirmed = self.suspects.iter().take(NAMED);
+        lines.extend(
+            unconfirmed.map(|state| format!("unconfirmed (a node failed alone, but not in a full run): {state}")),
+        );
         if self.suspects.len() > NAMED {
-            lines.push(format!("search.json lists all {} unconfirmed suspects", self.suspects.len()));
+            lines.push(format!("search.json lists all {} unconfirmed crash states", self.suspects.len()));
         }
         lines
     }

@@ -276,30 +276,52 @@ impl Exploration {
     }
 
     /// Lines on the progress of the worklist and of screening, and on the variants that failed to start.
-    pub(crate) fn items_in_words(&self) -> Vec<String> {
+    fn items_in_words(&self) -> Vec<String> {
         let mut lines = Vec::new();
         let total = &self.worklist.total;
         if *total != Counts::default() {
             lines.push(format!("all items: {}; {ITEMS} lists them", total.in_words()));
         }
         lines.extend(self.worklist.levels_in_words());
+        lines.extend(self.time_left().map(|time| format!("at this rate, the items not tried would take about {time}")));
+        lines.extend(self.screening.amount());
+        lines.extend(self.warnings());
+        lines.iter().map(|line| harmless(line)).collect()
+    }
 
-        // Estimate the remaining time from the time per try, with at least one try for each run of an item.
+    /// How many random plans and items the search has tried, in words.
+    pub(crate) fn tried(&self) -> Option<String> {
+        let random = self.runs.saturating_sub(self.item_runs);
+        let random = (random > 0).then(|| counted(random, "random plan", "random plans"));
+        let parts = Vec::from_iter(random.into_iter().chain(self.worklist.total.tried_in_words()));
+        (!parts.is_empty()).then(|| parts.join(", and "))
+    }
+
+    /// Whether some items have no result for this build.
+    pub(crate) fn has_items_left(&self) -> bool {
+        self.worklist.total.not_tried > 0 || self.worklist.total.old > 0
+    }
+
+    /// An estimate of the time for the items that were not tried.
+    fn time_left(&self) -> Option<String> {
+        // Each run of an item is at least one try.
         let tried = self.item_tries.max(self.item_runs);
-        let remaining_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(tried).unwrap_or(0);
-        if remaining_ms > 0 {
-            lines.push(format!("at this rate, the items not tried would take about {}", roughly(remaining_ms)));
-        }
+        let left_ms = self.took_ms.saturating_mul(self.worklist.total.not_tried).checked_div(tried)?;
+        (left_ms > 0).then(|| roughly(left_ms))
+    }
 
+    /// Lines on the situations that never came about, the crash states that may be harmful, and the variants that
+    /// failed to start.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         let unmet = self.worklist.unmet_situations();
         if !unmet.is_empty() {
             let names = first_listed(unmet.iter().map(|name| format!("\"{name}\"")), unmet.len());
-            lines.push(format!("no item was met in these situations: {names}; {ITEMS} has the reasons"));
+            lines.push(format!("every fault missed in these situations: {names}; {ITEMS} has the reasons"));
         }
-
-        lines.extend(self.screening.sentences());
+        lines.extend(self.screening.warnings());
         lines.extend(self.invalid_draws.iter().map(InvalidDraw::in_words));
-        lines.iter().map(|line| harmless(line)).collect()
+        lines
     }
 
     /// The runs that were cut short, in words.
@@ -309,19 +331,29 @@ impl Exploration {
 
     /// Counts of what the search did not cover, which qualify a verdict of OK.
     pub(crate) fn gap_counts(&self) -> Vec<String> {
+        let Counts { not_tried, old, .. } = self.worklist.total;
+        let mut gaps = Vec::new();
+        if not_tried > 0 {
+            let time = self.time_left().map_or(String::new(), |time| format!(" (about {time} more)"));
+            gaps.push(counted(not_tried, "targeted fault", "targeted faults") + &time);
+        }
+
         let counts = [
+            (old as usize, "item that only an older build has tried", "items that only an older build has tried"),
             (self.workloads_not_run.len(), "workload", "workloads"),
-            (self.without_effect.len(), "fault that never had an effect", "faults that never had an effect"),
-            (self.faults_not_tried.len(), "fault that was not tried", "faults that were not tried"),
-            (self.invalid_draws.len(), "draw that failed to start", "draws that failed to start"),
-            (self.left_out.len(), "group of faults that `all` omits", "groups of faults that `all` omits"),
+            (self.faults_not_tried.len(), "kind of fault", "kinds of fault"),
+            (self.without_effect.len(), "kind of fault that always missed", "kinds of fault that always missed"),
+            (self.invalid_draws.len(), "variant that failed to start", "variants that failed to start"),
+            (self.left_out.len(), "group of faults that is not enabled", "groups of faults that are not enabled"),
             (
                 self.situations_left_out.len(),
-                "group of situations that need a known leader",
-                "groups of situations that need a known leader",
+                "group of situations that need a `leader` pattern",
+                "groups of situations that need a `leader` pattern",
             ),
         ];
-        counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)).collect()
+        let counts = counts.iter().filter(|(count, ..)| *count > 0);
+        gaps.extend(counts.map(|(count, one, many)| counted(count, one, many)));
+        gaps
     }
 
     /// Lines on what the search did not cover.

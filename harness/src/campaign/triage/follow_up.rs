@@ -25,7 +25,7 @@ use super::{failure_rate_note, is_shrunk_later, other_failure, replays};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::journal::Journal;
-use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
+use crate::campaign::records::line_state::{NO_LONGER_WAIT, Replays, Shrinking, TriageState};
 use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::rerun::{Examination, TimeLeft};
@@ -360,8 +360,7 @@ impl<'a> PendingFailure<'a> {
             goes_on: &|| !self.context.is_interrupted(),
         };
         let finding = self.past().and_then(|past| wait.run(&past));
-        self.state.longer_wait =
-            finding.unwrap_or_else(|error| format!("not tried with a longer wait: {error:#}")) + "; ";
+        self.state.longer_wait = finding.unwrap_or_else(|error| format!("{NO_LONGER_WAIT}: {error:#}")) + "; ";
         Ok(true)
     }
 }

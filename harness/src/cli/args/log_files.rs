@@ -53,7 +53,7 @@ pub(crate) struct LogArgs {
     /// Nodes that share their messages, and so count as one receiver (repeatable)
     #[arg(long, value_name = "NODES")]
     consumer_group: Vec<String>,
-    /// A restart forgets everything, so only nodes that stayed up bind the others
+    /// A restart forgets everything, so only the deliveries of nodes that stayed up have to reach the others
     #[arg(long)]
     restart_forgets: bool,
     /// Nodes that crashed, whose logs may be missing their last lines

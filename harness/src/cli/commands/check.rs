@@ -64,14 +64,10 @@ pub(super) fn check(args: &CheckArgs, flags: &AddedFlags) -> Result<Exit> {
             let reading = reading::text(&history);
             let nodes = roster::text(&history)?;
             let quotes = reading::quoted_lines(&history, &verdict);
-            answer(&format!(
-                "{title}{reading}{nodes}{quotes}{}{}",
-                history.with_latest_verdict(messages::text).unwrap_or_default(),
-                summary::verdict_with(
-                    &summary::with_named_faults(&verdict, &history.effects()),
-                    history.outages().as_deref()
-                )
-            ))?;
+            let messages = history.with_latest_verdict(messages::text).unwrap_or_default();
+            let setup = format!("{reading}{nodes}{quotes}{messages}");
+            let shown = summary::with_named_faults(&verdict, &history.effects());
+            answer(&(title + &summary::in_full(&shown, &setup, history.outages().as_deref(), None)))?;
         }
     }
     Ok(if flags.fails_unexercised { promises.require(exit) } else { exit })

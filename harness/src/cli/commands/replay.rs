@@ -189,7 +189,7 @@ fn in_virtual_time(
         let times = counted(args.times, "time", "times");
         output.text(&format!("identical {times} in {}: {lines}, {} bytes\n", executor.name(), recorded.len()))?;
     }
-    output.text(&summary::in_brief(&verdict, None))?;
+    output.text(&summary::in_brief(&verdict, "", None))?;
     Ok(Exit::from(&verdict))
 }
 

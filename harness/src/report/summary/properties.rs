@@ -44,10 +44,10 @@ pub(super) fn promised(verdict: &Verdict) -> String {
     let mut text = property_lines(own_lines.into_iter(), &verdict.outcome);
     if unlisted > 0 {
         let after_first = text.find('\n').map_or(0, |end| end + 1);
-        text.insert_str(after_first, &format!("FAIL  {unlisted} more properties, which are named below\n"));
+        text.insert_str(after_first, &format!("FAIL  {unlisted} more properties, which the verdict names\n"));
     }
     push_names(&mut text, "  ok  ", "", &held);
-    push_names(&mut text, "  -   ", "nothing to check: ", &unexercised);
+    push_names(&mut text, "  -   ", "not exercised: ", &unexercised);
     if let Some(line) = unpromised_line(&unpromised(verdict)) {
         push_line(&mut text, &line);
     }
@@ -110,14 +110,11 @@ fn property_line(property: &PropertyVerdict, outcome: &Outcome, width: usize) ->
             let checks = counted(property.exercised, "check", "checks");
             // Nothing is "ok" in a run that has no verdict.
             let (mark, held) = match (outcome, property.exercised) {
-                (Outcome::Clean | Outcome::Violation, 0) if property.property == "recovers" => {
-                    ("  ok ", "held, but no request was recorded after the heal".to_owned())
+                (_, 0) if property.property == "recovers" && property.reason.is_none() => {
+                    ("  -  ", "not exercised: no request followed the faults".to_owned())
                 }
-                (Outcome::Clean | Outcome::Violation, 0) => {
-                    ("  ok ", "held, but there was nothing to check".to_owned())
-                }
+                (_, 0) => ("  -  ", "not exercised".to_owned()),
                 (Outcome::Clean | Outcome::Violation, _) => ("  ok ", format!("held ({checks})")),
-                (_, 0) => ("  -  ", "nothing to check".to_owned()),
                 _ => ("  -  ", format!("no violation ({checks})")),
             };
             (mark, property.reason.as_ref().map_or(held.clone(), |reason| format!("{held}: {reason}")))

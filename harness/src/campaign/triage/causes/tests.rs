@@ -86,9 +86,9 @@ fn crashes_differ_by_their_errors_and_list_their_items() {
     assert_eq!(
         Vec::from_iter(items.iter().map(|of| of.in_words(1))),
         [
-            "when a node joins (run 1): crash 1",
-            "in a new situation, when a node joins (run 1): crash 1; 1 more in FAILURES.md",
-            "when a node leads (run 0): crash 0"
+            "trigger (run 1): crash 1, when a node joins",
+            "new trigger (run 1): crash 1, when a node joins; 1 more in FAILURES.md",
+            "trigger (run 0): crash 0, when a node leads"
         ]
     );
 }

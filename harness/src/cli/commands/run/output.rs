@@ -71,12 +71,13 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun, detail: Detail) -> Resul
         let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
         let verdict = &summary::with_named_faults(verdict, &record.judged.effects);
         let outages = record.facts().outages.as_deref();
+        let setup = nodes + &messages::text(&record.judged);
         let summary = match detail {
             // If the first violation is an expected one, a brief summary would hide the new one.
-            Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, outages),
-            Detail::Brief | Detail::Full => summary::in_full(verdict, outages, run.promises_line.as_deref()),
+            Detail::Brief if !run.has_expected_failure => summary::in_brief(verdict, &setup, outages),
+            Detail::Brief | Detail::Full => summary::in_full(verdict, &setup, outages, run.promises_line.as_deref()),
         };
-        answer(&format!("{nodes}{}{summary}", messages::text(&record.judged)))?;
+        answer(&summary)?;
     }
 
     let path: &Path = folder.path();
@@ -151,7 +152,8 @@ pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> St
                 Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
                 _ => counted(requests, "request", "requests"),
             };
-            format!("OK, {done}, {}", counted(faults, "fault", "faults"))
+            let result = if summary::is_tested(verdict) { "OK" } else { "OK, but untested" };
+            format!("{result}, {done}, {}", counted(faults, "fault", "faults"))
         }
         _ => summary::closing(verdict),
     };

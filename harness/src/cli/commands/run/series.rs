@@ -415,7 +415,7 @@ fn in_words(tally: &Tally, runs: u64) -> String {
         (tally.untested, "hardly tested"),
         (tally.partial, "in which a requested fault had no effect"),
         (tally.starts.failed, "that failed to start"),
-        (tally.undecided + tally.late + tally.declared, "that could not be checked"),
+        (tally.undecided + tally.late + tally.declared, "without a verdict"),
     ];
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
 

@@ -17,7 +17,8 @@ const NAME_WIDTH: usize = 44;
 const USUAL_COLUMNS: usize = 4;
 
 /// The levels at which the summary reports coverage. Each groups similar items into *classes*.
-const LEVELS: [&str; 3] = ["at each step", "in each role", "in each state"];
+const LEVELS: [&str; 3] =
+    ["pairs of a fault and a step", "of these pairs by role", "of these pairs by state of the node"];
 
 /// One item with its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +101,21 @@ impl Counts {
         ]
     }
 
+    /// The items that this build has tried, in a sentence; `None` if there are no items.
+    pub fn tried_in_words(self) -> Option<String> {
+        let all = self.named().iter().map(|(_, count)| *count).fold(0, u64::saturating_add);
+        let outcomes = [
+            (self.held, "held"),
+            (self.failed, "failed"),
+            (self.not_met, "not met (the fault missed)"),
+            (self.blocked, "blocked by another failure"),
+        ];
+        let tried = outcomes.iter().map(|(count, _)| *count).fold(0, u64::saturating_add);
+        let outcomes = outcomes.iter().filter(|(count, _)| *count > 0).map(|(count, name)| format!("{count} {name}"));
+        let outcomes = if tried == 0 { String::new() } else { format!(": {}", Vec::from_iter(outcomes).join(", ")) };
+        (all > 0).then(|| format!("{tried} of {all} targeted faults (items){outcomes}"))
+    }
+
     /// `12 held, 40 not tried`
     pub fn in_words(self) -> String {
         let parts = self.named().into_iter().filter(|(_, count)| *count > 0);
@@ -152,11 +168,10 @@ impl Table {
 
     /// The coverage of each level in a sentence; `None` if no item has classes.
     pub fn levels_in_words(&self) -> Option<String> {
-        let parts =
-            Vec::from_iter(LEVELS.iter().zip(&self.levels).map(|(name, Level { classes, tried, judged })| {
-                format!("{name} {tried} of {classes} ({judged} judged)")
-            }));
-        (!parts.is_empty()).then(|| format!("faults tried: {}", parts.join(", ")))
+        let parts = Vec::from_iter(LEVELS.iter().zip(&self.levels).map(|(name, Level { classes, tried, judged })| {
+            format!("{tried} of {classes} {name} ({judged} with a verdict)")
+        }));
+        (!parts.is_empty()).then(|| format!("tried {}", parts.join("; ")))
     }
 
     /// The table of one system with these counts, by situation and fault.
