@@ -13,11 +13,11 @@ pub struct Delivery {
     /// The message.
     pub id: Id,
     /// The position in the sender's order, if any.
-    pub place: Option<StreamPosition>,
+    pub position: Option<StreamPosition>,
     /// The line.
     pub at: Moment,
     /// Whether this incarnation of the node had already delivered the message, perhaps in a lost line.
-    pub again: bool,
+    pub is_repeat: bool,
     /// Whether the node need not show all earlier messages: it joined without a past, or its log has gaps.
     pub is_partial: bool,
     /// Whether a kill may have lost earlier lines of the node's log.
@@ -31,7 +31,7 @@ pub struct Delivery {
 
 /// A delivery of a message that no node broadcast.
 #[derive(Clone, Copy, Debug)]
-pub struct Invention {
+pub struct SpuriousDelivery {
     /// The node.
     pub node: Node,
     /// The message.

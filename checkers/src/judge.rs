@@ -146,7 +146,7 @@ impl Judge {
             ledger.set_members(Members::new(header), header.nodes.len());
         }
         ledger.initially = header.as_ref().and_then(|header| header.initially.clone());
-        ledger.service.has_own_requests = header.as_ref().is_some_and(|header| header.checker.is_some());
+        ledger.service.has_custom_requests = header.as_ref().is_some_and(|header| header.checker.is_some());
         ledger.judges_reads = judges_reads;
         ledger.consumers.forbids_gaps = fifo_gaps == crate::options::FifoGaps::Forbidden;
         ledger.registers.begin(header.as_ref());
@@ -431,19 +431,19 @@ impl Judge {
             self.ledger.disturbed.insert(id.at());
             self.ledger.nodes.get_mut(node).disturbed_before = self.ledger.messages.len();
         }
-        let again = !self.ledger.nodes.deliver(node, id);
-        if again {
+        let is_repeat = !self.ledger.nodes.deliver(node, id);
+        if is_repeat {
             self.ledger.redeliveries += 1;
         }
-        let place = self.ledger.place(id);
-        let is_partial = self.ledger.nodes.get(node).owes_from.is_some();
+        let position = self.ledger.position(id);
+        let is_partial = self.ledger.nodes.get(node).first_owed_id.is_some();
         let mut delivery =
-            Delivery { node, id, place, at, again, is_partial, follows_kill: false, disturbed, contested };
+            Delivery { node, id, position, at, is_repeat, is_partial, follows_kill: false, disturbed, contested };
         if self.ledger.logs.has_deliveries {
             self.mark_missing_lines(&mut delivery, sender);
         }
-        if let Some(memories) = &mut self.ledger.memories {
-            memories.record_delivery(node, id, at);
+        if let Some(volatile_state) = &mut self.ledger.volatile_state {
+            volatile_state.record_delivery(node, id, at);
         }
         // A member of a consumer group has no order of its own.
         if self.ledger.consumers.is_member(node) {
@@ -455,14 +455,14 @@ impl Judge {
 
     /// Marks a delivery if earlier lines of its node's log may be missing.
     fn mark_missing_lines(&mut self, delivery: &mut Delivery, sender: Node) {
-        let Delivery { node, id, at, again, .. } = *delivery;
+        let Delivery { node, id, at, is_repeat, .. } = *delivery;
         let logs = &mut self.ledger.logs;
         logs.record(node, at, EventKind::Deliver(id));
 
-        let follows_gap = logs.record_delivery(node, at.index, id, sender, again);
+        let follows_gap = logs.record_delivery(node, at.index, id, sender, is_repeat);
         delivery.is_partial |= follows_gap || logs.is_ambiguous_before(node, at.index);
-        delivery.follows_kill = logs.is_cut_before(node, at.index);
-        delivery.again |= delivery.follows_kill && logs.lost.excuse(node, id).is_some();
+        delivery.follows_kill = logs.may_lack_deliveries_before(node, at.index);
+        delivery.is_repeat |= delivery.follows_kill && logs.lost.excuse(node, id).is_some();
     }
 
     /// Passes a restart to the checkers, in the node's own order.
@@ -475,7 +475,7 @@ impl Judge {
             }
             Crashes::Recover => {
                 let state = self.ledger.nodes.get_mut(node);
-                state.later_life = true;
+                state.is_later_incarnation = true;
                 state.judged_restarts += 1;
             }
         }

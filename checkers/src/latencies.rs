@@ -61,7 +61,7 @@ fn visibility(reads: &Reads, names: &Names) -> Visibility {
         } else if !lacking.is_empty() {
             visibility.gone += 1;
         }
-        match outcome_of(element, elements.sight(id)) {
+        match outcome_of(element, elements.latest_reads(id)) {
             ElementOutcome::Stable(latency_ns) => {
                 visibility.stale += u64::from(latency_ns > 0);
                 latencies.push(latency_ns / 1_000);

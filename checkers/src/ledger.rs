@@ -110,7 +110,7 @@ pub struct Ledger {
     /// The nodes that share their messages, and what they have delivered.
     pub consumers: consumers::Consumers,
     /// What each node has delivered since its last restart, if a restart forgets everything.
-    pub memories: Option<volatile_state::VolatileState>,
+    pub volatile_state: Option<volatile_state::VolatileState>,
     /// Whether `commit-on-quorum` is promised or required.
     pub judges_quorums: bool,
     /// What each node applied at each index of a replicated log.
@@ -201,7 +201,7 @@ impl Ledger {
             replicas: Replicas::default(),
             tenures: Default::default(),
             consumers: Default::default(),
-            memories: None,
+            volatile_state: None,
             applied: AppliedLogs::default(),
             judges_quorums: false,
             comparison: None,
@@ -244,7 +244,7 @@ impl Ledger {
     /// Applies the rules of a messaging system that the checkers have to know.
     pub fn declare(&mut self, messaging: &Messaging, names: &Names) {
         self.consumers.declare(messaging, names);
-        self.memories = messaging.restart_forgets.then(Default::default);
+        self.volatile_state = messaging.restart_forgets.then(Default::default);
     }
 
     /// How soon a healthy majority must reply (the property `majority-serves`), if the system promises that.

@@ -10,7 +10,7 @@
 //! node's memory, all deliveries after a node's first incarnation.
 //!
 //! A position is an index in one node's deliveries. The judge calls [`Orders::deliver`] for each delivery. At the end,
-//! the checkers ask for [`Orders::fork`], [`Orders::inversions`] and [`Orders::circle`].
+//! the checkers ask for [`Orders::fork`], [`Orders::inversions`] and [`Orders::find_cycle`].
 
 pub mod merge;
 
@@ -20,7 +20,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::op::Node;
-use merge::{Edge, Sequence, circle};
+use merge::{Edge, Sequence, find_cycle};
 
 /// The delivery orders of all nodes.
 #[derive(Default)]
@@ -127,7 +127,7 @@ impl Orders {
         let node = delivery.node;
         // Skip repeated deliveries, and nodes that have lost their memory or installed a snapshot of unknown
         // deliveries.
-        if delivery.again || ledger.nodes.get(node).gone {
+        if delivery.is_repeat || ledger.nodes.get(node).gone {
             return;
         }
         if node.at() >= self.nodes.len() {
@@ -214,7 +214,7 @@ impl Orders {
 
     /// A cycle of messages that shows that no single order fits all nodes, though every two nodes agree. All message
     /// ids are below `messages`.
-    pub fn circle(&self, messages: usize) -> Option<Vec<Edge>> {
+    pub fn find_cycle(&self, messages: usize) -> Option<Vec<Edge>> {
         if !matches!(&self.state, State::Comparing(pairs) if pairs.inversions.is_empty()) {
             return None;
         }
@@ -223,7 +223,7 @@ impl Orders {
             common: &self.sequence[..deliveries.kept_from as usize],
             suffix: &deliveries.kept,
         });
-        circle(&sequences.collect::<Vec<_>>(), messages)
+        find_cycle(&sequences.collect::<Vec<_>>(), messages)
     }
 
     /// Whether this delivery could have overtaken its node's previous one.

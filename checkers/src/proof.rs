@@ -1,7 +1,7 @@
 //! Turns a checker's argument for a violation into a witness: a sentence, and the ops of the history that prove it.
 //!
 //! The judge keeps no lines of the history. When a checker finds a violation, it knows the op that completes it and can
-//! only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`Point`] for each op.
+//! only describe the earlier ones ("the broadcast of m17"). It returns a [`Proof`], with a [`CitedOp`] for each op.
 //! [`CitedOpSearch`] finds the described ops in a second reading, and stops as soon as it can. Each cited op then
 //! becomes a step of the witness, both as text ([`Step`]) and as data for reports ([`TypedStep`]).
 
@@ -25,7 +25,7 @@ pub struct Proof {
     /// The sentence of the witness.
     pub sentence: String,
     /// The ops of the argument, in its order.
-    pub points: Vec<Point>,
+    pub cited_ops: Vec<CitedOp>,
     /// The nodes in the argument, beginning with the one that broke the property, if any.
     pub nodes: Vec<Node>,
     /// The messages in the argument.
@@ -40,13 +40,13 @@ impl Proof {
     /// What violations with one cause share: their shape, their messages, and the op that their argument begins with,
     /// such as the write that all of them miss.
     pub(crate) fn cause(&self) -> (&'static str, Vec<Message>, Option<OpRef>) {
-        let first_op = self.points.first().map(|point| point.line().map_or(point.op, OpRef::Line));
+        let first_op = self.cited_ops.first().map(|cited_op| cited_op.line().map_or(cited_op.op, OpRef::Line));
         (self.shape, self.messages.clone(), first_op)
     }
 }
 
 /// An op that a proof cites, and why it matters.
-pub struct Point {
+pub struct CitedOp {
     /// Identifies the op.
     pub op: OpRef,
     /// Why the op matters to the argument.
@@ -70,7 +70,7 @@ pub struct Point {
 /// Describes an op to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpRef {
-    /// No search is needed: the checker gave the op to `Point::known`.
+    /// No search is needed: the checker gave the op to `CitedOp::known`.
     Here,
     /// The op with this index.
     Line(u64),
@@ -94,10 +94,10 @@ enum Match {
     Final,
 }
 
-impl Point {
+impl CitedOp {
     /// Cites an op that the second reading must find.
-    pub fn find(op: OpRef, fact: impl Into<String>) -> Point {
-        Point {
+    pub fn find(op: OpRef, fact: impl Into<String>) -> CitedOp {
+        CitedOp {
             op,
             fact: fact.into(),
             bar: None,
@@ -111,24 +111,24 @@ impl Point {
     }
 
     /// Cites an op that a custom checker names.
-    pub fn of_program(index: u64, fact: String) -> Point {
-        Point { is_of_program: true, ..Point::find(OpRef::Line(index), fact) }
+    pub fn of_program(index: u64, fact: String) -> CitedOp {
+        CitedOp { is_of_program: true, ..CitedOp::find(OpRef::Line(index), fact) }
     }
 
     /// Cites a known op: its line and time, its process, and what it did.
-    pub fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> Point {
+    pub fn known(at: Moment, process: &str, what: String, fact: impl Into<String>) -> CitedOp {
         let fact = fact.into();
         let step = Step { index: at.index, time: at.time, process: process.to_owned(), what, fact: fact.clone() };
-        Point { found: Some((step, TypedStep::at(at.index))), is_final: true, ..Point::find(OpRef::Here, fact) }
+        CitedOp { found: Some((step, TypedStep::at(at.index))), is_final: true, ..CitedOp::find(OpRef::Here, fact) }
     }
 
     /// Cites a known delivery.
-    pub fn delivery(at: Moment, node: &str, message: Message, fact: impl Into<String>) -> Point {
-        Point::known(at, node, format!("delivers m{message}"), fact).doing(Action::Delivers(message))
+    pub fn delivery(at: Moment, node: &str, message: Message, fact: impl Into<String>) -> CitedOp {
+        CitedOp::known(at, node, format!("delivers m{message}"), fact).doing(Action::Delivers(message))
     }
 
     /// Sets what a known op did, for reports. For any other op, the second reading sets that.
-    pub fn doing(mut self, action: Action) -> Point {
+    pub fn doing(mut self, action: Action) -> CitedOp {
         if let Some((_, typed)) = &mut self.found {
             typed.action = action;
         }
@@ -136,14 +136,14 @@ impl Point {
     }
 
     /// Adds the nodes, values and terms that the argument is about here, for reports.
-    pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> Point {
+    pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> CitedOp {
         self.subjects.extend(subjects);
         self
     }
 
     /// Sets which failure this op reports, so that programs can distinguish failures.
-    pub fn with_details(self, details: Details) -> Point {
-        Point { details: Some(Box::new(details)), ..self }
+    pub fn with_details(self, details: Details) -> CitedOp {
+        CitedOp { details: Some(Box::new(details)), ..self }
     }
 
     /// The details of the witness, which are kept with its last cited op.
@@ -157,8 +157,8 @@ impl Point {
     }
 
     /// Adds the interval of the operation.
-    pub fn with_bar(self, bar: Bar) -> Point {
-        Point { bar: Some(bar), ..self }
+    pub fn with_bar(self, bar: Bar) -> CitedOp {
+        CitedOp { bar: Some(bar), ..self }
     }
 
     /// Accepts `op` as the cited one if it matches, unless a final match has been found already.
@@ -304,15 +304,15 @@ impl CitedOpSearch {
             done: false,
         };
         for (proof_index, proof) in proofs.iter().enumerate() {
-            for (point_index, point) in proof.points.iter().enumerate() {
-                if let OpRef::Line(index) = point.op {
-                    search.by_line.entry(index).or_default().push((proof_index, point_index));
+            for (cited_index, cited_op) in proof.cited_ops.iter().enumerate() {
+                if let OpRef::Line(index) = cited_op.op {
+                    search.by_line.entry(index).or_default().push((proof_index, cited_index));
                     search.last_named_line = search.last_named_line.max(index);
                 }
 
-                let Some(message) = point.op.message() else { continue };
-                search.by_message.entry(message).or_default().push((proof_index, point_index));
-                match point.op {
+                let Some(message) = cited_op.op.message() else { continue };
+                search.by_message.entry(message).or_default().push((proof_index, cited_index));
+                match cited_op.op {
                     OpRef::DeliveryBefore(.., index) => search.last_named_line = search.last_named_line.max(index),
                     _ => {
                         search.anywhere += 1;
@@ -341,18 +341,18 @@ impl CitedOpSearch {
             Event::Other(other) if other.f == crate::logs::SEND => other.message(),
             _ => None,
         };
-        if let Some(points) = message.and_then(|message| self.by_message.get_mut(&message)) {
-            for (proof_index, point_index) in points {
-                let point = &mut proofs[*proof_index].points[*point_index];
-                let was_open = !point.is_final;
-                point.offer(op, names);
-                if was_open && point.is_final {
+        if let Some(cited_ops) = message.and_then(|message| self.by_message.get_mut(&message)) {
+            for (proof_index, cited_index) in cited_ops {
+                let cited_op = &mut proofs[*proof_index].cited_ops[*cited_index];
+                let was_open = !cited_op.is_final;
+                cited_op.offer(op, names);
+                if was_open && cited_op.is_final {
                     self.anywhere -= 1;
                 }
             }
         }
-        for (proof_index, point_index) in self.by_line.get(&op.index).into_iter().flatten() {
-            proofs[*proof_index].points[*point_index].offer(op, names);
+        for (proof_index, cited_index) in self.by_line.get(&op.index).into_iter().flatten() {
+            proofs[*proof_index].cited_ops[*cited_index].offer(op, names);
         }
 
         self.done = op.index >= self.last_named_line && (self.anywhere == 0 || op.index >= self.give_up_line);
@@ -362,9 +362,9 @@ impl CitedOpSearch {
 impl Proof {
     /// The index of the last known op, or the end of the file if none is known.
     fn completed_at(&self) -> u64 {
-        let lines = self.points.iter().filter_map(|point| match point.op {
+        let lines = self.cited_ops.iter().filter_map(|cited_op| match cited_op.op {
             OpRef::Line(index) => Some(index),
-            _ => point.line(),
+            _ => cited_op.line(),
         });
         lines.max().unwrap_or(u64::MAX)
     }
@@ -372,18 +372,18 @@ impl Proof {
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
     pub fn into_witness(mut self, faults: &[RecordedFault], members: &Members, names: &Names) -> (Witness, TypedSteps) {
         // The witness names the first of `nodes`. For a checker program, that is the node of the last op that has one.
-        self.nodes.extend(self.points.iter().rev().filter_map(|point| point.node));
-        let mut bars: Vec<Bar> = self.points.iter().filter_map(|point| point.bar.clone()).collect();
+        self.nodes.extend(self.cited_ops.iter().rev().filter_map(|cited_op| cited_op.node));
+        let mut bars: Vec<Bar> = self.cited_ops.iter().filter_map(|cited_op| cited_op.bar.clone()).collect();
         bars.sort_by_key(|bar| bar.lines.first().copied());
-        let details = self.points.iter_mut().find_map(|point| point.details.take());
+        let details = self.cited_ops.iter_mut().find_map(|cited_op| cited_op.details.take());
 
         // Cited ops that the second reading did not find are left out.
         let mut steps = Vec::new();
         let mut typed = Vec::new();
-        for point in self.points {
-            let Some((mut step, mut typed_step)) = point.found else { continue };
+        for cited_op in self.cited_ops {
+            let Some((mut step, mut typed_step)) = cited_op.found else { continue };
             mark_node(&mut step, names);
-            typed_step.subjects.extend(point.subjects);
+            typed_step.subjects.extend(cited_op.subjects);
             steps.push(step);
             typed.push(typed_step);
         }

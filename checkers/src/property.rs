@@ -4,7 +4,7 @@
 //! message is final; [`crate::judge`] holds it back until then. So findings do not depend on how pipes race.
 
 use crate::census::Census;
-pub use crate::delivery::{Delivery, Invention};
+pub use crate::delivery::{Delivery, SpuriousDelivery};
 use crate::header::{Acknowledges, Condition};
 use crate::isolation::analysis::Analysis;
 use crate::ledger::Ledger;
@@ -19,7 +19,7 @@ use crate::messaging::Gaps;
 use crate::op::{Names, Node};
 use crate::options::FifoGaps;
 use crate::orders::Orders;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::statistics::Availability;
 use crate::steps::{Action, Subject};
 use crate::tally::Tally;
@@ -43,7 +43,7 @@ pub trait Property {
     }
 
     /// Whether the checker wants deliveries of messages that no node broadcast. Called once.
-    fn wants_inventions(&self) -> bool {
+    fn wants_spurious_deliveries(&self) -> bool {
         false
     }
 
@@ -70,7 +70,7 @@ pub trait Property {
     fn delivered(&mut self, _ledger: &Ledger, _delivery: &Delivery) {}
 
     /// A node delivered a message that no node broadcast.
-    fn invented(&mut self, _invention: &Invention) {}
+    fn delivered_spurious(&mut self, _invention: &SpuriousDelivery) {}
 
     /// A node restarted without its memory (mode `stop`), in its own order.
     fn restarted(&mut self, _node: Node) {}
@@ -143,7 +143,7 @@ pub struct Finding {
     /// How often the property could have been violated.
     pub exercised: u64,
     /// What else the verdict has to say about the property.
-    pub remark: Option<Remark>,
+    pub note: Option<Note>,
     /// Why the property is not proven, even if it holds.
     pub unproven: Option<String>,
     /// Whether missing deliveries had to be excused. The history then proves no model of broadcast.
@@ -161,7 +161,7 @@ pub enum Severity {
 }
 
 /// A sentence that a checker adds to the verdict on its property.
-pub enum Remark {
+pub enum Note {
     /// What was excused, if the property held.
     Excused(String),
     /// Why the promise does not cover these violations.
@@ -178,7 +178,7 @@ impl Finding {
             doubt: None,
             unknown: None,
             exercised,
-            remark: None,
+            note: None,
             unproven: None,
             has_excused_loss: false,
             gaps: Gaps::default(),
@@ -203,34 +203,34 @@ impl Finding {
             self.gaps.add(other.gaps);
         }
 
-        self.remark = other.remark.or(self.remark);
+        self.note = other.note.or(self.note);
         self.has_excused_loss |= other.has_excused_loss;
         self.exercised += other.exercised;
-        self.or_unknown(other.unknown).or_unproven(other.unproven)
+        self.unknown_if_held(other.unknown).unproven_if_held(other.unproven)
     }
 
     /// Makes the result unknown for this cause if there is no violation. A violation still counts. An earlier cause
     /// wins.
-    pub fn or_unknown(self, cause: Option<impl Into<Unknown>>) -> Finding {
+    pub fn unknown_if_held(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { unknown: self.unknown.or(cause.map(Into::into)), ..self }
     }
 
     /// Makes the result unknown for this cause if there are violations, which it puts in doubt. An earlier cause wins.
-    pub fn or_doubt(self, cause: Option<impl Into<Unknown>>) -> Finding {
+    pub fn unknown_if_violated(self, cause: Option<impl Into<Unknown>>) -> Finding {
         Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
     }
 
     /// Marks the property as not proven for this cause if it holds. It stays valid. An earlier cause wins.
-    pub fn or_unproven(self, cause: Option<String>) -> Finding {
+    pub fn unproven_if_held(self, cause: Option<String>) -> Finding {
         Finding { unproven: self.unproven.or(cause), ..self }
     }
 
     /// Adds notes on what was not judged, which the verdict shows if the property held.
-    pub fn noting(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
+    pub fn with_notes(mut self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
         for added in notes.into_iter().flatten() {
-            match &mut self.remark {
-                Some(Remark::Excused(text)) => *text += &format!("; {added}"),
-                remark => *remark = Some(Remark::Excused(added)),
+            match &mut self.note {
+                Some(Note::Excused(text)) => *text += &format!("; {added}"),
+                note => *note = Some(Note::Excused(added)),
             }
         }
         self
@@ -243,8 +243,8 @@ impl Finding {
 
         // An adapter reports acknowledgements, so what a crashed sender had not acknowledged was never owed.
         let is_from_logs = logs.has_deliveries || logs.declares(BROADCAST);
-        let finding = if is_from_logs { self.or_unproven(losses) } else { self.noting([losses]) };
-        finding.or_unknown(absences.unknown(logs)).noting([absences.in_flight()])
+        let finding = if is_from_logs { self.unproven_if_held(losses) } else { self.with_notes([losses]) };
+        finding.unknown_if_held(absences.unknown(logs)).with_notes([absences.in_flight()])
     }
 }
 
@@ -279,8 +279,9 @@ impl Ending<'_> {
     }
 
     /// Cites the `drained` line, as the last op of a proof that an event never happened.
-    pub fn last_point(&self, fact: String) -> Point {
-        Point::known(self.last, "nemesis", "declares the run healed and drained".to_owned(), fact).doing(Action::Drains)
+    pub fn cite_end(&self, fact: String) -> CitedOp {
+        CitedOp::known(self.last, "nemesis", "declares the run healed and drained".to_owned(), fact)
+            .doing(Action::Drains)
     }
 
     /// The nodes that a sentence names with [`listed`], as subjects.
@@ -294,7 +295,7 @@ impl Ending<'_> {
     }
 
     /// The nodes that served clients at the beginning.
-    pub fn founders(&self) -> impl Iterator<Item = Node> {
+    pub fn initial_replicas(&self) -> impl Iterator<Item = Node> {
         let members = &self.ledger.members;
         self.processes.iter().copied().filter(|node| members.is_initial_member(*node) && members.serves(*node))
     }
@@ -356,14 +357,14 @@ impl Ending<'_> {
         } else {
             None
         };
-        Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(unknown)
+        Finding::of_safety(tally, exercised).unknown_if_violated(doubt).unknown_if_held(unknown)
     }
 
     /// The finding of a liveness checker that requires deliveries.
     pub fn finding_of_deliveries(&self, tally: Tally<Proof>, exercised: u64, absences: &Absences) -> Finding {
         let no_receiver = self.correct_receivers().is_empty().then_some("no node that receives messages is correct");
-        let finding = self.finding_of_liveness(tally, exercised).or_unknown(no_receiver);
-        finding.or_unknown(self.largest_backlog(absences)).with_absences(absences, &self.ledger.logs)
+        let finding = self.finding_of_liveness(tally, exercised).unknown_if_held(no_receiver);
+        finding.unknown_if_held(self.largest_backlog(absences)).with_absences(absences, &self.ledger.logs)
     }
 
     /// Why these absences leave a property unknown, with the names of a receiver that is far behind and its sender.
@@ -385,7 +386,7 @@ impl Ending<'_> {
     pub fn excused(&self) -> Option<String> {
         let each = self.processes.iter().filter(|node| self.ledger.members.has(**node)).filter_map(|node| {
             let state = self.ledger.nodes.get(*node);
-            let fault = &state.impairment.as_ref().filter(|_| state.is_excused())?.fault;
+            let fault = &state.disk_fault.as_ref().filter(|_| state.is_excused())?.fault;
             let error = state.error.as_ref().filter(|_| self.ledger.is_out_of_action(*node))?;
             Some(format!("{} did not come back after {fault}, with {error}", self.name(*node)))
         });

@@ -68,7 +68,7 @@ fn counts(end: &Ending<'_>) -> (u64, u64) {
     let mut missed = 0;
     for at in end.ledger.faults.fault_free.undisturbed_messages(end.ledger.messages.len()).into_iter().flatten() {
         let id = Id(at as u32);
-        let has = |node| end.ledger.nodes.get(node).ever(id);
+        let has = |node| end.ledger.nodes.get(node).has_ever_delivered(id);
         if messages < MESSAGES_MAX && has(end.ledger.messages.get(id).sender) {
             messages += 1;
             missed += u64::from(!end.group.iter().all(|node| has(*node)));

@@ -7,7 +7,7 @@ use serde_json::{Number, Value};
 
 use super::{Dialect, ENDS_WORD, Parser};
 use crate::excerpt::excerpt;
-use crate::ledger::reads::whole;
+use crate::ledger::reads::as_integer;
 
 /// The most digits of a decimal that every `f64` keeps.
 const DIGITS_EXACT: usize = 15;
@@ -61,7 +61,7 @@ impl<'a> Parser<'a> {
             // In JSON, 1.0 and 1 are the same number.
             if self.dialect == Dialect::Json
                 && number.is_f64()
-                && let Some(integer) = whole(&number)
+                && let Some(integer) = as_integer(&number)
             {
                 return Ok(Value::from(integer));
             }

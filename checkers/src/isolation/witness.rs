@@ -19,7 +19,7 @@ use super::versions::Versions;
 use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, Transaction};
 use crate::op::{Kind, Names, Node};
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::text::shortened;
 use crate::verdict::Bar;
 
@@ -97,25 +97,25 @@ impl Explanation {
         }
 
         let sentence = self.sentence.clone();
-        let points =
-            self.participants.iter().enumerate().map(|(at, participant)| participant.point(at, names)).collect();
-        Proof { sentence, points, nodes, messages: Vec::new(), shape: self.shape, consequence_of: None }
+        let cited_ops =
+            self.participants.iter().enumerate().map(|(at, participant)| participant.cited_op(at, names)).collect();
+        Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: self.shape, consequence_of: None }
     }
 }
 
 impl Participant {
     /// The transaction as op number `at` of a witness. Unless it is only evidence, it gets an interval in the diagram.
-    fn point(&self, at: usize, names: &Names) -> Point {
+    fn cited_op(&self, at: usize, names: &Names) -> CitedOp {
         let Transaction { called, ended, client, node, outcome, .. } = self.transaction;
-        let point = Point::known(ended, &format!("client {client}"), self.what.clone(), self.fact.clone());
+        let cited_op = CitedOp::known(ended, &format!("client {client}"), self.what.clone(), self.fact.clone());
         if self.role == Role::Evidence {
-            return point;
+            return cited_op;
         }
 
         // The two lines are the same if the history lacks the invocation or the completion.
         let mut lines = vec![called.index, ended.index];
         lines.dedup();
-        point.with_bar(Bar {
+        cited_op.with_bar(Bar {
             client,
             node: names.name(node).to_owned(),
             what: name(at),

@@ -57,11 +57,10 @@ impl Judge {
             for line in self.hold_back.take_all(node) {
                 match line {
                     WaitingLine::Applied(until) if has_senders => {
-                        for step in &reports[done..until] {
-                            deliveries
-                                .after(step)
-                                .into_iter()
-                                .for_each(|message| self.hold_back.push(node, WaitingLine::Delivery(message, step.at)));
+                        for report in &reports[done..until] {
+                            deliveries.after(report).into_iter().for_each(|message| {
+                                self.hold_back.push(node, WaitingLine::Delivery(message, report.at))
+                            });
                         }
                         done = until;
                     }

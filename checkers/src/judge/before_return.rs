@@ -106,8 +106,8 @@ impl Judge {
         let logs = &self.ledger.logs;
         earlier.ledger.logs.summary = Summary { settled: false, ..logs.summary.clone() };
         earlier.ledger.logs.has_summary = logs.has_summary;
-        if let (Some(watch), Some(final_watch)) = (&mut earlier.ledger.logs.watch, &logs.watch) {
-            watch.flushing.clone_from(&final_watch.flushing);
+        if let (Some(monitor), Some(final_watch)) = (&mut earlier.ledger.logs.monitor, &logs.monitor) {
+            monitor.flushing.clone_from(&final_watch.flushing);
         }
         earlier.drained(Close::Drained, &value, names);
         earlier.ledger.transactions.close();

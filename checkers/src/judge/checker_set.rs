@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::ledger::Ledger;
 use crate::ledger::messages::Id;
 use crate::op::Node;
-use crate::property::{Delivery, Invention, NodeReport, Property, RecordedRequest};
+use crate::property::{Delivery, NodeReport, Property, RecordedRequest, SpuriousDelivery};
 
 /// The checkers of one judge. Each list of positions in `all` has those that want one kind of event.
 pub(super) struct CheckerSet {
@@ -24,7 +24,7 @@ impl CheckerSet {
     pub fn new(all: Vec<Box<dyn Property>>) -> Self {
         let for_deliveries = (0..all.len()).filter(|at| all[*at].wants_deliveries()).collect();
         let for_broadcasts = (0..all.len()).filter(|at| all[*at].wants_broadcasts()).collect();
-        let for_spurious = (0..all.len()).filter(|at| all[*at].wants_inventions()).collect();
+        let for_spurious = (0..all.len()).filter(|at| all[*at].wants_spurious_deliveries()).collect();
 
         let mut for_requests: BTreeMap<&'static str, Vec<usize>> = BTreeMap::new();
         for (at, checker) in all.iter().enumerate() {
@@ -71,9 +71,9 @@ impl CheckerSet {
         }
     }
 
-    pub fn invented(&mut self, delivery: &Invention) {
+    pub fn delivered_spurious(&mut self, delivery: &SpuriousDelivery) {
         for at in &self.for_spurious {
-            self.all[*at].invented(delivery);
+            self.all[*at].delivered_spurious(delivery);
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
     let service = &ledger.service;
     // The requests after the heal are not part of the plan, and no fault affects them.
     let disturbed = service.of(Period::Faulty);
-    let planned = service.of(Period::Calm).and(&disturbed);
+    let planned = service.of(Period::FaultFree).and(&disturbed);
     // An older run, whose header has no `settle_us`, did not record which requests its adapter lacks either.
     let is_unrecorded = header.is_some_and(|header| header.checksum.is_some() && header.settle_us.is_none());
     let is_refused = |kind: &str| {
@@ -34,7 +34,7 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reas
     };
     let lacks = |kind: &str| {
         OPTIONAL.contains(&kind)
-            && !service.has_own_requests
+            && !service.has_custom_requests
             && (is_unrecorded || service.unsupported.iter().any(|name| name == kind))
             && is_refused(kind)
     };
@@ -101,7 +101,7 @@ fn unanswered(requests: &ByKind, min_tries: u64, when: &str) -> Option<String> {
 }
 
 fn nothing_polled(requests: &ByKind, ledger: &Ledger) -> Option<String> {
-    let sent = ledger.topics.given;
+    let sent = ledger.topics.acknowledged_sends;
     let polled = ledger.topics.polled;
     let (_, polls) = requests.iter().find(|(kind, _)| kind.f == "poll")?;
     (sent > 0 && polls.asked > 0 && polled == 0).then(|| {

@@ -7,7 +7,7 @@ use super::Judge;
 use super::requests::{RequestInfo, node_of};
 use crate::op::{Kind, Names, Op, Other};
 use crate::own::{Answer, OwnChecker, ProgramVerdict, Violation};
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
@@ -55,11 +55,11 @@ impl CustomChecker {
             }
             // A checker may rely on replies that an outage has prevented.
             ProgramVerdict::Failed(reason) if has_replies => {
-                return Finding::of_safety(tally, 0).or_unknown(Some(Unknown::checker_error(reason)));
+                return Finding::of_safety(tally, 0).unknown_if_held(Some(Unknown::checker_error(reason)));
             }
             ProgramVerdict::Unknown(reason) | ProgramVerdict::Failed(reason) => (Some(0), Some(reason)),
         };
-        Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)).or_unknown(unknown)
+        Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)).unknown_if_held(unknown)
     }
 }
 
@@ -94,6 +94,6 @@ fn proof(Violation { mut sentence, ops, .. }: Violation) -> Proof {
     if left_out > 0 {
         sentence += &format!("; the proof takes {} ops, and here are the last {SHOWN}", ops.len());
     }
-    let points = ops.into_iter().skip(left_out).map(|(index, fact)| Point::of_program(index, fact)).collect();
-    Proof { sentence, points, nodes: Vec::new(), messages: Vec::new(), shape: "", consequence_of: None }
+    let cited_ops = ops.into_iter().skip(left_out).map(|(index, fact)| CitedOp::of_program(index, fact)).collect();
+    Proof { sentence, cited_ops, nodes: Vec::new(), messages: Vec::new(), shape: "", consequence_of: None }
 }

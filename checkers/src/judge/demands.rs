@@ -26,7 +26,7 @@ use crate::logs::Owed;
 use crate::messaging::{Messaging, Subscriptions};
 use crate::op::Node;
 use crate::options::FifoGaps;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
@@ -48,7 +48,7 @@ struct Period {
 /// The messages of a history, with their times.
 struct Traffic<'a> {
     end: &'a Ending<'a>,
-    watch: &'a LogMonitor,
+    monitor: &'a LogMonitor,
     messaging: &'a Messaging,
     /// The messages that count as broadcast.
     sent: Vec<SentMessage<'a>>,
@@ -105,8 +105,8 @@ pub(super) fn judge(evidence: &Evidence<'_>, recording: Option<&Recording>) -> B
 /// What the demand still waits for, if the history ends in the middle of it.
 pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
     let ledger = end.ledger;
-    let watch = ledger.logs.watch.as_ref()?;
-    let demand = watch.demand.filter(|demand| demand.ended.is_none())?;
+    let monitor = ledger.logs.monitor.as_ref()?;
+    let demand = monitor.demand.filter(|demand| demand.ended.is_none())?;
     let is_unmet = |property: &str| {
         let Some(Judged { verdict, proofs, .. }) = judged.iter().find(|judged| judged.verdict.property == property)
         else {
@@ -128,11 +128,11 @@ pub(super) fn owed(judged: &[Judged], end: &Ending<'_>) -> Option<Owed> {
         until_ns = senders::awaited_until_ns(&traffic, demand);
     }
     if lacks_leader {
-        until_ns = until_ns.max(demand.began.time.saturating_add(watch.settle_ns));
+        until_ns = until_ns.max(demand.began.time.saturating_add(monitor.settle_ns));
     }
     if lacks_delivery {
-        let latest_ns = ledger.awaited_until_ns(watch, demand, &ledger.owed_from());
-        until_ns = until_ns.max(latest_ns.saturating_add(watch.settle_ns));
+        let latest_ns = ledger.awaited_until_ns(monitor, demand, &ledger.owed_from());
+        until_ns = until_ns.max(latest_ns.saturating_add(monitor.settle_ns));
     }
     Some(Owed { until_ns, lacks_delivery, lacks_leader })
 }
@@ -150,7 +150,7 @@ fn delivery_promises(end: &Ending<'_>) -> impl Iterator<Item = &'static str> {
 impl<'a> Traffic<'a> {
     fn new(end: &'a Ending<'a>, recording: Option<&'a Recording>) -> Option<Self> {
         let ledger = end.ledger;
-        let watch = ledger.logs.watch.as_ref()?;
+        let monitor = ledger.logs.monitor.as_ref()?;
         let messaging = &ledger.guarantees.as_ref()?.messaging;
 
         let mut deliveries = BTreeMap::new();
@@ -177,11 +177,11 @@ impl<'a> Traffic<'a> {
         for (id, sender, time_ns) in ledger.timed_sends(&ledger.owed_from()) {
             let later_crash = crashes.get(&sender).and_then(|times| times.iter().copied().find(|ns| *ns >= time_ns));
             // A message may reach a receiver after its sender has crashed, and then no later crash is the cause.
-            let released_ns = if ledger.is_open(id) { later_crash.unwrap_or(0) } else { u64::MAX };
+            let released_ns = if ledger.may_be_unsent(id) { later_crash.unwrap_or(0) } else { u64::MAX };
             let group = group_of.as_ref().and_then(|group_of| group_of(ledger.messages.get(id).number));
             sent.push(SentMessage { id, sender, group, time_ns, released_ns });
         }
-        Some(Self { end, watch, messaging, sent, deliveries, first_deliveries_ns })
+        Some(Self { end, monitor, messaging, sent, deliveries, first_deliveries_ns })
     }
 
     /// The periods that can be judged. If members change or deliveries are compared by index, only the final one can.
@@ -189,13 +189,13 @@ impl<'a> Traffic<'a> {
         let ledger = self.end.ledger;
         let mut periods = Vec::new();
         if !ledger.members.is_dynamic && ledger.comparison.is_none() {
-            for &(from_ns, to) in &self.watch.stretches {
-                let fresh_ns = from_ns.saturating_add(self.watch.settle_ns);
+            for &(from_ns, to) in &self.monitor.fault_free_periods {
+                let fresh_ns = from_ns.saturating_add(self.monitor.settle_ns);
                 periods.push(Period { times: from_ns..to.time, fresh_ns, last_line: Some(to) });
             }
         }
-        if let Some(demand) = self.watch.demand {
-            let times = self.watch.heal_ns..demand.ended.unwrap_or(self.end.last).time;
+        if let Some(demand) = self.monitor.demand {
+            let times = self.monitor.heal_ns..demand.ended.unwrap_or(self.end.last).time;
             periods.push(Period { times, fresh_ns: demand.began.time, last_line: None });
         }
         periods
@@ -217,7 +217,7 @@ impl<'a> Traffic<'a> {
 
     /// Whether a message that is owed since this time had a full `settle` to arrive, after the period's first `settle`.
     fn is_overdue(&self, since_ns: u64, period: &Period) -> bool {
-        since_ns.max(period.fresh_ns).saturating_add(self.watch.settle_ns) <= period.times.end
+        since_ns.max(period.fresh_ns).saturating_add(self.monitor.settle_ns) <= period.times.end
     }
 
     /// Whether a node has delivered anything by the end of a period. A first start may take longer than a recovery.
@@ -246,10 +246,10 @@ impl Period {
     }
 
     /// The end of the period, as the last op of a proof.
-    fn last_point(&self, traffic: &Traffic<'_>, fact: String) -> Point {
+    fn cite_end(&self, traffic: &Traffic<'_>, fact: String) -> CitedOp {
         match self.last_line {
-            Some(at) => Point::known(at, "nemesis", "ends a stretch without faults".to_owned(), fact),
-            None => traffic.end.last_point(fact),
+            Some(at) => CitedOp::known(at, "nemesis", "ends a stretch without faults".to_owned(), fact),
+            None => traffic.end.cite_end(fact),
         }
     }
 }
@@ -273,9 +273,9 @@ impl Shortfall {
 
     fn into_finding(self, end: &Ending<'_>) -> Finding {
         Finding::of_safety(self.tally, 0)
-            .or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
-            .or_unknown(self.unknown)
-            .or_unproven(self.unproven)
+            .unknown_if_violated(end.finding_of_liveness(Tally::new(), 0).doubt)
+            .unknown_if_held(self.unknown)
+            .unproven_if_held(self.unproven)
             .with_absences(&self.absences, &end.ledger.logs)
     }
 }

@@ -17,7 +17,7 @@ use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::proof::Proof;
 use crate::properties::{applied_log, consumers};
-use crate::property::{Ending, Finding, Remark, listed};
+use crate::property::{Ending, Finding, Note, listed};
 use crate::table::{Checker, Feed, find};
 use crate::tally::Tally;
 use crate::unknown::{Unknown, UnknownKind};
@@ -57,7 +57,7 @@ pub(super) struct Limits {
 fn not_judged(why: String) -> Finding {
     Finding {
         unknown: Some(why.clone().into()),
-        remark: Some(Remark::NotInForce(why)),
+        note: Some(Note::NotInForce(why)),
         ..Finding::of_safety(Tally::new(), 0)
     }
 }
@@ -118,17 +118,18 @@ impl Evidence<'_> {
         // An id that was broadcast twice, or a replayed delivery, can fake a violation unless indexes identify the
         // deliveries. `no-duplication` relies on unique ids even then.
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
-            finding = finding.or_doubt(self.end.ledger.logs.reused());
+            finding = finding.unknown_if_violated(self.end.ledger.logs.reused());
         }
         if feed.is_of_order() && !is_by_index {
             let why = "after a restart, a node may have repeated deliveries that are in the missing lines of its log";
-            finding = finding.or_doubt(self.end.ledger.logs.gaps.may_replay.then_some(why));
+            finding = finding.unknown_if_violated(self.end.ledger.logs.gaps.may_replay.then_some(why));
             if checker.name == "fifo-order" {
                 finding.tally = finding.tally.map(|proof| self.with_sender(proof));
             }
             let redeliveries = if is_promised { self.redeliveries() } else { None };
-            finding =
-                finding.noting([self.assumed_publishers(), redeliveries]).or_unproven(self.excused_skips(checker));
+            finding = finding
+                .with_notes([self.assumed_publishers(), redeliveries])
+                .unproven_if_held(self.excused_skips(checker));
         }
         finding
     }
@@ -140,7 +141,7 @@ impl Evidence<'_> {
         let Some(id) = proof.messages.first().and_then(|message| ledger.messages.lookup(*message)) else {
             return proof;
         };
-        if let Some(last) = proof.points.last_mut() {
+        if let Some(last) = proof.cited_ops.last_mut() {
             last.details_mut().sender = Some(self.end.name(ledger.messages.get(id).sender).to_owned());
         }
         if ledger.logs.summary.assumes_numbers && proof.shape == "gap" {
@@ -192,7 +193,7 @@ impl Evidence<'_> {
             // If a description defines its own requests, their names say nothing about their meaning.
             Feed::Requests(kinds) => {
                 kinds.iter().any(|f| ledger.service.has_seen(f) || ledger.requests.counts.contains_key(*f))
-                    && !ledger.service.has_own_requests
+                    && !ledger.service.has_custom_requests
             }
             Feed::Registers => !ledger.registers.all.is_empty(),
             Feed::Elements => {
@@ -238,7 +239,7 @@ impl Evidence<'_> {
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         let lacks_messages = feed.is_of_messages() && messages == 0 && end.ledger.comparison.is_none();
         // `summary.unlogged` counts the messages that have no broadcast line.
-        let lacks_senders = needs_senders && messages <= logs.anonymous;
+        let lacks_senders = needs_senders && messages <= logs.delivery_only_messages;
         let lacks_broadcasts = feed == Feed::Broadcasts && logs.summary.unlogged >= messages as u64;
         if lacks_messages || lacks_senders || lacks_broadcasts {
             return Some(self.unreported(BROADCAST));

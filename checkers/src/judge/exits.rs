@@ -105,7 +105,7 @@ impl Judge {
         let is_member = self.ledger.members.has(node);
         let state = self.ledger.nodes.get_mut(node);
         // A disk fault excuses the crash. A member with all its daemons may not exit at all, which `exit` reports.
-        if state.impairment.is_some() || is_member && !state.has_lost_daemon {
+        if state.disk_fault.is_some() || is_member && !state.has_lost_daemon {
             return None;
         }
 
@@ -139,7 +139,7 @@ impl Judge {
         if !is_memory_safe || state.disk_excuse.has_damaged_files() {
             return None;
         }
-        Some(&state.impairment.as_ref()?.fault)
+        Some(&state.disk_fault.as_ref()?.fault)
     }
 
     /// Counts a crash of a joining node, and returns whether it is a further one. The first is tolerated, because some
@@ -165,7 +165,7 @@ impl Judge {
         let state = self.ledger.nodes.get_mut(node);
         state.is_terminating = kind == Kind::Invoke;
 
-        let is_impaired = state.impairment.is_some();
+        let is_impaired = state.disk_fault.is_some();
         for (daemon, status) in value["statuses"].as_object().into_iter().flatten() {
             let status = status.as_str().unwrap_or_default();
             let counts = !is_impaired || is_segmentation_fault(status) && self.io_error_without_excuse(node).is_some();
@@ -197,7 +197,7 @@ impl Judge {
 
         // A reason to exit is no reason for a memory error, in a log as in a status.
         let is_memory_error =
-            value["memory_error"] == true && !is_joining && self.ledger.nodes.get(node).impairment.is_none();
+            value["memory_error"] == true && !is_joining && self.ledger.nodes.get(node).disk_fault.is_none();
         if !is_memory_error && self.excuses_lines(node, &daemon) {
             return None;
         }
@@ -221,7 +221,7 @@ impl Judge {
                 && fault.node == Some(node)
                 && fault.process.as_deref().is_none_or(|killed| shortened(killed) != daemon)
         });
-        state.impairment.is_some() || state.has_lost_daemon || state.is_terminating || lacks_other_daemon
+        state.disk_fault.is_some() || state.has_lost_daemon || state.is_terminating || lacks_other_daemon
     }
 }
 

@@ -29,7 +29,7 @@ use super::{Judge, demands};
 use crate::messaging::{Group, GroupCount, Messaging, Subscriptions};
 use crate::op::{Names, Node, Op};
 use crate::proof::Proof;
-use crate::property::{Finding, Property, Remark, Severity};
+use crate::property::{Finding, Note, Property, Severity};
 use crate::table::Checker;
 use crate::tally::Tally;
 use crate::text::quoted;
@@ -134,7 +134,7 @@ impl Judge {
         ungrouped.by_receiver.retain(|node, _| !messaging.subscribes.contains_key(names.name(*node)));
         silences.merge(ungrouped);
         if let Some(deafness) = in_groups.or_else(|| silences.deafness(names)) {
-            findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).or_unknown(Some(deafness)));
+            findings.add("fifo-order", Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(deafness)));
         }
         self.ledger.logs.lost.possible_repeats = possible_repeats;
         findings.with_naming_mistakes(&recording, &messaging, &filters)
@@ -146,7 +146,7 @@ impl GroupFindings {
     pub fn finish_and_judge(&mut self, checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
         let mut finding = match self.merged.remove(checker.name) {
             Some(Merged { finding, groups_with_notes }) => finding
-                .noting([(groups_with_notes > 1)
+                .with_notes([(groups_with_notes > 1)
                     .then(|| format!("other groups with such remarks: {}", groups_with_notes - 1))]),
             None => finding_of(checker, state, evidence.end),
         };
@@ -169,7 +169,7 @@ impl GroupFindings {
         let has_sessions = messaging.subscriptions == Subscriptions::FromNow;
 
         let each = self.merged.into_iter().map(|(property, Merged { finding, groups_with_notes })| {
-            let mut finding = finding.or_doubt(conflict.clone()).or_unknown(conflict.clone());
+            let mut finding = finding.unknown_if_violated(conflict.clone()).unknown_if_held(conflict.clone());
             let is_of_sessions = has_sessions && property == "fifo-order";
             if let Some(unused) =
                 unused.as_ref().filter(|_| is_of_sessions || demands::OF_DELIVERIES.contains(&property))
@@ -177,7 +177,7 @@ impl GroupFindings {
                 finding = unused.qualify(finding);
             }
             if is_of_sessions {
-                finding = finding.or_unproven(filters.mistake());
+                finding = finding.unproven_if_held(filters.mistake());
             }
             (property, Merged { finding, groups_with_notes })
         });
@@ -185,7 +185,7 @@ impl GroupFindings {
     }
 
     fn add(&mut self, property: &'static str, finding: Finding) {
-        let groups_with_notes = u64::from(finding.remark.is_some() || finding.unproven.is_some());
+        let groups_with_notes = u64::from(finding.note.is_some() || finding.unproven.is_some());
         let merged = match self.merged.remove(property) {
             Some(known) => Merged {
                 finding: known.finding.worst(finding),
@@ -203,7 +203,7 @@ fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
     if let Some(unknown) = &mut finding.unknown {
         name_in(&mut unknown.why);
     }
-    if let Some(Remark::Excused(text)) = &mut finding.remark {
+    if let Some(Note::Excused(text)) = &mut finding.note {
         name_in(text);
     }
     if let Some(why) = &mut finding.unproven {
@@ -212,7 +212,7 @@ fn in_group(mut finding: Finding, name: &str, group: &Arc<Group>) -> Finding {
 
     finding.tally = finding.tally.map(|mut proof: Proof| {
         name_in(&mut proof.sentence);
-        if let Some(last) = proof.points.last_mut() {
+        if let Some(last) = proof.cited_ops.last_mut() {
             last.details_mut().group = Some(Arc::clone(group));
         }
         proof

@@ -16,7 +16,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
-use crate::property::Invention;
+use crate::property::SpuriousDelivery;
 
 /// How many lines can wait; they take a gigabyte.
 pub const WAITING_MAX: usize = if cfg!(test) { 100 } else { 1 << 25 };
@@ -273,7 +273,7 @@ impl Judge {
             }
             (WaitingLine::Delivery(message, _), None) if self.untracked_messages.contains(&message) => {}
             (WaitingLine::Delivery(message, at), None) => {
-                self.checkers.invented(&Invention { node, message, at });
+                self.checkers.delivered_spurious(&SpuriousDelivery { node, message, at });
             }
         }
     }

@@ -40,12 +40,12 @@ impl Judge {
         let intact = Vec::<String>::deserialize(&value["intact"]).unwrap_or_default();
         let log = self.ledger.logs.get_mut(node);
         log.last_cut = Some(self.last.index);
-        log.busy_threads.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
+        log.busy_threads_at_kill.extend(value["busy"].as_u64().map(|threads| (self.last.index, threads)));
 
         // Only a run that monitors its logs records which daemon's log has lost lines.
         let logs = &self.ledger.logs;
-        if logs.watch.is_some() && logs.declares_at(LEADER, node) && !intact.iter().any(|key| key == LEADER) {
-            self.report(node, ReportContent::LeaderCut);
+        if logs.monitor.is_some() && logs.declares_at(LEADER, node) && !intact.iter().any(|key| key == LEADER) {
+            self.report(node, ReportContent::LeaderLogCut);
         }
 
         if !intact.iter().any(|key| key == BROADCAST) {
@@ -127,7 +127,7 @@ impl Judge {
 
     /// Finds the receivers that lack too many late messages. A run that monitors its logs has a demand instead.
     fn find_backlogs(&mut self) {
-        if self.ledger.logs.watch.is_some() {
+        if self.ledger.logs.monitor.is_some() {
             return;
         }
         let must_agree = self.promises.contains_key("agreement") || self.promises.contains_key("uniform-agreement");

@@ -29,7 +29,7 @@ impl Judge {
         if other.f == "part" {
             return self.part(other);
         }
-        if self.ledger.logs.watch.as_mut().is_some_and(|watch| watch.record(op, other)) {
+        if self.ledger.logs.monitor.as_mut().is_some_and(|monitor| monitor.record(op, other)) {
             return;
         }
         if op.kind == Kind::Info && self.record_note(op, other, names) {
@@ -181,9 +181,9 @@ impl Judge {
     /// Stores the log parser's summary, which says what was missing or unclear in the programs' logs.
     fn logs_read(&mut self, value: &Value, names: &Names) {
         if let Ok(summary) = logs::Summary::deserialize(value) {
-            if let Some(watch) = &mut self.ledger.logs.watch {
+            if let Some(monitor) = &mut self.ledger.logs.monitor {
                 let named = summary.flushing.iter();
-                watch.flushing = named.filter_map(|(name, flushing)| Some((names.find(name)?, *flushing))).collect();
+                monitor.flushing = named.filter_map(|(name, flushing)| Some((names.find(name)?, *flushing))).collect();
             }
             self.ledger.logs.summary = summary;
             self.ledger.logs.has_summary = true;
@@ -211,7 +211,7 @@ impl Judge {
         if service.unready.insert(node, self.last).is_some() || service.is_first_start {
             let state = self.ledger.nodes.get_mut(node);
             // The incarnation's number counts the node's starts, plus those that its own program reported.
-            state.unready_lives.push(state.lives.saturating_add(state.program_starts));
+            state.unready_incarnations.push(state.incarnations.saturating_add(state.program_starts));
         }
     }
 
@@ -228,8 +228,8 @@ impl Judge {
 
         // Mark this line in each record that distinguishes the events after the heal.
         self.ledger.logs.messages_at_heal = Some(self.ledger.messages.len());
-        if let Some(watch) = &mut self.ledger.logs.watch {
-            watch.heal(self.last);
+        if let Some(monitor) = &mut self.ledger.logs.monitor {
+            monitor.heal(self.last);
         }
         self.ledger.applied.heal = Some(self.last.index);
         self.ledger.reads.healed(self.last.index);
@@ -289,7 +289,7 @@ impl Judge {
         }
 
         let fault = fault.map_or("a fault of its disk".to_owned(), |(id, f)| format!("{} #{id}", shortened(f)));
-        state.impairment = Some(DiskFault { at: self.last, fault });
+        state.disk_fault = Some(DiskFault { at: self.last, fault });
         self.keeps_errors = self.tracks_service;
     }
 
@@ -334,7 +334,7 @@ impl Judge {
             Transition::Joined(node) => {
                 // A node that is spared old messages has to deliver those from now on.
                 let state = ledger.nodes.get_mut(node);
-                if let Some(first_owed) = &mut state.owes_from {
+                if let Some(first_owed) = &mut state.first_owed_id {
                     *first_owed = ledger.messages.len();
                 }
 

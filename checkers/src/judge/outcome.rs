@@ -22,7 +22,7 @@ use crate::messaging::Gaps;
 use crate::op::Node;
 use crate::proof::Proof;
 use crate::properties::test_commands;
-use crate::property::{Ending, Finding, Remark, listed};
+use crate::property::{Ending, Finding, Note, listed};
 use crate::reason::Reason;
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
@@ -97,7 +97,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let counts = |sender| !needs_uncrashed_sender || only_crashed_senders || never_crashed(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
-    let Finding { tally, doubt, unknown, exercised, remark, unproven, has_excused_loss, gaps } = finding;
+    let Finding { tally, doubt, unknown, exercised, note, unproven, has_excused_loss, gaps } = finding;
     // Keep a few proofs with different causes, each with the sender of its message.
     let kept = tally.into_causes(counts);
     if needs_uncrashed_sender && only_crashed_senders {
@@ -117,10 +117,10 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
     let mut reason = unknown.map(|unknown| unknown.why);
     // `Excused` names what the checker let pass, and `Undecided` what would stay open without the violations.
-    match remark {
-        Some(Remark::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
-        Some(Remark::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
-        Some(Remark::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
+    match note {
+        Some(Note::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
+        Some(Note::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
+        Some(Note::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
         _ => {}
     }
     if let Some(why) = unproven.filter(|_| judgement == Judgement::Valid) {
@@ -173,10 +173,10 @@ fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -
         Spread::Implausible(missed, sentence) => {
             verdict.judgement = Judgement::Invalid;
             verdict.violations = missed;
-            let points = vec![end.last_point("no more deliveries will come".to_owned())];
+            let cited_ops = vec![end.cite_end("no more deliveries will come".to_owned())];
             let proof = Proof {
                 sentence,
-                points,
+                cited_ops,
                 nodes: Vec::new(),
                 messages: Vec::new(),
                 shape: "statistic",

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::Judge;
 use crate::faults::RecoveryStep;
 use crate::guarantees::Guarantees;
-use crate::ledger::attempts::{Access, Completion, OpenRequest, Part};
+use crate::ledger::attempts::{Access, Completion, DataItem, OpenRequest};
 use crate::ledger::logs::monitor::LogMonitor;
 use crate::ledger::nodes::{CrashRecovery, MAX_NODES};
 use crate::ledger::reply::Reply;
@@ -26,7 +26,7 @@ impl Judge {
             self.ledger.logs.declare(&guarantees.logs, names);
             self.ledger.declare(&guarantees.messaging, names);
             let settle_us = self.header.as_ref().and_then(|header| header.settle_us);
-            self.ledger.logs.watch = settle_us.filter(|_| guarantees.watches_logs).map(LogMonitor::new);
+            self.ledger.logs.monitor = settle_us.filter(|_| guarantees.watches_logs).map(LogMonitor::new);
 
             // With sessions or rules for redelivery, messages are checked group by group at the end.
             if !guarantees.messaging.is_default() {
@@ -63,7 +63,7 @@ impl Judge {
 
     fn track_invocation(&mut self, op: &Op, client: u32, names: &Names) {
         let ledger = &mut self.ledger;
-        let is_user_defined = ledger.service.has_own_requests;
+        let is_user_defined = ledger.service.has_custom_requests;
         // Ops that are no requests are skipped. The name of a user-defined request says nothing about what it accesses.
         let Some(request) = OpenRequest::of(self.last, &op.event, names, is_user_defined) else { return };
 
@@ -121,7 +121,7 @@ impl Judge {
         let Some(request) = ledger.open_requests.get_mut(&client) else { return };
         let access = |is_read| if is_read { Access::Read } else { Access::Write };
         // The keys of micro-ops are interned, and `scalars` gives back their texts.
-        let key = |key| Part::Key(ledger.transactions.scalars.text(key));
+        let key = |key| DataItem::Key(ledger.transactions.scalars.text(key));
         request.parts = ops.ops.iter().map(|(name, action)| (key(*name), access(action.is_read()))).collect();
         request.node = node;
         // Only requests to the majority's nodes count there, so report this one again now that its node is known.

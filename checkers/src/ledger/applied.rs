@@ -20,7 +20,7 @@ use crate::op::{Message, Node};
 /// The reports of all nodes.
 #[derive(Default)]
 pub struct AppliedLogs {
-    pub nodes: BTreeMap<Node, Vec<Step>>,
+    pub nodes: BTreeMap<Node, Vec<ApplyReport>>,
     /// The number of applied entries.
     pub entries: u64,
     /// The number of entries, snapshots and hashes.
@@ -38,8 +38,8 @@ pub type Text = u32;
 
 /// A node's report about its replicated log: an applied entry, a snapshot, a hash of its state, or a start.
 #[derive(Clone, Copy, Debug)]
-pub struct Step {
-    pub kind: StepKind,
+pub struct ApplyReport {
+    pub kind: ApplyKind,
     /// The index in the replicated log. The line of the history is in `at`.
     pub index: u64,
     /// The hash of the node's state at that point, if it was reported.
@@ -48,7 +48,7 @@ pub struct Step {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StepKind {
+pub enum ApplyKind {
     Entry(Content),
     Snapshot,
     State,
@@ -83,24 +83,24 @@ impl AppliedLogs {
             }
         }
         let kind = match (f, message.as_u64()) {
-            (INSTALLED, _) => StepKind::Snapshot,
-            (STATE, _) => StepKind::State,
-            (_, Some(message)) => StepKind::Entry(Content::Message(message)),
-            (_, None) => StepKind::Entry(self.number(entry).map_or(Content::Nothing, Content::Command)),
+            (INSTALLED, _) => ApplyKind::Snapshot,
+            (STATE, _) => ApplyKind::State,
+            (_, Some(message)) => ApplyKind::Entry(Content::Message(message)),
+            (_, None) => ApplyKind::Entry(self.number(entry).map_or(Content::Nothing, Content::Command)),
         };
         let state = self.number(state);
-        self.entries += u64::from(matches!(kind, StepKind::Entry(_)));
+        self.entries += u64::from(matches!(kind, ApplyKind::Entry(_)));
         self.len += 1;
         self.is_scripted |= *script == true;
         let reports = self.nodes.entry(node).or_default();
-        reports.push(Step { kind, index: index.as_u64().unwrap_or(0), state, at });
+        reports.push(ApplyReport { kind, index: index.as_u64().unwrap_or(0), state, at });
         reports.len()
     }
 
     /// Marks that a node's next reports need not continue its earlier ones.
     pub fn restart(&mut self, node: Node, at: Moment) {
         if let Some(reports) = self.nodes.get_mut(&node) {
-            reports.push(Step { kind: StepKind::Start, index: 0, state: None, at });
+            reports.push(ApplyReport { kind: ApplyKind::Start, index: 0, state: None, at });
         }
     }
 

@@ -12,7 +12,7 @@ use crate::text::{excerpt, shortened};
 
 /// A key, lock or log that a system may serve or not, independently of the others.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum DataItem {
     /// A register, a key of transactions, or one that clients watch.
     Key(String),
     /// A lock.
@@ -40,9 +40,9 @@ pub struct OpenRequest {
     /// The node that received the request.
     pub node: Node,
     /// The keys, locks and logs that the request needs.
-    pub parts: Vec<(Part, Access)>,
+    pub parts: Vec<(DataItem, Access)>,
     /// The lock that the request may get or keep, and the lease in ns.
-    pub lease: Option<(Part, u64)>,
+    pub lease: Option<(DataItem, u64)>,
     /// Whether the request only polls an open watch, which an adapter answers without the node.
     pub is_watch: bool,
 }
@@ -70,7 +70,7 @@ pub type OpenRequests = BTreeMap<u32, OpenRequest>;
 impl OpenRequest {
     /// Parses an invocation. If a description defines the requests (`is_custom`), their names mean nothing.
     pub fn of(sent: Moment, event: &Event, names: &Names, is_custom: bool) -> Option<Self> {
-        let key = |key: &u32, access| vec![(Part::Key(key.to_string()), access)];
+        let key = |key: &u32, access| vec![(DataItem::Key(key.to_string()), access)];
         let (node, parts) = match event {
             Event::Read { node, key: name, .. } => (*node, key(name, Access::Read)),
             Event::Write { node, key: name, .. } | Event::Cas { node, key: name, .. } => {
@@ -90,17 +90,17 @@ impl OpenRequest {
         let mut request = Self { sent, node, parts: Vec::new(), lease: None, is_watch: !is_custom && f == "watch" };
         request.parts = match (f.as_str(), value.get("key").map(name)) {
             _ if is_custom => all(f),
-            ("read", Some(key)) => vec![(Part::Key(key), Access::Read)],
-            ("write" | "cas" | "append" | "put", Some(key)) => vec![(Part::Key(key), Access::Write)],
-            ("send", Some(key)) => vec![(Part::Log(key), Access::Write)],
+            ("read", Some(key)) => vec![(DataItem::Key(key), Access::Read)],
+            ("write" | "cas" | "append" | "put", Some(key)) => vec![(DataItem::Key(key), Access::Write)],
+            ("send", Some(key)) => vec![(DataItem::Log(key), Access::Write)],
             ("poll", _) => {
                 let logs = value["offsets"].as_object().into_iter().flatten();
-                logs.map(|(key, _)| (Part::Log(shortened(key)), Access::Read)).collect()
+                logs.map(|(key, _)| (DataItem::Log(shortened(key)), Access::Read)).collect()
             }
             ("acquire" | "renew", Some(key)) => {
                 let lease_ns = value["lease_ms"].as_u64().map_or(u64::MAX, |ms| ms.saturating_mul(1_000_000));
-                request.lease = Some((Part::Lock(key.clone()), lease_ns));
-                Vec::from_iter((f == "acquire").then_some((Part::Lock(key), Access::Write)))
+                request.lease = Some((DataItem::Lock(key.clone()), lease_ns));
+                Vec::from_iter((f == "acquire").then_some((DataItem::Lock(key), Access::Write)))
             }
             // Other requests with a key may succeed without a change, or need a token, so they prove nothing about it.
             (_, Some(_)) => Vec::new(),
@@ -110,19 +110,19 @@ impl OpenRequest {
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for DataItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Part::Key(name) => write!(f, "key {name}"),
-            Part::Lock(name) => write!(f, "lock {name}"),
-            Part::Log(name) => write!(f, "log {name}"),
-            Part::Requests(name) => write!(f, "`{name}`"),
+            DataItem::Key(name) => write!(f, "key {name}"),
+            DataItem::Lock(name) => write!(f, "lock {name}"),
+            DataItem::Log(name) => write!(f, "log {name}"),
+            DataItem::Requests(name) => write!(f, "`{name}`"),
         }
     }
 }
 
-fn all(f: &str) -> Vec<(Part, Access)> {
-    vec![(Part::Requests(shortened(f)), Access::Write)]
+fn all(f: &str) -> Vec<(DataItem, Access)> {
+    vec![(DataItem::Requests(shortened(f)), Access::Write)]
 }
 
 /// A key as text. A poll names a log by a string, whatever type its key had in a send.

@@ -25,7 +25,7 @@ use crate::op::{Message, Node};
 pub struct StreamPosition {
     pub sender: Node,
     /// Which incarnation of the sender, from 0.
-    pub life: u8,
+    pub incarnation: u8,
     /// The rank of the first message of that incarnation.
     pub first: u32,
     /// The length of the stream when the message was sent.
@@ -56,7 +56,7 @@ impl Ledger {
 
         // The sender may be silent, so place the message after all that it has acknowledged so far.
         entry.after = stream.len();
-        entry.life = stream.life();
+        entry.incarnation = stream.incarnation();
         let state = self.nodes.get(node);
         // The history line at which the sender last started, or this line if it is down.
         let started = if state.down.is_some() { at.index } else { state.started };
@@ -108,7 +108,7 @@ impl Ledger {
         }
 
         entry.after = stream.len();
-        entry.life = stream.life();
+        entry.incarnation = stream.incarnation();
         stream.push(id);
         Some(id)
     }
@@ -168,7 +168,7 @@ impl Ledger {
     /// that would place the message is missing, or if the sender had [too many
     /// incarnations](Self::has_too_many_incarnations).
     #[inline]
-    pub fn place(&self, id: Id) -> Option<StreamPosition> {
+    pub fn position(&self, id: Id) -> Option<StreamPosition> {
         let entry = self.messages.get(id);
         let sender = entry.sender;
         let stream = self.stream(sender);
@@ -181,26 +181,27 @@ impl Ledger {
             return None;
         }
 
-        let first = stream.life_begins(entry.life)?;
-        Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
+        let first = stream.incarnation_begins(entry.incarnation)?;
+        Some(StreamPosition { sender, incarnation: entry.incarnation, first, after: entry.after })
     }
 
     /// Whether FIFO order puts the message at this rank before the one at this position.
-    pub fn precedes(&self, rank: u32, place: StreamPosition) -> bool {
-        let stream = self.stream(place.sender);
-        (place.first..place.after).contains(&rank) && stream.skip_open(rank, stream.epoch(place.after)) == rank
+    pub fn precedes(&self, rank: u32, position: StreamPosition) -> bool {
+        let stream = self.stream(position.sender);
+        (position.first..position.after).contains(&rank)
+            && stream.skip_unsent(rank, stream.epoch(position.after)) == rank
     }
 
     /// The position that a sender's next message would get.
     pub fn end_of_stream(&self, sender: Node) -> StreamPosition {
         let stream = self.stream(sender);
-        let first = stream.life_begins(stream.life()).unwrap_or(stream.len());
-        StreamPosition { sender, life: stream.life(), first, after: stream.len() }
+        let first = stream.incarnation_begins(stream.incarnation()).unwrap_or(stream.len());
+        StreamPosition { sender, incarnation: stream.incarnation(), first, after: stream.len() }
     }
 
     /// The rank of a message. A silent sender's message has none until it is acknowledged.
     pub fn rank(&self, id: Id) -> Option<u32> {
-        let position = self.place(id)?;
+        let position = self.position(id)?;
         match self.stream(position.sender).reporting {
             Reporting::Reports => Some(position.after),
             _ => self.streams.acknowledgement_rank(id),
@@ -227,7 +228,7 @@ impl Ledger {
     }
 
     /// Whether the sender of a message crashed without acknowledging or resending it, so that it may never have left.
-    pub fn is_open(&self, id: Id) -> bool {
+    pub fn may_be_unsent(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
         let has_crashed = match self.logs.sends.last_attempt(id) {
             Some(attempt) => self.logs.get(entry.sender).is_some_and(|log| log.last_cut > Some(attempt.index)),
@@ -238,7 +239,7 @@ impl Ledger {
 
     /// Whether some messages have no position, because their sender had more incarnations than a `u8` distinguishes.
     pub fn has_too_many_incarnations(&self) -> bool {
-        self.streams.iter().any(|(_, stream)| stream.life() == u8::MAX)
-            && self.messages.iter().any(|(_, message)| message.life == u8::MAX)
+        self.streams.iter().any(|(_, stream)| stream.incarnation() == u8::MAX)
+            && self.messages.iter().any(|(_, message)| message.incarnation == u8::MAX)
     }
 }

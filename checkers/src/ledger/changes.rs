@@ -21,7 +21,7 @@ pub struct Change {
 
 /// The first reply that showed a change.
 #[derive(Clone, Copy, Debug)]
-pub struct Sighting {
+pub struct Observation {
     /// The line of the reply.
     pub at: Moment,
     /// The node that sent it.
@@ -56,7 +56,7 @@ pub struct LowRevision {
 #[derive(Debug, Default)]
 pub struct Changes {
     /// Every change that was acknowledged, or that a watcher got.
-    pub known: BTreeMap<Change, Sighting>,
+    pub known: BTreeMap<Change, Observation>,
     /// The requests that were not acknowledged.
     pub attempts: BTreeMap<Effect, UnacknowledgedRequests>,
     /// Acknowledgements and listings that went back in time.
@@ -87,8 +87,8 @@ impl Changes {
     }
 
     /// Records that a reply shows a change.
-    pub fn observe(&mut self, change: Change, reply: &RecordedRequest) -> &mut Sighting {
-        self.known.entry(change).or_insert(Sighting { at: reply.at, node: reply.node, acknowledged: None })
+    pub fn observe(&mut self, change: Change, reply: &RecordedRequest) -> &mut Observation {
+        self.known.entry(change).or_insert(Observation { at: reply.at, node: reply.node, acknowledged: None })
     }
 
     /// Compares the revision of a reply with the highest one that was acknowledged before its request.
@@ -101,7 +101,7 @@ impl Changes {
     }
 
     /// The known changes from this revision on.
-    pub fn since(&self, revision: u64) -> impl Iterator<Item = (&Change, &Sighting)> + Clone {
+    pub fn since(&self, revision: u64) -> impl Iterator<Item = (&Change, &Observation)> + Clone {
         self.known.range(Change { revision, effect: (Id(0), None) }..)
     }
 }

@@ -78,6 +78,6 @@ impl Consumers {
 impl Ledger {
     /// Whether a node, or another member of its consumer group, ever delivered a message.
     pub fn has_received(&self, node: Node, id: Id) -> bool {
-        self.consumers.peers(node).any(|peer| self.nodes.get(peer).ever(id))
+        self.consumers.peers(node).any(|peer| self.nodes.get(peer).has_ever_delivered(id))
     }
 }

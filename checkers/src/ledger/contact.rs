@@ -29,7 +29,7 @@ struct Span {
 
 /// How well a history shows that a fault affected a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Met {
+pub enum Overlap {
     /// The fault was in force while the test ran, but the nodes that the test used are unknown.
     InTime,
     /// The fault hit a node or a link that the test was using.
@@ -64,7 +64,7 @@ impl Contacts {
     }
 
     /// The best evidence that this fault affected a test, if there is any.
-    pub fn met(&self, fault: &RecordedFault) -> Option<Met> {
+    pub fn overlap(&self, fault: &RecordedFault) -> Option<Overlap> {
         let hits = |used: &[Node]| match (&fault.links[..], fault.node, &fault.nodes[..]) {
             ([], None, []) => true,
             ([], node, nodes) => node.iter().chain(nodes).any(|node| used.contains(node)),
@@ -77,7 +77,9 @@ impl Contacts {
                 && fault.ended.is_none_or(|ended| span.from_ns <= ended.time)
         };
 
-        let met = |span: &Span| span.nodes.as_ref().map_or(Some(Met::InTime), |used| hits(used).then_some(Met::InUse));
-        self.spans.iter().filter(overlaps).filter_map(met).max()
+        let overlap = |span: &Span| {
+            span.nodes.as_ref().map_or(Some(Overlap::InTime), |used| hits(used).then_some(Overlap::InUse))
+        };
+        self.spans.iter().filter(overlaps).filter_map(overlap).max()
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::answers::RecordedReply;
-use super::reads::whole;
+use super::reads::as_integer;
 use super::requests::{NEVER, RecordedRequest};
 use crate::op::{Kind, Node};
 use crate::text::excerpt;
@@ -42,7 +42,7 @@ pub struct Counters {
     /// The reads, in the order of their replies.
     pub reads: Vec<Sum>,
     /// An amount that is not an integer, if a client sent one.
-    pub not_whole: Option<String>,
+    pub non_integer: Option<String>,
     /// By client: its open add.
     open: BTreeMap<u32, usize>,
 }
@@ -51,14 +51,14 @@ impl Counters {
     /// Records a client's read, or its reply.
     pub fn read(&mut self, request: &RecordedRequest, value: &Value) {
         let answer = RecordedReply { at: request.at, client: request.client, node: request.node };
-        let sum = value.get("value").and_then(whole).filter(|_| request.kind == Kind::Ok);
+        let sum = value.get("value").and_then(as_integer).filter(|_| request.kind == Kind::Ok);
         self.reads.extend(sum.map(|sum| Sum { sum, asked: request.asked.index, answer }));
     }
 
     /// Records a client's add, or its reply.
     pub fn record_add(&mut self, request: &RecordedRequest, delta: &Value) {
-        let Some(delta) = whole(delta) else {
-            self.not_whole.get_or_insert_with(|| excerpt(delta));
+        let Some(delta) = as_integer(delta) else {
+            self.non_integer.get_or_insert_with(|| excerpt(delta));
             return;
         };
         let node = request.node;

@@ -109,7 +109,7 @@ impl Elements {
 
     /// Records a client's add of an element, or its reply.
     pub fn add(&mut self, request: &RecordedRequest, element: &Value) {
-        let id = self.values.place(element);
+        let id = self.values.intern(element);
         self.is_set = true;
         self.ensure_entry(id);
         match request.kind {
@@ -159,7 +159,7 @@ impl Elements {
             self.has_dropped = true;
             return None;
         }
-        let id = self.values.place(value);
+        let id = self.values.intern(value);
         self.ensure_entry(id);
         Some(id)
     }
@@ -197,7 +197,7 @@ impl Elements {
     }
 
     /// The latest reads with and without an element.
-    pub fn sight(&self, id: Id) -> LatestReads {
+    pub fn latest_reads(&self, id: Id) -> LatestReads {
         let element = self.get(id);
         let absent = later(&self.reads, element.absent, latest_since(&self.latest, element.last));
         let time = |read: u32| (read > 0).then(|| self.reads[read as usize]);

@@ -107,7 +107,7 @@ pub struct FailureStreak {
 
 /// Which part of an execution has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum FailedPart {
     Whole,
     /// A case, with its name and its message.
     Case(String, String),
@@ -128,7 +128,7 @@ pub struct Failure {
     pub status: String,
     /// The end of the test's output.
     pub lines: Vec<String>,
-    pub part: Part,
+    pub part: FailedPart,
     /// The line of output that explains the failure, if the harness has picked one.
     pub cause: Option<String>,
     /// The signal that the test crashed with.
@@ -264,7 +264,7 @@ impl Executions {
             ended: op.at,
             status: text(value, "status").to_owned(),
             lines: output[output.len().saturating_sub(LINES)..].iter().map(|line| (*line).to_owned()).collect(),
-            part: Part::Whole,
+            part: FailedPart::Whole,
             cause: owned(&value["cause"]),
             crash: owned(&value["crash"]),
             streak: if op.judges { self.streak.clone() } else { None },
@@ -333,7 +333,7 @@ impl Executions {
         let before = self.failure_count;
         for case in cases(value).filter(|case| counts(case)) {
             let Some(name) = owned(&case["name"]) else { continue };
-            let part = Part::Case(name, text(case, "message").to_owned());
+            let part = FailedPart::Case(name, text(case, "message").to_owned());
             let cause = owned(&case["cause"]);
             let crash = owned(&case["crash"]);
             self.keep(Failure { part, cause, crash, lost: lost_files(case), ..execution.clone() });
@@ -343,10 +343,10 @@ impl Executions {
         if self.failure_count == before {
             self.keep(execution.clone());
         } else if counts(value) && value["killed"] == true {
-            self.keep(Failure { part: Part::End, ..execution.clone() });
+            self.keep(Failure { part: FailedPart::End, ..execution.clone() });
         }
         if value["more_cases"].as_u64() > Some(0) {
-            self.keep(Failure { part: Part::Rest, ..execution.clone() });
+            self.keep(Failure { part: FailedPart::Rest, ..execution.clone() });
         }
     }
 
@@ -357,7 +357,7 @@ impl Executions {
         let is_new = !self.failures.iter().any(|known| known.is_like(&failure));
         // The last failure that fits stands for all that don't.
         if self.failures.len() + 1 == SHAPES {
-            failure.part = Part::Rest;
+            failure.part = FailedPart::Rest;
         }
 
         let limit = if is_new { SHAPES } else { KEPT };
@@ -377,7 +377,7 @@ impl Failure {
     fn is_like(&self, other: &Self) -> bool {
         let words = |failure: &Self| failure.words().replace(|c: char| c.is_ascii_digit(), "");
         let is_same_part = match (&self.part, &other.part) {
-            (Part::Case(one, _), Part::Case(other, _)) => one == other,
+            (FailedPart::Case(one, _), FailedPart::Case(other, _)) => one == other,
             (one, other) => one == other,
         };
         // A busy machine may excuse one timeout and not the next.
@@ -408,10 +408,10 @@ impl Failure {
     /// The line of output that says why the test failed.
     pub fn message(&self) -> Option<&String> {
         let case_message = match &self.part {
-            Part::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
-            Part::Whole => None,
+            FailedPart::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
+            FailedPart::Whole => None,
             // The output describes the listed cases. Quoted here, it could make this failure pass for an expected one.
-            Part::End | Part::Rest => return None,
+            FailedPart::End | FailedPart::Rest => return None,
         };
         self.crash.as_ref().or(self.cause.as_ref()).or(case_message).or(self.lines.last())
     }

@@ -35,7 +35,7 @@ impl Ledger {
     pub fn expect_join(&mut self, node: Node) {
         // With `Taken`, the `ok` of a broadcast promises no delivery.
         let keeps_no_messages = self.crashes == Crashes::Stop && self.ok == Acknowledges::Taken;
-        self.nodes.get_mut(node).owes_from = if keeps_no_messages { OWES_NOTHING } else { None };
+        self.nodes.get_mut(node).first_owed_id = if keeps_no_messages { OWES_NOTHING } else { None };
     }
 
     /// Records the beginning of an incarnation. Returns whether it is a restart.
@@ -43,7 +43,7 @@ impl Ledger {
         // If deliveries are parsed from logs, keep the start among the events of those logs.
         self.logs.record(node, at, EventKind::Start);
         let state = self.nodes.get_mut(node);
-        state.lives += 1;
+        state.incarnations += 1;
         state.started = at.index;
         // A pending upgrade or downgrade takes effect with this incarnation.
         state.version = state.next_version.take().or(state.version);
@@ -57,7 +57,7 @@ impl Ledger {
         state.transient_faults.retain(|id| self.faults.is_in_force(*id));
 
         let was_down = state.down.take().is_some();
-        let is_restart = was_down || state.lives > 1;
+        let is_restart = was_down || state.incarnations > 1;
         if is_restart {
             // The node's replicated log is unknown until it reports it again.
             self.replicas.restarted(node);
@@ -109,7 +109,7 @@ impl Ledger {
     /// Whether a node may exit or fall silent now: a fault has hit its disk or cost it a daemon, or it is not a member.
     pub fn may_stop(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
-        state.impairment.is_some() || state.has_lost_daemon || !self.members.has(node)
+        state.disk_fault.is_some() || state.has_lost_daemon || !self.members.has(node)
     }
 
     /// Whether a fault has put a node out of action: the heal left it out, a disk fault keeps it from serving, or it

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::faults::Moment;
-use super::reads::whole;
+use super::reads::as_integer;
 use super::requests::{NEVER, RecordedRequest};
 use crate::op::{ERROR_CODE, Kind, Node};
 
@@ -382,7 +382,7 @@ impl LockHistory {
 
 /// The fencing token of an op, if it is an integer.
 fn token_in(value: &Value) -> Option<i64> {
-    value.get("token").and_then(whole)
+    value.get("token").and_then(as_integer)
 }
 
 /// The earliest end of the lease that a request asked for, ns.

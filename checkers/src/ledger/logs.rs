@@ -56,7 +56,7 @@ pub struct Logs {
     /// Whether `events` is complete. Only then are `lost` and `due` known.
     is_closed: bool,
     /// What the run has observed about its logs. `None` for log files, and for the runs of temblor 0.7 or earlier.
-    pub watch: Option<LogMonitor>,
+    pub monitor: Option<LogMonitor>,
     /// The outcomes of the sends.
     pub sends: Sends,
     /// Which deliveries can be among the lines lost at each cut.
@@ -78,7 +78,7 @@ pub struct Logs {
     /// Whether the history contains that summary.
     pub has_summary: bool,
     /// How many messages are known from their deliveries alone. They have the highest ids.
-    pub anonymous: usize,
+    pub delivery_only_messages: usize,
     /// How many messages were known at the heal.
     pub messages_at_heal: Option<usize>,
     /// The line in which the programs got SIGTERM.
@@ -92,7 +92,7 @@ pub struct NodeLog {
     pub cuts: Vec<u64>,
     /// By the line of a cut: how many threads were busy. It has an entry for each cut at which the run killed the
     /// program.
-    pub busy_threads: BTreeMap<u64, u64>,
+    pub busy_threads_at_kill: BTreeMap<u64, u64>,
     /// The line of the latest cut, whichever kinds of lines it may have lost.
     pub last_cut: Option<u64>,
     /// The first line after which ambiguous deliveries are left out.
@@ -156,7 +156,7 @@ impl Logs {
 
     /// Counts a message that is known from its deliveries alone.
     pub fn count_delivery_only_message(&mut self) {
-        self.anonymous += 1;
+        self.delivery_only_messages += 1;
     }
 
     /// Ends the recording of events. If a log has a cut, this prepares them for [`LostLines`].
@@ -237,25 +237,25 @@ impl Logs {
 
     /// Whether a cut may have lost deliveries of the node before this line.
     #[inline]
-    pub fn is_cut_before(&self, node: Node, line: u64) -> bool {
+    pub fn may_lack_deliveries_before(&self, node: Node, line: u64) -> bool {
         self.cuts_before(node, line) > 0
     }
 
     /// Whether the cut at this line is a kill by the run, rather than a rotated file, for example.
     pub fn is_kill(&self, node: Node, line: u64) -> bool {
-        self.get(node).is_some_and(|log| log.busy_threads.contains_key(&line))
+        self.get(node).is_some_and(|log| log.busy_threads_at_kill.contains_key(&line))
     }
 
     /// Whether a node may have lost lines of any kind.
-    pub fn has_cut(&self, node: Node) -> bool {
+    pub fn may_have_lost_lines(&self, node: Node) -> bool {
         self.get(node).is_some_and(|log| log.last_cut.is_some())
     }
 
     /// Whether a node logged a delivery after it may have lost lines.
-    pub fn delivers_after_cut(&self, node: Node) -> bool {
+    pub fn delivers_after_lost_lines(&self, node: Node) -> bool {
         let Some((position, _)) = self.events.deliveries(node).next_back() else { return false };
         let last_delivery = &self.events.of_node(node)[position];
-        self.is_cut_before(node, last_delivery.at.index)
+        self.may_lack_deliveries_before(node, last_delivery.at.index)
     }
 
     /// Whether deliveries of this node were left out before this line.
@@ -266,8 +266,8 @@ impl Logs {
 
     /// Records a delivery, in its node's own order. Returns whether a gap precedes it.
     pub fn record_delivery(&mut self, node: Node, line: u64, id: Id, sender: Node, is_repeat: bool) -> bool {
-        let stretch = self.gaps.stretch(node, line);
-        let follows_gap = stretch > 0;
+        let segment = self.gaps.segment(node, line);
+        let follows_gap = segment > 0;
 
         // Follow happens-before, to learn which messages were sent after a gap and so can't be hidden in it.
         if self.declares(BROADCAST) {
@@ -275,13 +275,13 @@ impl Logs {
         }
 
         // A cut or a repeat suggests a restart. The node may then deliver messages from the gap again, which look late.
-        if follows_gap && (self.is_cut_before(node, line) || is_repeat && self.declares("start")) {
+        if follows_gap && (self.may_lack_deliveries_before(node, line) || is_repeat && self.declares("start")) {
             self.gaps.may_replay = true;
         }
 
         // Consecutive lines without a gap are consecutive deliveries only if none was lost or left out.
-        if !is_repeat && !self.is_cut_before(node, line) && !self.is_ambiguous_before(node, line) {
-            self.neighbours.delivered(node, id, stretch);
+        if !is_repeat && !self.may_lack_deliveries_before(node, line) && !self.is_ambiguous_before(node, line) {
+            self.neighbours.delivered(node, id, segment);
         }
         follows_gap
     }

@@ -51,7 +51,7 @@ pub struct MessageState {
     /// How many messages its sender is known to have sent before this one.
     pub after: u32,
     /// The sender's incarnation, from 0. Only restarts that begin a new sending order are counted.
-    pub life: u8,
+    pub incarnation: u8,
     /// The node of its request or of its broadcast, whichever comes first in the file.
     pub sender: Node,
     /// A set of [`MessageFlag`]s.
@@ -130,7 +130,7 @@ impl Messages {
 
         let id = Id(u32::try_from(self.entries.len()).expect("a history of more than 4,294,967,295 messages"));
         self.ids_by_number.insert(number, id.0);
-        self.entries.push(MessageState { number, after: 0, life: 0, sender, flags: 0 });
+        self.entries.push(MessageState { number, after: 0, incarnation: 0, sender, flags: 0 });
         self.cache(number, id);
         id
     }

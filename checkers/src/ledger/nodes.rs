@@ -4,7 +4,7 @@
 //! Deliveries are held back until their broadcasts have been read. So the judged incarnation, whose deliveries the
 //! checkers now see, may be older than the latest one.
 //!
-//! A disk fault excuses a node in two ways: it may exit ([`NodeState::impairment`]), and it may refuse to start or
+//! A disk fault excuses a node in two ways: it may exit ([`NodeState::disk_fault`]), and it may refuse to start or
 //! serve again ([`NodeState::is_excused`]).
 
 use serde_json::Value;
@@ -19,7 +19,7 @@ use crate::op::Node;
 /// How many nodes can be judged. One bit per node and message must fit into memory, whatever the file says.
 pub const MAX_NODES: usize = 1024;
 
-/// The [`NodeState::owes_from`] of a node that need not deliver any message.
+/// The [`NodeState::first_owed_id`] of a node that need not deliver any message.
 pub const OWES_NOTHING: Option<usize> = Some(usize::MAX);
 
 /// Why an incarnation ended.
@@ -99,14 +99,14 @@ pub struct NodeState {
     /// The message that the node delivered at each position, over all its incarnations (mode `recover`).
     pub log: DeliveryLog,
     /// How many incarnations have begun so far.
-    pub lives: u32,
+    pub incarnations: u32,
     /// The incarnations that a fault ended before they had got ready, each numbered by `incarnations + program_starts`.
-    pub unready_lives: Vec<u32>,
+    pub unready_incarnations: Vec<u32>,
     /// How many starts the node's program has reported itself, as in its log. They are counted apart from
     /// `incarnations`.
     pub program_starts: u32,
     /// Whether the judged incarnation is not the node's first.
-    pub later_life: bool,
+    pub is_later_incarnation: bool,
     /// In mode `recover`: how many restarts precede the judged incarnation.
     pub judged_restarts: u32,
     /// Whether the node only publishes: it reports no deliveries, although other kinds of nodes do.
@@ -121,7 +121,7 @@ pub struct NodeState {
     pub unhealed: bool,
     /// The latest fault that made the disk report an error, or damaged a file. The node may exit until it has
     /// recovered.
-    pub impairment: Option<DiskFault>,
+    pub disk_fault: Option<DiskFault>,
     /// Whether the node had a disk fault from which the system does not claim to recover.
     pub is_damaged: bool,
     /// The node's progress in recovering from disk faults: it must restart, serve, and have intact files.
@@ -153,7 +153,7 @@ pub struct NodeState {
     pub left_gracefully: bool,
     /// The id of the first message that the node must deliver, if it joined a system that keeps no old messages. `None`
     /// means all messages, and [`OWES_NOTHING`] none.
-    pub owes_from: Option<usize>,
+    pub first_owed_id: Option<usize>,
     /// Whether the checkers have stopped waiting for the node's deliveries: it crashed in the crash-stop model, serves
     /// no clients, or installed a snapshot of deliveries that no node reported.
     pub gone: bool,
@@ -175,7 +175,7 @@ impl NodeState {
         let has_recovered = self.disk_excuse.advance(step);
         // A node that has given up keeps the fault on record, because the checkers have yet to judge that exit.
         if has_recovered && self.gave_up.is_none() {
-            self.impairment = None;
+            self.disk_fault = None;
             self.is_damaged = false;
             self.transient_faults.clear();
         }
@@ -194,14 +194,14 @@ impl NodeState {
     }
 
     /// Whether any incarnation of the node delivered this message.
-    pub fn ever(&self, id: Id) -> bool {
+    pub fn has_ever_delivered(&self, id: Id) -> bool {
         self.delivered.contains(id.at()) || self.delivered_earlier.contains(id.at())
     }
 
     /// A bit mask of the messages that the node need not deliver, because they precede its join. Bit `i` stands for the
     /// id `64 * word + i`.
     pub fn spared(&self, word: usize) -> u64 {
-        let first_owed = self.owes_from.unwrap_or(0);
+        let first_owed = self.first_owed_id.unwrap_or(0);
         match first_owed.saturating_sub(64 * word) {
             count @ ..64 => (1 << count) - 1,
             _ => u64::MAX,
@@ -280,7 +280,7 @@ impl Nodes {
     /// Makes the node's next incarnation the judged one, which has delivered nothing yet.
     pub fn begin_judged_incarnation(&mut self, node: Node) {
         let state = self.get_mut(node);
-        state.later_life = true;
+        state.is_later_incarnation = true;
         state.delivered_earlier.absorb(&mut state.delivered);
     }
 }

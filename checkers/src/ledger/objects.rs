@@ -33,7 +33,7 @@ pub enum Needs {
     OneOf(&'static [&'static str]),
     /// Like `OneOf`, for a request that was added to format 1 later, so that a history may use its name for custom ops.
     /// An op without a key is one of those, unless the history promises a property that needs the request.
-    Lately(&'static [&'static str]),
+    OneOfOrCustom(&'static [&'static str]),
     /// The value must not have this key, which would make it a request to a register.
     No(&'static str),
 }
@@ -61,13 +61,13 @@ const REQUEST_TYPES: &[RequestType] = &[
     }),
     untimed("acquire", Needs::OneOf(&["key"]), |ledger, request, value| ledger.locks.acquire(request, value)),
     untimed("release", Needs::OneOf(&["key"]), |ledger, request, value| ledger.locks.release(request, value)),
-    untimed("renew", Needs::Lately(&["token"]), |ledger, request, value| ledger.locks.renew(request, value)),
-    untimed("load", Needs::Lately(&["key"]), load),
-    untimed("store", Needs::Lately(&["value"]), store),
-    untimed("put", Needs::Lately(&["value"]), |ledger, request, value| ledger.watches.change(request, value)),
-    untimed("remove", Needs::Lately(&["key"]), |ledger, request, value| ledger.watches.change(request, value)),
-    untimed("list", Needs::Lately(&["node"]), |ledger, request, value| ledger.watches.list(request, value)),
-    untimed("watch", Needs::Lately(&["from"]), |ledger, request, value| ledger.watches.watch(request, value)),
+    untimed("renew", Needs::OneOfOrCustom(&["token"]), |ledger, request, value| ledger.locks.renew(request, value)),
+    untimed("load", Needs::OneOfOrCustom(&["key"]), load),
+    untimed("store", Needs::OneOfOrCustom(&["value"]), store),
+    untimed("put", Needs::OneOfOrCustom(&["value"]), |ledger, request, value| ledger.watches.change(request, value)),
+    untimed("remove", Needs::OneOfOrCustom(&["key"]), |ledger, request, value| ledger.watches.change(request, value)),
+    untimed("list", Needs::OneOfOrCustom(&["node"]), |ledger, request, value| ledger.watches.list(request, value)),
+    untimed("watch", Needs::OneOfOrCustom(&["from"]), |ledger, request, value| ledger.watches.watch(request, value)),
     RequestType { f: "charge", needs: Needs::Nothing, counting: OF_CHARGES, record: charge },
     RequestType { f: "ledger", needs: Needs::Nothing, counting: AUDIT, record: charges },
     RequestType { f: "echo", needs: Needs::Nothing, counting: NUMBERED, record: echo },
@@ -84,7 +84,7 @@ impl RequestType {
     pub fn fits(&self, value: &Value) -> bool {
         match self.needs {
             Needs::Nothing | Needs::OneOf(_) => true,
-            Needs::Lately(keys) => keys.iter().any(|key| value.get(key).is_some()),
+            Needs::OneOfOrCustom(keys) => keys.iter().any(|key| value.get(key).is_some()),
             Needs::No(key) => value.get(key).is_none(),
         }
     }

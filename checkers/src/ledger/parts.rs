@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::attempts::{Access, Completion, Part};
+use super::attempts::{Access, Completion, DataItem};
 use super::faults::Moment;
 use crate::op::{Kind, Node};
 
@@ -18,7 +18,7 @@ pub struct Parts {
     /// Whether there were more than [`PARTS_MAX`].
     pub has_dropped: bool,
     /// The state of each key, lock and log.
-    pub all: BTreeMap<Part, PartState>,
+    pub all: BTreeMap<DataItem, DataItemState>,
     /// The first success of a request from after the heal, ns.
     pub back_ns: Option<u64>,
     /// The line after the final reads, from which on keys are written again.
@@ -27,7 +27,7 @@ pub struct Parts {
 
 /// The state of one key, lock or log.
 #[derive(Debug, Default)]
-pub struct PartState {
+pub struct DataItemState {
     /// The outcomes of reads and of writes, indexed by [`Access`].
     accesses: [AccessOutcomes; 2],
     /// For a lock: when the last lease ends that may have been granted, ns.
@@ -75,7 +75,7 @@ impl Parts {
         }
         for (part, access) in &request.parts {
             // A transfer may find its account empty, and a request of a description may mean anything.
-            let is_served = completion.is_success || completion.is_answer && matches!(part, Part::Requests(_));
+            let is_served = completion.is_success || completion.is_answer && matches!(part, DataItem::Requests(_));
             let Some(state) = self.state(part) else { continue };
             let lease_ns = request.lease.as_ref().map_or(0, |(_, lease_ns)| *lease_ns);
             // A new leader may begin every lease again.
@@ -97,9 +97,9 @@ impl Parts {
         }
     }
 
-    fn state(&mut self, part: &Part) -> Option<&mut PartState> {
+    fn state(&mut self, part: &DataItem) -> Option<&mut DataItemState> {
         if !self.all.contains_key(part) && self.all.len() < PARTS_MAX {
-            self.all.insert(part.clone(), PartState::default());
+            self.all.insert(part.clone(), DataItemState::default());
         }
         let state = self.all.get_mut(part);
         self.has_dropped |= state.is_none();
@@ -107,7 +107,7 @@ impl Parts {
     }
 }
 
-impl PartState {
+impl DataItemState {
     /// The outcomes of the reads, or of the writes.
     pub fn of(&self, access: Access) -> &AccessOutcomes {
         &self.accesses[access as usize]

@@ -126,13 +126,13 @@ impl Reads {
                 ReadValue::Elements(before)
             }
             None => ReadValue::Elements(before),
-            Some(value) => whole(value).map_or_else(|| ReadValue::Other(excerpt(value)), ReadValue::Number),
+            Some(value) => as_integer(value).map_or_else(|| ReadValue::Other(excerpt(value)), ReadValue::Number),
         }
     }
 }
 
 /// The value as an integer, even if it is written like `3.0`.
-pub fn whole(value: &Value) -> Option<i64> {
+pub fn as_integer(value: &Value) -> Option<i64> {
     let written_otherwise = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < EXACT);
     value.as_i64().or_else(|| written_otherwise().map(|number| number as i64))
 }

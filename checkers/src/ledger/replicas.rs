@@ -46,7 +46,7 @@ impl Replicas {
             ReportContent::StepsDown(term) => {
                 replica.leads.take_if(|leads| term.is_none_or(|term| *leads <= term));
             }
-            ReportContent::LeaderCut => replica.leads = None,
+            ReportContent::LeaderLogCut => replica.leads = None,
             ReportContent::Term(term) => {
                 replica.now_in(term, replica.leads.filter(|leads| *leads >= term));
                 replica.highest = replica.highest.max(Some(term));

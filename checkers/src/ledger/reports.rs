@@ -88,7 +88,7 @@ pub enum ReportContent {
         steps_down: bool,
     },
     /// The log of the daemon that claims to lead has ended here, whether or not its node runs on.
-    LeaderCut,
+    LeaderLogCut,
     /// The node reported the same delivery at the same position again.
     Repeated,
     /// The node's delivery log is inconsistent.

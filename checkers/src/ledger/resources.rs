@@ -52,9 +52,9 @@ impl Resources {
     /// Records a client's load, or its reply.
     pub fn load(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Ok {
-            let key = self.values.place(&value["key"]);
+            let key = self.values.intern(&value["key"]);
             let loaded = &value["value"];
-            let value = (!loaded.is_null()).then(|| self.values.place(loaded));
+            let value = (!loaded.is_null()).then(|| self.values.intern(loaded));
             let load = Load { line: request.at.index, node: request.node, key, value };
             self.loads.push(load);
             self.bases.insert((request.client, key), load);
@@ -64,8 +64,8 @@ impl Resources {
     /// Records a client's store, or its reply.
     pub fn store(&mut self, request: &RecordedRequest, value: &Value) {
         if request.kind == Kind::Invoke {
-            let key = self.values.place(&value["key"]);
-            let value = self.values.place(&value["value"]);
+            let key = self.values.intern(&value["key"]);
+            let value = self.values.intern(&value["value"]);
             let base = self.bases.remove(&(request.client, key));
             self.stores.insert(request.at.index, Store { request: *request, key, value, base });
         } else if let Some(store) = self.stores.get_mut(&request.asked.index) {

@@ -74,7 +74,7 @@ struct RepliesByKind(Vec<(RequestKind, [Replies; 3])>);
 pub enum Period {
     /// Before the first fault.
     #[default]
-    Calm,
+    FaultFree,
     /// From the first fault until the heal.
     Faulty,
     /// After the heal.
@@ -109,13 +109,13 @@ pub struct Service {
     /// The kinds of requests that the adapter of a real system does not offer.
     pub unsupported: Vec<String>,
     /// Whether a description defines the requests. Then their names mean nothing.
-    pub has_own_requests: bool,
+    pub has_custom_requests: bool,
     /// A node that was still serving timed-out requests in the end.
     pub overloaded: Option<Node>,
     /// The nodes whose silence at the end may be due to an overload or a busy host.
     pub maybe_silent: Vec<Node>,
     /// The nodes that served a read before the first fault.
-    pub read_in_calm: BTreeSet<Node>,
+    pub read_before_faults: BTreeSet<Node>,
     /// The nodes that served a read between the first fault and the heal.
     pub read_under_faults: BTreeSet<Node>,
     /// The node that last served a read after the heal, and how often that has changed.
@@ -139,7 +139,7 @@ impl Service {
     /// How many of these requests show that the system serves. A description's custom writes may all be refused for
     /// good reasons, as when nothing is left to sell.
     pub fn served(&self, replies: Replies) -> u64 {
-        if self.has_own_requests { replies.answered } else { replies.succeeded }
+        if self.has_custom_requests { replies.answered } else { replies.succeeded }
     }
 
     /// Whether a client sent a request of this kind.
@@ -159,7 +159,7 @@ impl Service {
 
     /// Records that a fault has begun.
     pub fn disturbed(&mut self) {
-        if self.now == Period::Calm {
+        if self.now == Period::FaultFree {
             self.now = Period::Faulty;
         }
     }
@@ -180,7 +180,7 @@ impl Service {
 
     /// Records the invocation of a request whose kind is not one of [`KINDS`].
     pub fn asked(&mut self, client: u32, f: &str, only_reads: bool) {
-        if KINDS.contains(&f) && !self.has_own_requests {
+        if KINDS.contains(&f) && !self.has_custom_requests {
             return;
         }
         let kinds = &mut self.kinds.0;
@@ -208,7 +208,7 @@ impl Service {
     /// Records a client's op. If it completes a request, returns its classification.
     pub fn record(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
         if op.kind == Kind::Invoke {
-            if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_own_requests) {
+            if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_custom_requests) {
                 self.open(client, kind);
             }
             return None;
@@ -222,7 +222,7 @@ impl Service {
         replies.answered += u64::from(is_answer);
         replies.succeeded += u64::from(is_success);
         match (period, only_reads.then(|| reader(&op.event, names)).flatten()) {
-            (Period::Calm, Some(node)) if is_success => drop(self.read_in_calm.insert(node)),
+            (Period::FaultFree, Some(node)) if is_success => drop(self.read_before_faults.insert(node)),
             (Period::Faulty, Some(node)) if is_success => drop(self.read_under_faults.insert(node)),
             (Period::Healed, Some(node)) => {
                 *self.read_after_heal.entry(node).or_default() |= is_success;

@@ -165,14 +165,14 @@ impl Stream {
     }
 
     /// The unsent tail with which an epoch closes, unless it is the current one.
-    pub fn open_end(&self, epoch: usize) -> Option<Range<u32>> {
+    pub fn unsent_tail(&self, epoch: usize) -> Option<Range<u32>> {
         self.unsent_tails.get(epoch).cloned()
     }
 
     /// The first rank from `rank` on that a message of this epoch can depend on: skips the unsent tails of earlier
     /// epochs.
     #[inline]
-    pub fn skip_open(&self, mut rank: u32, epoch: usize) -> u32 {
+    pub fn skip_unsent(&self, mut rank: u32, epoch: usize) -> u32 {
         while let Some(tail) = self.unsent_tails[..epoch].get(self.epoch(rank))
             && tail.contains(&rank)
         {
@@ -194,22 +194,22 @@ impl Stream {
     }
 
     /// The current incarnation, from 0. The 256th and all later ones are 255.
-    pub fn life(&self) -> u8 {
+    pub fn incarnation(&self) -> u8 {
         self.incarnation_starts.len() as u8
     }
 
     /// The incarnation that the message at a rank belongs to; 255 for the 256th and all later ones.
-    pub fn life_of(&self, rank: u32) -> u8 {
+    pub fn incarnation_of(&self, rank: u32) -> u8 {
         self.incarnation_starts.partition_point(|first| *first <= rank) as u8
     }
 
     /// The rank where an incarnation begins; `None` for incarnations that share number 255.
     #[inline]
-    pub fn life_begins(&self, life: u8) -> Option<u32> {
-        match life {
+    pub fn incarnation_begins(&self, incarnation: u8) -> Option<u32> {
+        match incarnation {
             0 => Some(0),
             u8::MAX => None,
-            _ => Some(self.incarnation_starts[usize::from(life) - 1]),
+            _ => Some(self.incarnation_starts[usize::from(incarnation) - 1]),
         }
     }
 }

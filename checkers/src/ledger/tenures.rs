@@ -14,7 +14,7 @@ use crate::op::Node;
 #[derive(Default)]
 pub struct Tenures {
     pub all: Vec<Tenure>,
-    pub shifts: Vec<Shift>,
+    pub work_periods: Vec<WorkPeriod>,
     pub followings: Vec<Following>,
     /// By node and group: the tenure, work and following that have not ended.
     open: BTreeMap<Node, BTreeMap<Option<String>, OpenPeriods>>,
@@ -36,11 +36,11 @@ pub struct Tenure {
     pub last_claim: Moment,
     pub ended: Option<Moment>,
     /// Whether the tenure ended with its program, whose last lines may be lost.
-    pub is_cut: bool,
+    pub ended_with_program: bool,
 }
 
 /// A node's work as a leader, from one election until its next one or its exit. Stepping down doesn't end it.
-pub struct Shift {
+pub struct WorkPeriod {
     pub node: Node,
     pub group: Option<String>,
     pub works: Vec<Moment>,
@@ -63,7 +63,7 @@ pub struct Following {
 #[derive(Default)]
 struct OpenPeriods {
     tenure: Option<usize>,
-    shift: Option<usize>,
+    work_period: Option<usize>,
     following: Option<usize>,
 }
 
@@ -106,7 +106,7 @@ impl Ledger {
             }
             ReportContent::Exited(..) => tenures.end_incarnation(node, at),
             ReportContent::ProcessExited { steps_down: false, .. } => tenures.await_restart(node, at),
-            ReportContent::ProcessExited { .. } | ReportContent::LeaderCut => {
+            ReportContent::ProcessExited { .. } | ReportContent::LeaderLogCut => {
                 tenures.end_incarnation(node, at);
                 tenures.await_restart(node, at);
             }
@@ -151,7 +151,7 @@ impl Tenures {
         for open in self.open.remove(&node).unwrap_or_default().into_values() {
             if let Some(position) = open.tenure {
                 self.all[position].ended = Some(at);
-                self.all[position].is_cut = true;
+                self.all[position].ended_with_program = true;
             }
             if let Some(position) = open.following {
                 self.followings[position].ended = Some(at);
@@ -174,20 +174,28 @@ impl Tenures {
         let Some(position) = open.tenure else {
             open.tenure = Some(self.all.len());
             // The first work of this tenure may have arrived just before its claim.
-            if let Some(position) = open.shift.take() {
-                let works = &mut self.shifts[position].works;
+            if let Some(position) = open.work_period.take() {
+                let works = &mut self.work_periods[position].works;
                 works.truncate(works.partition_point(|work| work.time.saturating_add(POLLING_NS) < at.time));
             }
             let group = report.group.clone();
-            return self.all.push(Tenure { node, group, term, began: at, last_claim: at, ended: None, is_cut: false });
+            return self.all.push(Tenure {
+                node,
+                group,
+                term,
+                began: at,
+                last_claim: at,
+                ended: None,
+                ended_with_program: false,
+            });
         };
 
         let tenure = &mut self.all[position];
-        if let Some(shift) = open.shift.map(|position| &mut self.shifts[position]) {
-            let last_sign_ns = shift.works.last().map_or(0, |work| work.time).max(tenure.last_claim.time);
-            shift.is_end_assumed = term.is_none() && last_sign_ns.saturating_add(silence_ns) < at.time;
-            if shift.is_end_assumed || tenure.term != term {
-                open.shift = None;
+        if let Some(work_period) = open.work_period.map(|position| &mut self.work_periods[position]) {
+            let last_sign_ns = work_period.works.last().map_or(0, |work| work.time).max(tenure.last_claim.time);
+            work_period.is_end_assumed = term.is_none() && last_sign_ns.saturating_add(silence_ns) < at.time;
+            if work_period.is_end_assumed || tenure.term != term {
+                open.work_period = None;
             }
         }
         tenure.term = term;
@@ -197,11 +205,16 @@ impl Tenures {
     fn work(&mut self, report: &NodeReport) {
         let node = report.node;
         let open = self.open.entry(node).or_default().entry(report.group.clone()).or_default();
-        let position = *open.shift.get_or_insert(self.shifts.len());
-        if position == self.shifts.len() {
-            self.shifts.push(Shift { node, group: report.group.clone(), works: Vec::new(), is_end_assumed: false });
+        let position = *open.work_period.get_or_insert(self.work_periods.len());
+        if position == self.work_periods.len() {
+            self.work_periods.push(WorkPeriod {
+                node,
+                group: report.group.clone(),
+                works: Vec::new(),
+                is_end_assumed: false,
+            });
         }
-        self.shifts[position].works.push(report.at);
+        self.work_periods[position].works.push(report.at);
     }
 
     /// Ends what the reporting node did in this term or an earlier one.

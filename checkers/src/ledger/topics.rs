@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::messages::Id;
-use super::reads::whole;
+use super::reads::as_integer;
 use super::requests::{NEVER, RecordedRequest};
 use super::values::Values;
 use crate::op::{Kind, Node};
@@ -188,9 +188,9 @@ pub struct Topics {
     /// Interns the JSON value of each message as an `Id`.
     pub values: Values,
     /// Replies with offsets that are not integers: line and node.
-    pub strange: Vec<(u64, Node)>,
+    pub non_integer_offsets: Vec<(u64, Node)>,
     /// How many sends were acknowledged with an offset.
-    pub given: u64,
+    pub acknowledged_sends: u64,
     /// How many messages polls returned.
     pub polled: u64,
     /// How many committed offsets were listed.
@@ -209,7 +209,7 @@ impl Topics {
     /// Records a client's send of a message, or its reply.
     pub fn send(&mut self, request: &RecordedRequest, value: &Value) {
         let (Some(key), Some(message)) = (value.get("key").and_then(Value::as_str), value.get("msg")) else { return };
-        let message = self.values.place(message);
+        let message = self.values.intern(message);
         self.last_send = request.at.index;
         self.empty_poll = None;
 
@@ -223,10 +223,10 @@ impl Topics {
             }
             Kind::Info => {}
             Kind::Ok => {
-                let Some(offset) = value.get("offset").and_then(whole) else {
-                    return self.strange.push((request.at.index, request.node));
+                let Some(offset) = value.get("offset").and_then(as_integer) else {
+                    return self.non_integer_offsets.push((request.at.index, request.node));
                 };
-                self.given += 1;
+                self.acknowledged_sends += 1;
                 sent.acknowledged.get_or_insert((request.at.index, request.node, offset));
                 if topic.check_send_order(request, offset) {
                     self.successions += 1;
@@ -250,11 +250,11 @@ impl Topics {
             (is_empty && request.asked.index > self.last_send).then_some((request.at.index, request.node));
 
         for (key, pairs) in returned {
-            let from = asked.get(key).and_then(whole);
+            let from = asked.get(key).and_then(as_integer);
             let pairs = pairs.as_array().into_iter().flatten();
-            let pairs = pairs.map(|pair| Some((whole(pair.get(0)?)?, self.values.place(pair.get(1)?))));
+            let pairs = pairs.map(|pair| Some((as_integer(pair.get(0)?)?, self.values.intern(pair.get(1)?))));
             let Some(pairs) = pairs.collect() else {
-                self.strange.push((request.at.index, request.node));
+                self.non_integer_offsets.push((request.at.index, request.node));
                 continue;
             };
             self.polled += topic(&mut self.topics, key).record_poll(request, from, pairs);
@@ -273,11 +273,11 @@ impl Topics {
         returned: &Map<String, Value>,
     ) {
         for (key, from) in asked {
-            let Some(from) = whole(from) else { continue };
+            let Some(from) = as_integer(from) else { continue };
             let pairs = returned.get(key).and_then(Value::as_array).into_iter().flatten();
             let mut messages: Vec<Id> = pairs.clone().filter_map(|pair| self.values.find(pair.get(1)?)).collect();
             messages.sort_unstable();
-            let mut offsets: Vec<i64> = pairs.filter_map(|pair| whole(pair.get(0)?)).collect();
+            let mut offsets: Vec<i64> = pairs.filter_map(|pair| as_integer(pair.get(0)?)).collect();
             offsets.sort_unstable();
 
             let poll = FinalPoll {
@@ -298,7 +298,7 @@ impl Topics {
         let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
         for (key, offset) in offsets {
             let topic = topic(&mut self.topics, key);
-            match (request.kind, whole(offset)) {
+            match (request.kind, as_integer(offset)) {
                 (Kind::Invoke, offset) => topic.highest = topic.highest.max(offset),
                 (Kind::Ok, Some(offset)) => {
                     let commits = topic.commits.entry(request.node).or_default();
@@ -323,7 +323,7 @@ impl Topics {
     /// a client would continue.
     fn find_offsets_ahead(&mut self, request: &RecordedRequest, value: &Value) {
         for (key, offset) in value.get("offsets").and_then(Value::as_object).into_iter().flatten() {
-            let Some(listed) = whole(offset) else { continue };
+            let Some(listed) = as_integer(offset) else { continue };
             self.listed += 1;
             let topic = topic(&mut self.topics, key);
             let highest = topic.highest;
@@ -338,7 +338,7 @@ impl Topics {
         let asked = request.asked.index;
         let keys = value.get("keys").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
         for key in keys {
-            let offset = value.get("offsets").and_then(|offsets| offsets.get(key)).and_then(whole);
+            let offset = value.get("offsets").and_then(|offsets| offsets.get(key)).and_then(as_integer);
             let topic = topic(&mut self.topics, key);
             let committed = topic.commits.values().filter_map(|commits| before(commits, asked)).max();
             let Some(commit) = committed else { continue };

@@ -48,7 +48,7 @@ impl Values {
     }
 
     /// The id of a value. A new value gets the next free one.
-    pub fn place(&mut self, value: &Value) -> Id {
+    pub fn intern(&mut self, value: &Value) -> Id {
         match value.as_u64().filter(|number| *number < TEXTS) {
             Some(number) => self.intern_number(number),
             None => {

@@ -43,8 +43,8 @@ impl VolatileState {
 impl Ledger {
     /// Records a restart of a node's program, if that forgets everything.
     pub fn lose_volatile_state(&mut self, node: Node, at: Moment) {
-        let Some(memories) = &mut self.memories else { return };
-        memories.restarts.entry(node).or_default().push((at, self.messages.len()));
+        let Some(volatile_state) = &mut self.volatile_state else { return };
+        volatile_state.restarts.entry(node).or_default().push((at, self.messages.len()));
 
         // A log marks where its node's broadcasts begin a new order.
         let has_broadcast = self.end_of_stream(node).after > self.end_of_stream(node).first;
@@ -55,15 +55,15 @@ impl Ledger {
 
     /// Whether a node's delivery of a message still binds the others at this line.
     pub fn binds_others(&self, node: Node, id: Id, line: u64) -> bool {
-        self.memories.as_ref().is_none_or(|memories| memories.has(node, id, line))
+        self.volatile_state.as_ref().is_none_or(|volatile_state| volatile_state.has(node, id, line))
     }
 
     /// Whether a message has died with its sender by this line. A pure publisher's message can't, since the system has
     /// it.
     pub fn is_forgotten(&self, id: Id, line: u64) -> bool {
         let sender = self.messages.get(id).sender;
-        self.memories
-            .as_ref()
-            .is_some_and(|memories| self.is_receiver(sender) && memories.has_forgotten_send(sender, id, line))
+        self.volatile_state.as_ref().is_some_and(|volatile_state| {
+            self.is_receiver(sender) && volatile_state.has_forgotten_send(sender, id, line)
+        })
     }
 }

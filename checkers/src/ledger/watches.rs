@@ -181,7 +181,7 @@ impl Watches {
         let revision = listing["revision"].as_u64()?;
         let entries = items
             .iter()
-            .map(|entry| Some((self.values.place(entry.get(0)?), self.values.place(entry.get(1)?))))
+            .map(|entry| Some((self.values.intern(entry.get(0)?), self.values.intern(entry.get(1)?))))
             .collect::<Option<_>>()?;
 
         // The listing is stale if its revision is lower than one that was known before the request.
@@ -204,6 +204,6 @@ impl Watches {
 
     /// Interns a key and its new value. Null means that the key is removed.
     fn effect(&mut self, key: &Value, value: &Value) -> Effect {
-        (self.values.place(key), (!value.is_null()).then(|| self.values.place(value)))
+        (self.values.intern(key), (!value.is_null()).then(|| self.values.intern(value)))
     }
 }

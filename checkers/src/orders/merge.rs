@@ -26,7 +26,7 @@ pub type Edge = (Id, Id, Node);
 
 /// A shortest cycle at the point where merging stops; `None` if the sequences can be merged. All positions of messages
 /// are below `messages`.
-pub fn circle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
+pub fn find_cycle(sequences: &[Sequence<'_>], messages: usize) -> Option<Vec<Edge>> {
     let firsts = merged(sequences, messages);
     let left: Vec<(usize, Id)> =
         firsts.iter().enumerate().filter_map(|(at, first)| Some((at, sequences[at].get(*first)?))).collect();
@@ -120,7 +120,7 @@ fn shortest_cycle(start: usize, next: &[Vec<usize>]) -> Option<Vec<usize>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Sequence, circle};
+    use super::{Sequence, find_cycle};
     use crate::ledger::messages::Id;
     use crate::op::Node;
 
@@ -131,7 +131,7 @@ mod tests {
             let (common, suffix) = ids.split_at(ids.len().min(at));
             Sequence { node: Node(at as u16), common, suffix }
         });
-        let arcs = circle(&split.collect::<Vec<_>>(), 10)?;
+        let arcs = find_cycle(&split.collect::<Vec<_>>(), 10)?;
         Some(arcs.iter().map(|(m, m2, node)| format!("n{}: {} < {}", node.0 + 1, m.0, m2.0)).collect())
     }
 

@@ -22,7 +22,7 @@ use crate::ledger::logs::absence::Absences;
 use crate::ledger::messages::Id;
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property, listed};
 use crate::tally::{Rank, Tally};
 
@@ -142,7 +142,7 @@ impl Agreement {
     fn owed(&self, word: usize, nodes: &Nodes, end: &Ending<'_>) -> u64 {
         let by_correct = delivered_by(&nodes.correct, word, end);
         match self.scope {
-            Scope::CorrectNodes if end.ledger.memories.is_some() => {
+            Scope::CorrectNodes if end.ledger.volatile_state.is_some() => {
                 let is_kept = |id: Id| nodes.correct.iter().any(|node| end.ledger.binds_others(*node, id, u64::MAX));
                 ones(by_correct)
                     .filter(|bit| is_kept(Id((64 * word + bit) as u32)))
@@ -169,12 +169,12 @@ impl Agreement {
         if !end.promises.contains_key("fifo-order") || end.fifo_gaps == FifoGaps::Allowed {
             return;
         }
-        let Some(place) = end.ledger.place(id) else { return };
+        let Some(position) = end.ledger.position(id) else { return };
 
         // `place.after` counts the sender's earlier messages, and `place.first` those of its earlier incarnations.
-        let candidate = FirstMissing { predecessors: place.after, number: end.ledger.messages.get(id).number };
+        let candidate = FirstMissing { predecessors: position.after, number: end.ledger.messages.get(id).number };
         for node in nodes_lacking(id, nodes, end) {
-            let first = self.first_missing.entry((node, place.sender, place.first)).or_insert(candidate);
+            let first = self.first_missing.entry((node, position.sender, position.first)).or_insert(candidate);
             *first = candidate.min(*first);
         }
     }
@@ -206,22 +206,25 @@ impl Agreement {
         if self.first_missing.is_empty() {
             return None;
         }
-        let place = end.ledger.place(id)?;
-        let first = self.first_missing.get(&(node, place.sender, place.first))?;
-        if first.predecessors >= place.after {
+        let position = end.ledger.position(id)?;
+        let first = self.first_missing.get(&(node, position.sender, position.first))?;
+        if first.predecessors >= position.after {
             return None;
         }
 
         // A node that has delivered the sender's last message holds nothing back.
-        let stream = end.ledger.stream(place.sender);
-        let has_last = stream.len().checked_sub(1).is_some_and(|last| end.ledger.nodes.get(node).ever(stream.at(last)));
+        let stream = end.ledger.stream(position.sender);
+        let has_last = stream
+            .len()
+            .checked_sub(1)
+            .is_some_and(|last| end.ledger.nodes.get(node).has_ever_delivered(stream.at(last)));
         Some(if has_last { Cause::Skipped(first.number) } else { Cause::HeldBack(first.number) })
     }
 
     /// The cause, if this message already violates agreement, and therefore uniform agreement too.
     fn implied_by_agreement(&self, id: Id, nodes: &Nodes, end: &Ending<'_>) -> Option<Cause> {
-        let is_implied =
-            self.scope == Scope::AllNodes && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).ever(id));
+        let is_implied = self.scope == Scope::AllNodes
+            && nodes.correct.iter().any(|node| end.ledger.nodes.get(*node).has_ever_delivered(id));
         is_implied.then_some(Cause::Agreement)
     }
 }
@@ -272,8 +275,11 @@ impl Missing {
     fn into_proof(self, nodes: &Nodes, end: &Ending<'_>) -> Proof {
         let entry = end.ledger.messages.get(self.id);
         let message = end.message(self.id);
-        let deliverers =
-            nodes.correct.iter().chain(&nodes.others).filter(|node| end.ledger.nodes.get(**node).ever(self.id));
+        let deliverers = nodes
+            .correct
+            .iter()
+            .chain(&nodes.others)
+            .filter(|node| end.ledger.nodes.get(**node).has_ever_delivered(self.id));
         let deliverer = deliverers.copied().min_by_key(|node| !end.ledger.binds_others(*node, self.id, u64::MAX));
 
         // The blamed node is named first.
@@ -293,10 +299,10 @@ impl Missing {
 
         Proof {
             sentence: format!("{obligation}, but {names} never did{except}"),
-            points: vec![
-                Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
+            cited_ops: vec![
+                CitedOp::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
                 obligation_point,
-                end.last_point(format!("{names} never delivered {message}")).about(end.listed_nodes(lacking.clone())),
+                end.cite_end(format!("{names} never delivered {message}")).about(end.listed_nodes(lacking.clone())),
             ],
             nodes: lacking.into_iter().chain([entry.sender]).chain(deliverer).collect(),
             messages: vec![entry.number],
@@ -308,14 +314,16 @@ impl Missing {
 
 /// Why all correct nodes owe a message, as a clause and an op of the witness: a node delivered it, or else it was
 /// acknowledged.
-fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (String, Point) {
+fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (String, CitedOp) {
     let number = end.ledger.messages.get(id).number;
     let message = end.message(id);
     let Some(node) = deliverer else {
         let logged = end.ledger.logs.sends.acknowledgement(id).map(|at| OpRef::Line(at.index));
-        let point =
-            Point::find(logged.unwrap_or(OpRef::Acknowledgement(number)), "an acknowledged message must never be lost");
-        return (format!("{message} was acknowledged as delivered"), point);
+        let cited_op = CitedOp::find(
+            logged.unwrap_or(OpRef::Acknowledgement(number)),
+            "an acknowledged message must never be lost",
+        );
+        return (format!("{message} was acknowledged as delivered"), cited_op);
     };
 
     let aside = if !end.ledger.faulty(node) {
@@ -327,8 +335,8 @@ fn describe_obligation(id: Id, deliverer: Option<Node>, end: &Ending<'_>) -> (St
     } else {
         ", which crashed,"
     };
-    let point = Point::find(OpRef::DeliveryAt(number, node), "every correct node must deliver it too");
-    (format!("{}{aside} delivered {message}", end.name(node)), point)
+    let cited_op = CitedOp::find(OpRef::DeliveryAt(number, node), "every correct node must deliver it too");
+    (format!("{}{aside} delivered {message}", end.name(node)), cited_op)
 }
 
 /// The messages in a list of words, each given by its index and its bits.

@@ -10,11 +10,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::ledger::applied::batches::{Batch, NodeStep};
+use crate::ledger::applied::batches::{Batch, NodeApplyReport};
 use crate::ledger::applied::comparison::{Anomaly, AnomalyKind, Comparison};
-use crate::ledger::applied::{Content, Step, StepKind};
+use crate::ledger::applied::{ApplyKind, ApplyReport, Content};
 use crate::op::{Message, Node};
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding};
 use crate::steps::Action;
 use crate::tally::{Rank, Tally};
@@ -63,7 +63,7 @@ impl Comparison {
             }
             // The members of a consumer group each have only some indexes.
             "agreement" | "uniform-agreement" if !end.ledger.consumers.groups.is_empty() => {
-                by_message_ids.or_unknown(self.lacks_message_ids().then_some("no entry has the id of a message"))
+                by_message_ids.unknown_if_held(self.lacks_message_ids().then_some("no entry has the id of a message"))
             }
             // A certain violation by message ids stands. Otherwise indexes may show more.
             "agreement" | "uniform-agreement"
@@ -98,7 +98,7 @@ impl Comparison {
     /// The line of the history in which a batch's last entry was applied.
     fn last_line_of(&self, batch: &Batch) -> u64 {
         // A position past the end selects the last entry. `at.index` is a line, unlike `step.index`, a log index.
-        self.batches.step(batch, usize::MAX).step.at.index
+        self.batches.report(batch, usize::MAX).report.at.index
     }
 
     /// The finding for one of [`PROPERTIES`], from the anomalies that violate it.
@@ -121,7 +121,7 @@ impl Comparison {
             _ => self.compared,
         };
         let explainer = Explainer::new(end);
-        Finding::of_safety(tally.map(|anomaly| explainer.proof(anomaly)), exercised).noting(self.notes(property))
+        Finding::of_safety(tally.map(|anomaly| explainer.proof(anomaly)), exercised).with_notes(self.notes(property))
     }
 
     /// Notes for the verdict on what could not be checked.
@@ -182,7 +182,7 @@ impl Comparison {
                     proof.sentence
                 ));
             } else {
-                tally.add(None, Rank::First, entry.step.index, || proof);
+                tally.add(None, Rank::First, entry.report.index, || proof);
             }
         }
 
@@ -193,7 +193,7 @@ impl Comparison {
         let finding = end.finding_of_liveness(tally, by_message_ids.exercised.max(self.compared));
         // `finding_of_liveness` doubts violations if a snapshot holds unreported entries, but here its index shows what
         // it covers. So keep only the doubt of `excuse`: the run was too slow or cut short.
-        Finding { doubt: end.excuse().map(Into::into), ..finding }.or_unknown(unknown)
+        Finding { doubt: end.excuse().map(Into::into), ..finding }.unknown_if_held(unknown)
     }
 }
 
@@ -240,16 +240,17 @@ impl<'a> Explainer<'a> {
             AnomalyKind::Repeated | AnomalyKind::Duplicate => ("duplicate", ["the first time", "the second time"]),
         };
 
-        let mut points = vec![self.point(other, facts[0]), self.point(wrong, facts[1])];
-        if let AnomalyKind::Gap(step) = kind {
-            points.insert(1, self.point(NodeStep { node: wrong.node, step }, "its last step before the gap"));
+        let mut cited_ops = vec![self.cited_op(other, facts[0]), self.cited_op(wrong, facts[1])];
+        if let AnomalyKind::Gap(report) = kind {
+            cited_ops
+                .insert(1, self.cited_op(NodeApplyReport { node: wrong.node, report }, "its last step before the gap"));
         }
 
-        let mut messages: Vec<Message> = [other, wrong].iter().filter_map(|step| message(&step.step)).collect();
+        let mut messages: Vec<Message> = [other, wrong].iter().filter_map(|report| message(&report.report)).collect();
         messages.dedup();
         Proof {
             sentence: self.sentence(anomaly),
-            points,
+            cited_ops,
             nodes: vec![wrong.node, other.node],
             messages,
             shape,
@@ -258,9 +259,9 @@ impl<'a> Explainer<'a> {
     }
 
     fn sentence(&self, &Anomaly { kind, other, wrong }: &Anomaly) -> String {
-        let [first, second] = [other, wrong].map(|step| self.end.name(step.node));
-        let [first_entry, second_entry] = [other, wrong].map(|step| self.content(&step.step));
-        let [first_index, index] = [other, wrong].map(|step| step.step.index);
+        let [first, second] = [other, wrong].map(|report| self.end.name(report.node));
+        let [first_entry, second_entry] = [other, wrong].map(|report| self.content(&report.report));
+        let [first_index, index] = [other, wrong].map(|report| report.report.index);
         let both = if first == second { first.to_owned() } else { format!("{first} and {second}") };
 
         match kind {
@@ -272,8 +273,8 @@ impl<'a> Explainer<'a> {
             ),
             AnomalyKind::State => format!(
                 "{both} had different states at index {index}: {} and {}",
-                self.state(&other.step),
-                self.state(&wrong.step)
+                self.state(&other.report),
+                self.state(&wrong.report)
             ),
             AnomalyKind::Gap(_) if self.is_skipped_by_most(first_index) => format!(
                 "{both} applied different entries at index {first_index}: {first_entry}, and nothing (a no-op or a gap)"
@@ -301,57 +302,57 @@ impl<'a> Explainer<'a> {
     }
 
     /// Explains that `node` never applied an entry which another node did.
-    fn behind_proof(&self, node: Node, entry: NodeStep) -> Proof {
+    fn behind_proof(&self, node: Node, entry: NodeApplyReport) -> Proof {
         let name = self.end.name(node);
-        let applied = format!("{} at index {}", self.content(&entry.step), entry.step.index);
-        let last = self.end.last_point(format!("{name} has neither applied it nor got it in a snapshot"));
+        let applied = format!("{} at index {}", self.content(&entry.report), entry.report.index);
+        let last = self.end.cite_end(format!("{name} has neither applied it nor got it in a snapshot"));
         Proof {
             sentence: format!("{} applied {applied}, but {name} never did", self.end.name(entry.node)),
-            points: vec![
-                self.point(entry, "every correct node must apply it too"),
+            cited_ops: vec![
+                self.cited_op(entry, "every correct node must apply it too"),
                 last.about(self.end.listed_nodes([node])),
             ],
             nodes: vec![node, entry.node],
-            messages: message(&entry.step).into_iter().collect(),
+            messages: message(&entry.report).into_iter().collect(),
             shape: "behind",
             consequence_of: None,
         }
     }
 
-    fn point(&self, NodeStep { node, step }: NodeStep, fact: &str) -> Point {
-        let what = match step.kind {
-            StepKind::Snapshot => format!("installs a snapshot through index {}", step.index),
-            StepKind::State => format!("has the state {} at index {}", self.state(&step), step.index),
-            _ => format!("applies {} at index {}", self.content(&step), step.index),
+    fn cited_op(&self, NodeApplyReport { node, report }: NodeApplyReport, fact: &str) -> CitedOp {
+        let what = match report.kind {
+            ApplyKind::Snapshot => format!("installs a snapshot through index {}", report.index),
+            ApplyKind::State => format!("has the state {} at index {}", self.state(&report), report.index),
+            _ => format!("applies {} at index {}", self.content(&report), report.index),
         };
-        let point = Point::known(step.at, self.end.name(node), what, fact);
-        match message(&step) {
-            Some(message) => point.doing(Action::Delivers(message)),
-            None => point,
+        let cited_op = CitedOp::known(report.at, self.end.name(node), what, fact);
+        match message(&report) {
+            Some(message) => cited_op.doing(Action::Delivers(message)),
+            None => cited_op,
         }
     }
 
-    fn content(&self, step: &Step) -> String {
-        match step.kind {
-            StepKind::Entry(Content::Message(message)) => format!("m{message}"),
-            StepKind::Entry(Content::Command(text)) => quoted(self.texts[text as usize]),
+    fn content(&self, report: &ApplyReport) -> String {
+        match report.kind {
+            ApplyKind::Entry(Content::Message(message)) => format!("m{message}"),
+            ApplyKind::Entry(Content::Command(text)) => quoted(self.texts[text as usize]),
             _ => "an entry without content".to_owned(),
         }
     }
 
-    fn state(&self, step: &Step) -> String {
-        step.state.map(|text| shortened(self.texts[text as usize])).unwrap_or_default()
+    fn state(&self, report: &ApplyReport) -> String {
+        report.state.map(|text| shortened(self.texts[text as usize])).unwrap_or_default()
     }
 }
 
-fn message(step: &Step) -> Option<Message> {
-    if let StepKind::Entry(Content::Message(message)) = step.kind { Some(message) } else { None }
+fn message(report: &ApplyReport) -> Option<Message> {
+    if let ApplyKind::Entry(Content::Message(message)) = report.kind { Some(message) } else { None }
 }
 
 /// The line of a node's last report, not counting its starts.
 fn last_report_line(node: Node, end: &Ending<'_>) -> Option<u64> {
     let steps = end.ledger.applied.nodes.get(&node)?;
-    steps.iter().rfind(|step| step.kind != StepKind::Start).map(|step| step.at.index)
+    steps.iter().rfind(|report| report.kind != ApplyKind::Start).map(|report| report.at.index)
 }
 
 /// Whether lines about applied entries had to be skipped when the text logs were read.

@@ -10,8 +10,8 @@ use crate::ledger::Ledger;
 use crate::ledger::executions::SHAPES;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, Remark, ReportContent};
+use crate::proof::{CitedOp, Proof};
+use crate::property::{Ending, Finding, NodeReport, Note, Property, ReportContent};
 use crate::steps::Details;
 use crate::tally::{KEPT, Rank, Tally};
 use crate::text::{interned, quoted, shortened};
@@ -65,7 +65,7 @@ impl Property for Assertions {
             self.tally.map(|(node, at, value)| proof(node, at, &value, end)),
             self.checked.len() as u64,
         );
-        Finding { remark: unknown.clone().map(Remark::Undecided), ..finding }.or_unknown(unknown)
+        Finding { note: unknown.clone().map(Note::Undecided), ..finding }.unknown_if_held(unknown)
     }
 }
 
@@ -92,7 +92,9 @@ fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
     let details = Details { is_unreachable: text("kind") != "always", ..Details::default() };
     Proof {
         sentence: format!("{process} on {name} {what}{location}{}", brief.unwrap_or_default()),
-        points: vec![Point::known(at, name, format!("fails an assertion in {process}"), fact).with_details(details)],
+        cited_ops: vec![
+            CitedOp::known(at, name, format!("fails an assertion in {process}"), fact).with_details(details),
+        ],
         nodes: [node].into_iter().chain(end.processes.iter().copied().filter(|other| *other != node)).collect(),
         messages: Vec::new(),
         shape: interned(text("message")),

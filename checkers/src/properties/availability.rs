@@ -25,10 +25,10 @@ impl Property for Availability {
         if u128::from(ok) * u128::from(ALL_PPM) < u128::from(asked) * u128::from(required_ppm) {
             let percent = f64::from(required_ppm) * 100.0 / f64::from(ALL_PPM);
             let sentence = format!("only {ok} of {asked} requests succeeded, but {percent} % have to");
-            let points = vec![end.last_point("no more replies will come".to_owned())];
+            let cited_ops = vec![end.cite_end("no more replies will come".to_owned())];
             tally.add(None, Rank::First, end.last.index, || Proof {
                 sentence,
-                points,
+                cited_ops,
                 nodes: Vec::new(),
                 messages: Vec::new(),
                 shape: "unavailable",

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::ledger::Ledger;
 use crate::ledger::requests::RecordedRequest;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
@@ -124,12 +124,12 @@ fn check_totals(record: &BankHistory, opening: &InitialBalances, end: &Ending<'_
 /// Shows a wrong read beside a good one, in the order of the history.
 fn total_proof(wrong_read: WrongRead, read: &Read, reference: Option<&Read>, total: i128, end: &Ending<'_>) -> Proof {
     let sentence = format!("in a read of {}, {}", end.name(read.node), wrong_read.text);
-    let mut points = vec![Point::find(OpRef::Line(read.at), wrong_read.text)];
+    let mut cited_ops = vec![CitedOp::find(OpRef::Line(read.at), wrong_read.text)];
     if let Some(reference) = reference {
         let position = if reference.at > read.at { 1 } else { 0 };
-        points.insert(position, Point::find(OpRef::Line(reference.at), format!("the total is {total}")));
+        cited_ops.insert(position, CitedOp::find(OpRef::Line(reference.at), format!("the total is {total}")));
     }
-    proof(wrong_read.shape, sentence, points, read)
+    proof(wrong_read.shape, sentence, cited_ops, read)
 }
 
 /// How many reads ended after a line; 0 if there is no such line.
@@ -206,14 +206,14 @@ fn check_overdrafts(record: &BankHistory, opening: &InitialBalances, end: &Endin
 /// Shows a negative balance, and the last debit that can have caused it.
 fn overdraft_proof(record: &BankHistory, read: &Read, account: Account, balance: i64, end: &Ending<'_>) -> Proof {
     let name = record.name(account);
-    let mut points = Vec::new();
+    let mut cited_ops = Vec::new();
     if let Some(debit) = record.transfers.iter().rfind(|debit| debit.from == account && debit.may_precede(read)) {
-        points.push(Point::find(OpRef::Line(debit.asked), "the account's last debit"));
+        cited_ops.push(CitedOp::find(OpRef::Line(debit.asked), "the account's last debit"));
     }
-    points.push(Point::find(OpRef::Line(read.at), format!("account {name} is at {balance}")));
+    cited_ops.push(CitedOp::find(OpRef::Line(read.at), format!("account {name} is at {balance}")));
 
     let sentence = format!("in a read of {}, account {name} is overdrawn: {balance}", end.name(read.node));
-    proof("overdraft", sentence, points, read)
+    proof("overdraft", sentence, cited_ops, read)
 }
 
 /// The line by which clients had asked for more from some account than it opened with.
@@ -229,6 +229,6 @@ fn first_possible_overdraft(record: &BankHistory, opening: &InitialBalances) -> 
     None
 }
 
-fn proof(shape: &'static str, sentence: String, points: Vec<Point>, read: &Read) -> Proof {
-    Proof { sentence, points, nodes: vec![read.node], messages: Vec::new(), shape, consequence_of: None }
+fn proof(shape: &'static str, sentence: String, cited_ops: Vec<CitedOp>, read: &Read) -> Proof {
+    Proof { sentence, cited_ops, nodes: vec![read.node], messages: Vec::new(), shape, consequence_of: None }
 }

@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::ledger::Ledger;
 use crate::ledger::requests::RecordedRequest;
 use crate::op::Kind;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, shortened};
@@ -111,7 +111,7 @@ impl Property for Batches {
 
     fn finish(mut self: Box<Self>, end: &Ending<'_>) -> Finding {
         if let Some(why) = self.unreadable.take() {
-            return Finding::of_safety(Tally::new(), 0).or_unknown(Some(Unknown::checker_error(why)));
+            return Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(Unknown::checker_error(why)));
         }
 
         for (line, batch) in &self.batches {
@@ -345,16 +345,16 @@ impl Batches {
     /// Builds the witness of a wrong key.
     fn proof(&self, scan: &Scan, wrong_key: &WrongKey<'_>, end: &Ending<'_>) -> Proof {
         let key = wrong_key.key;
-        let mut points = Vec::new();
+        let mut cited_ops = Vec::new();
         let (shape, wrong) = match wrong_key.kind {
             WrongKeyKind::Invented => ("invented", "which no batch wrote there".to_owned()),
             WrongKeyKind::Partial { batch, shown_key } => {
-                points = self.points_of_lacked_write(scan, wrong_key, batch);
+                cited_ops = self.points_of_lacked_write(scan, wrong_key, batch);
                 let did = self.batches[&batch].describe(key);
                 ("partial", format!("but {}, and the same batch {did}", scan.describe(shown_key)))
             }
             WrongKeyKind::Lost { batch } | WrongKeyKind::Reverted { batch, .. } => {
-                points = self.points_of_lacked_write(scan, wrong_key, batch);
+                cited_ops = self.points_of_lacked_write(scan, wrong_key, batch);
                 let shape = if self.promise == Promise::DeletesStay { "resurrected" } else { "lost" };
                 let though = if scan.entries.contains_key(key) { "though a later" } else { "though a" };
                 (shape, format!("{though} batch {}", self.batches[&batch].describe(key)))
@@ -362,27 +362,27 @@ impl Batches {
         };
 
         let observed = scan.describe(key);
-        points.push(Point::find(OpRef::Line(scan.request.at.index), format!("it {observed}")));
+        cited_ops.push(CitedOp::find(OpRef::Line(scan.request.at.index), format!("it {observed}")));
         let sentence = format!("a scan of {} {observed}, {wrong}", end.name(scan.request.node));
-        Proof { sentence, points, nodes: vec![scan.request.node], messages: Vec::new(), shape, consequence_of: None }
+        Proof { sentence, cited_ops, nodes: vec![scan.request.node], messages: Vec::new(), shape, consequence_of: None }
     }
 
     /// Shows the older write that a scan returned, the write of the batch in `line` that it lacks, and the evidence
     /// that this batch took effect.
-    fn points_of_lacked_write(&self, scan: &Scan, wrong_key: &WrongKey<'_>, line: u64) -> Vec<Point> {
+    fn points_of_lacked_write(&self, scan: &Scan, wrong_key: &WrongKey<'_>, line: u64) -> Vec<CitedOp> {
         let batch = &self.batches[&line];
         let name = shortened(wrong_key.key);
 
-        let mut points = Vec::new();
+        let mut cited_ops = Vec::new();
         if let Some(older) = self.explanations(wrong_key.key, scan, None).next()
             && older < line
         {
-            points.push(Point::find(OpRef::Line(older), format!("the older write of {name}")));
+            cited_ops.push(CitedOp::find(OpRef::Line(older), format!("the older write of {name}")));
         }
-        points.push(Point::find(OpRef::Line(line), format!("this batch {}", batch.describe(wrong_key.key))));
+        cited_ops.push(CitedOp::find(OpRef::Line(line), format!("this batch {}", batch.describe(wrong_key.key))));
 
         if let WrongKeyKind::Reverted { seen_at, .. } = wrong_key.kind {
-            points.push(Point::find(OpRef::Line(seen_at), format!("so that batch was the last to write {name}")));
+            cited_ops.push(CitedOp::find(OpRef::Line(seen_at), format!("so that batch was the last to write {name}")));
         } else if let Some(certain_at) = batch.certain_at
             && certain_at < scan.request.at.index
         {
@@ -391,9 +391,9 @@ impl Batches {
             } else {
                 "the batch was never acknowledged, but this scan has read it"
             };
-            points.push(Point::find(OpRef::Line(certain_at), effect));
+            cited_ops.push(CitedOp::find(OpRef::Line(certain_at), effect));
         }
-        points
+        cited_ops
     }
 }
 

@@ -124,7 +124,7 @@ impl Property for CausalOrder {
 
     fn broadcast(&mut self, ledger: &Ledger, node: Node, id: Id) {
         // A message has no position if the history does not show where it belongs in its sender's order.
-        let Some(place) = ledger.place(id) else { return };
+        let Some(position) = ledger.position(id) else { return };
         if has_lost_memory(ledger, node) {
             return;
         }
@@ -147,7 +147,7 @@ impl Property for CausalOrder {
         if let Some(clock) = self.clocks.get_mut(id) {
             clock[..state.past.len()].copy_from_slice(&state.past);
             // The node's own earlier messages are causes, whether it delivered them or not.
-            clock[node.at()] = place.after;
+            clock[node.at()] = position.after;
         }
 
         if std::mem::take(&mut state.has_foreign_delivery) {
@@ -169,8 +169,8 @@ impl Property for CausalOrder {
 
         // Only first deliveries count, and only of messages from a sender's first incarnation. A position's incarnation
         // grows only when the sender's order starts over, as after a restart in crash mode `stop`.
-        let Some(place) = delivery.place else { return };
-        if delivery.again || place.life > 0 {
+        let Some(position) = delivery.position else { return };
+        if delivery.is_repeat || position.incarnation > 0 {
             return;
         }
 
@@ -179,16 +179,16 @@ impl Property for CausalOrder {
             self.exercised += 1;
         }
 
-        let width = self.clocks.width().max(place.sender.at() + 1);
+        let width = self.clocks.width().max(position.sender.at() + 1);
         state_of(&mut self.nodes, delivery.node).widen(width);
 
         // A clock is freed once all known nodes have delivered its message, too soon for an unannounced node.
         self.freed_clock_too_soon |= ledger.joined_unannounced
-            && ledger.stream(place.sender).reporting == Reporting::Reports
+            && ledger.stream(position.sender).reporting == Reporting::Reports
             && self.clocks.get(delivery.id).is_none();
 
-        let has_all_causes = self.check_delivery(ledger, delivery, place);
-        self.extend_past(ledger, delivery, place, has_all_causes);
+        let has_all_causes = self.check_delivery(ledger, delivery, position);
+        self.extend_past(ledger, delivery, position, has_all_causes);
         self.clocks.delivered(ledger, delivery.id);
     }
 
@@ -237,9 +237,9 @@ impl Property for CausalOrder {
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
         // The two notes count the requests and the deliveries whose order could not be checked.
         Finding::of_safety(tally, self.exercised)
-            .or_unknown(unknown)
-            .or_unknown(ledger.logs.implausible(implausible))
-            .noting([unordered(ledger), ledger.logs.sends.unordered(), ledger.logs.left_out()])
+            .unknown_if_held(unknown)
+            .unknown_if_held(ledger.logs.implausible(implausible))
+            .with_notes([unordered(ledger), ledger.logs.sends.unordered(), ledger.logs.left_out()])
     }
 }
 
@@ -248,7 +248,7 @@ fn clocks_are_insufficient(ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     let logs_broadcasts_and_deliveries_apart = logs.summary.separate_streams;
     let has_sender_that_starts_over = logs.has_sequences();
-    let has_messages_without_place = logs.anonymous > 0 || logs.sends.has_unordered();
+    let has_messages_without_place = logs.delivery_only_messages > 0 || logs.sends.has_unordered();
     let logs_show_causal_cycle = ledger.circular && logs.has_deliveries;
     let may_have_lost_deliveries = !logs.lost.is_empty();
     if logs_broadcasts_and_deliveries_apart
@@ -270,7 +270,7 @@ fn clocks_are_insufficient(ledger: &Ledger) -> bool {
 
 /// Whether a node has lost its memory in a restart.
 fn has_lost_memory(ledger: &Ledger, node: Node) -> bool {
-    ledger.crashes == Crashes::Stop && ledger.nodes.get(node).later_life
+    ledger.crashes == Crashes::Stop && ledger.nodes.get(node).is_later_incarnation
 }
 
 /// The view of a node, created on first use.
@@ -284,8 +284,8 @@ fn state_of(nodes: &mut Vec<NodeProgress>, node: Node) -> &mut NodeProgress {
 /// Returns the index of a sender and, for each sender from there on, how many of its messages must precede `id`.
 /// Without a vector clock we only know this for the message's own sender.
 #[inline]
-fn required_counts<'a>(clocks: &'a Flight, id: Id, place: &'a StreamPosition) -> (usize, &'a [u32]) {
-    clocks.get(id).map_or((place.sender.at(), std::slice::from_ref(&place.after)), |clock| (0, clock))
+fn required_counts<'a>(clocks: &'a Flight, id: Id, position: &'a StreamPosition) -> (usize, &'a [u32]) {
+    clocks.get(id).map_or((position.sender.at(), std::slice::from_ref(&position.after)), |clock| (0, clock))
 }
 
 /// Whether no number in `required_counts` exceeds its counterpart. Compares all of them, so that the loop vectorizes.
@@ -327,25 +327,25 @@ impl NodeProgress {
 impl CausalOrder {
     /// Checks a delivery by the form that applies to it. Returns whether the node is known to have all its causes.
     #[inline]
-    fn check_delivery(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
+    fn check_delivery(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) -> bool {
         match self.gaps {
             // The node joined without a past, or its log lacks lines, so a missing cause proves nothing.
             FifoGaps::Forbidden if delivery.is_partial => {
-                let follows_hole = ledger.logs.gaps.stretch(delivery.node, delivery.at.index) > 0;
-                if follows_hole && self.lacks_causes(ledger, delivery, place) {
+                let follows_hole = ledger.logs.gaps.segment(delivery.node, delivery.at.index) > 0;
+                if follows_hole && self.lacks_causes(ledger, delivery, position) {
                     self.skips_at_holes += 1;
                 }
-                self.check_weak(ledger, delivery, place);
+                self.check_weak(ledger, delivery, position);
                 false
             }
             FifoGaps::Forbidden => {
                 // If a sender began to report its broadcasts only after its messages were judged, its stream was
                 // rebuilt, and the counts from before can't vouch for the causes.
                 let was_stream_rebuilt = ledger.has_late_reporter;
-                self.check_strict(ledger, delivery, place) && !was_stream_rebuilt
+                self.check_strict(ledger, delivery, position) && !was_stream_rebuilt
             }
             FifoGaps::Allowed => {
-                self.check_weak(ledger, delivery, place);
+                self.check_weak(ledger, delivery, position);
                 false
             }
         }
@@ -353,8 +353,8 @@ impl CausalOrder {
 
     /// The strict form: compares a delivery with the vector clock of its message. Returns whether no cause is missing.
     #[inline]
-    fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
-        let lacks_causes = self.lacks_causes(ledger, delivery, place);
+    fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) -> bool {
+        let lacks_causes = self.lacks_causes(ledger, delivery, position);
         if lacks_causes {
             self.report_missing_cause(ledger, delivery);
         }
@@ -363,8 +363,8 @@ impl CausalOrder {
 
     /// Whether a node lacks causes of the message that it delivers. If so, they are in `missing_causes`.
     #[inline]
-    fn lacks_causes(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
-        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &place);
+    fn lacks_causes(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) -> bool {
+        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &position);
         let state = &mut self.nodes[delivery.node.at()];
         if is_covered(required_counts, &state.delivered_prefix[first..]) {
             return false;
@@ -409,14 +409,14 @@ impl CausalOrder {
     }
 
     /// The weak form: reports a message that is delivered after one of its effects. Missing messages are allowed.
-    fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+    fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
         let state = &mut self.nodes[delivery.node.at()];
         let rank = ledger.rank(delivery.id);
-        let watermark = state.watermarks[place.sender.at()];
+        let watermark = state.watermarks[position.sender.at()];
         if let Some(effect) = watermark.set_by
             && rank.is_some_and(|rank| rank < watermark.required)
         {
-            self.tally.add(Some(place.sender), Rank::First, delivery.at.index, || Inversion {
+            self.tally.add(Some(position.sender), Rank::First, delivery.at.index, || Inversion {
                 node: delivery.node,
                 effect: (effect, None),
                 cause: (delivery.id, Some(delivery.at)),
@@ -426,7 +426,7 @@ impl CausalOrder {
         }
 
         // From now on, any cause of this message is late.
-        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &place);
+        let (first, required_counts) = required_counts(&self.clocks, delivery.id, &position);
         for (watermark, &needed) in state.watermarks[first..].iter_mut().zip(required_counts) {
             if needed > watermark.required {
                 *watermark = Watermark { required: needed, set_by: Some(delivery.id) };
@@ -436,9 +436,9 @@ impl CausalOrder {
 
     /// Adds a delivered message and its causes to the past of the node's next broadcast.
     #[inline]
-    fn extend_past(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, has_all_causes: bool) {
+    fn extend_past(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition, has_all_causes: bool) {
         let state = &mut self.nodes[delivery.node.at()];
-        let sender = place.sender.at();
+        let sender = position.sender.at();
 
         // Causes that the node has delivered are in its past already.
         if !has_all_causes {
@@ -449,12 +449,12 @@ impl CausalOrder {
         }
 
         // `place.after` is the message's own rank only if its sender reports its broadcasts.
-        if ledger.stream(place.sender).reporting == Reporting::Reports {
-            if state.delivered_prefix[sender] == place.after {
+        if ledger.stream(position.sender).reporting == Reporting::Reports {
+            if state.delivered_prefix[sender] == position.after {
                 state.delivered_prefix[sender] += 1;
             }
-            state.past[sender] = state.past[sender].max(place.after + 1);
+            state.past[sender] = state.past[sender].max(position.after + 1);
         }
-        state.has_foreign_delivery |= place.sender != delivery.node;
+        state.has_foreign_delivery |= position.sender != delivery.node;
     }
 }

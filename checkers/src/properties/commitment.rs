@@ -14,7 +14,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::replicas::ReplicaHistory;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -120,8 +120,8 @@ fn commit_order_proof(violation: CommitViolation, end: &Ending<'_>) -> Proof {
     let name = end.name(violation.node);
     Proof {
         sentence: format!("{name} {}", violation.sentence),
-        points: vec![
-            Point::known(
+        cited_ops: vec![
+            CitedOp::known(
                 violation.at,
                 name,
                 violation.step,
@@ -208,11 +208,11 @@ fn conflict_proof(index: u64, commits: [CommitReport; 2], earlier: Option<u64>, 
     };
     let step = |commit: CommitReport, fact: &str| {
         let what = format!("commits entries up to {index}, hash {:016x}", commit.hash);
-        Point::known(commit.at, end.name(commit.node), what, fact).about([Subject::Entry(index)])
+        CitedOp::known(commit.at, end.name(commit.node), what, fact).about([Subject::Entry(index)])
     };
     Proof {
         sentence,
-        points: vec![step(commits[0], "committed for good"), step(commits[1], "a different log is committed")],
+        cited_ops: vec![step(commits[0], "committed for good"), step(commits[1], "a different log is committed")],
         nodes: vec![commits[1].node, commits[0].node],
         messages: Vec::new(),
         shape: "commits-differ",

@@ -9,13 +9,13 @@ mod skips;
 mod swaps;
 
 use crate::ledger::Ledger;
-use crate::ledger::applied::{Content, Step, StepKind};
+use crate::ledger::applied::{ApplyKind, ApplyReport, Content};
 use crate::ledger::faults::Moment;
 use crate::ledger::logs::absence::Absence;
 use crate::ledger::messages::Id;
 use crate::logs::Flushing;
 use crate::op::{Message, Node};
-use crate::proof::Point;
+use crate::proof::CitedOp;
 use crate::property::{Ending, Finding, listed};
 
 pub use skips::GAPS_HINT;
@@ -52,7 +52,7 @@ pub fn judges_offsets(end: &Ending<'_>) -> bool {
 fn has_only_offsets(end: &Ending<'_>) -> bool {
     let ledger = end.ledger;
     ledger.comparison.is_some()
-        && ledger.messages.len() <= ledger.logs.anonymous
+        && ledger.messages.len() <= ledger.logs.delivery_only_messages
         && end.deliveries <= ledger.applied.entries
 }
 
@@ -77,7 +77,7 @@ pub fn extend(property: &str, finding: Finding, end: &Ending<'_>) -> Finding {
             let receiver = Receiver::new(group.members.clone(), &group.deliveries);
             finding.worst(swaps::judge(&receiver, end)).worst(skips::of_messages(&receiver, end))
         }),
-        "no-duplication" => groups.fold(finding.or_unproven(assumed_replay(end)), |finding, group| {
+        "no-duplication" => groups.fold(finding.unproven_if_held(assumed_replay(end)), |finding, group| {
             let members = group.members.clone();
             let receiver = match has_only_offsets(end) {
                 true => Receiver::of_offsets(members, ledger),
@@ -107,8 +107,12 @@ impl Receiver {
     fn of_offsets(members: Vec<Node>, ledger: &Ledger) -> Self {
         let mut deliveries = Vec::new();
         for &node in &members {
-            let entries = steps_of(node, ledger).iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
-            deliveries.extend(entries.map(|step| MemberDelivery { node, item: Item::Offset(step.index), at: step.at }));
+            let entries = steps_of(node, ledger).iter().filter(|report| matches!(report.kind, ApplyKind::Entry(_)));
+            deliveries.extend(entries.map(|report| MemberDelivery {
+                node,
+                item: Item::Offset(report.index),
+                at: report.at,
+            }));
         }
         Self::sorted(members, deliveries)
     }
@@ -151,7 +155,7 @@ impl Receiver {
             // The lines of different files have no order.
             let from = if logs.summary.of_files && earlier.node != node { 0 } else { earlier.at.index };
             let until = if logs.summary.of_files && later.node != node { u64::MAX } else { later.at.index };
-            if logs.gaps.stretch(node, from) != logs.gaps.stretch(node, until) || logs.gaps.is_anywhere(node) {
+            if logs.gaps.segment(node, from) != logs.gaps.segment(node, until) || logs.gaps.is_anywhere(node) {
                 return Absence::InGap;
             }
 
@@ -159,7 +163,7 @@ impl Receiver {
             let cuts = Vec::from_iter(log.cuts.iter().filter(|line| (from..until).contains(line)));
             let lacks_end = log.is_unflushed && later.node != node;
             let being_processed: u64 =
-                cuts.iter().map(|line| log.busy_threads.get(line).copied().unwrap_or(count)).sum();
+                cuts.iter().map(|line| log.busy_threads_at_kill.get(line).copied().unwrap_or(count)).sum();
             match ledger.flushing(node) {
                 _ if cuts.is_empty() && !lacks_end => Absence::Proven,
                 Some(Flushing::Declared) if being_processed < count => Absence::Proven,
@@ -172,7 +176,7 @@ impl Receiver {
     }
 }
 
-fn steps_of(node: Node, ledger: &Ledger) -> &[Step] {
+fn steps_of(node: Node, ledger: &Ledger) -> &[ApplyReport] {
     ledger.applied.nodes.get(&node).map_or(&[], Vec::as_slice)
 }
 
@@ -196,11 +200,11 @@ impl Item {
 
 impl MemberDelivery {
     /// This delivery as an op of a witness.
-    fn point(&self, fact: impl Into<String>, end: &Ending<'_>) -> Point {
+    fn cited_op(&self, fact: impl Into<String>, end: &Ending<'_>) -> CitedOp {
         let name = end.name(self.node);
         match self.item.number(end.ledger) {
-            Some(number) => Point::delivery(self.at, name, number, fact),
-            None => Point::known(self.at, name, format!("delivers {}", self.item.name(end)), fact),
+            Some(number) => CitedOp::delivery(self.at, name, number, fact),
+            None => CitedOp::known(self.at, name, format!("delivers {}", self.item.name(end)), fact),
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::ledger::counters::{Add, Sum};
 use crate::ledger::requests::NEVER;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -53,14 +53,14 @@ impl Property for CounterBounds {
             }
         }
 
-        // The bounds leave out fractional adds. After one, neither an OK (`or_unknown`) nor a violation (`or_doubt`) is
+        // The bounds leave out fractional adds. After one, neither an OK (`unknown_if_held`) nor a violation (`unknown_if_violated`) is
         // certain.
         let fractional_add =
-            counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
+            counters.non_integer.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         let unread = counters.reads.is_empty().then(|| "no client read the counter".to_owned());
         Finding::of_safety(tally, counters.reads.len() as u64)
-            .or_unknown(fractional_add.clone().or(unread))
-            .or_doubt(fractional_add)
+            .unknown_if_held(fractional_add.clone().or(unread))
+            .unknown_if_violated(fractional_add)
     }
 }
 
@@ -101,12 +101,12 @@ fn proof(read: &Sum, lowest: i128, highest: i128, end: &Ending<'_>) -> Proof {
         (format!("at most {highest}"), "sum-too-high")
     };
 
-    let mut points = Vec::new();
+    let mut cited_ops = Vec::new();
     let acknowledgements = end.ledger.counters.adds.iter().map(|add| add.acknowledged);
     if let Some(line) = acknowledgements.filter(|line| *line != NEVER && *line < read.asked).max() {
-        points.push(Point::find(OpRef::Line(line), "the last add that was acknowledged before the read"));
+        cited_ops.push(CitedOp::find(OpRef::Line(line), "the last add that was acknowledged before the read"));
     }
-    points.push(Point::known(
+    cited_ops.push(CitedOp::known(
         read.answer.at,
         &client,
         format!("reads {node}: {}", read.sum),
@@ -114,5 +114,5 @@ fn proof(read: &Sum, lowest: i128, highest: i128, end: &Ending<'_>) -> Proof {
     ));
 
     let sentence = format!("{client} read {} from {node}, but the adds until then make {bound}", read.sum);
-    Proof { sentence, points, nodes: vec![read.answer.node], messages: Vec::new(), shape, consequence_of: None }
+    Proof { sentence, cited_ops, nodes: vec![read.answer.node], messages: Vec::new(), shape, consequence_of: None }
 }

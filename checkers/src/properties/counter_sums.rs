@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use crate::ledger::counters::Add;
 use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Property, Remark};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Ending, Finding, Note, Property};
 use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
 use crate::unknown::UnknownKind;
@@ -66,7 +66,7 @@ impl Property for CounterSums {
         let mut subset_sums = SubsetSumCache::new();
         let mut exercised = 0;
         let mut too_little_proven = None;
-        let mut remark = None;
+        let mut note = None;
         for read in final_reads {
             let line = read.answer.at.index;
             let ReadValue::Number(number) = read.found else {
@@ -96,19 +96,19 @@ impl Property for CounterSums {
                 too_little_proven = Some(UnknownKind::LostReplies.because(why));
             } else if 100 * proven < NOTE_BELOW_PROVEN_PERCENT * required {
                 let hidden = required - proven;
-                remark = Some(Remark::Excused(format!(
+                note = Some(Note::Excused(format!(
                     "adds without a reply could hide the loss of any one of {hidden} adds"
                 )));
             }
         }
 
         let fractional_add =
-            counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
-        Finding { remark, ..end.finding_of_liveness(tally, exercised) }
-            .or_doubt(fractional_add.clone())
-            .or_unknown(fractional_add)
-            .or_unknown(missing_final_read("counter-sums", &correct, end))
-            .or_unknown(too_little_proven)
+            counters.non_integer.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
+        Finding { note, ..end.finding_of_liveness(tally, exercised) }
+            .unknown_if_violated(fractional_add.clone())
+            .unknown_if_held(fractional_add)
+            .unknown_if_held(missing_final_read("counter-sums", &correct, end))
+            .unknown_if_held(too_little_proven)
     }
 }
 
@@ -166,22 +166,22 @@ fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128
 
     let missing = sum - i128::from(number);
     let explains = |add: &&Add| is_required(add, read, end) && [missing, -missing].contains(&i128::from(add.delta));
-    let mut points = Vec::new();
+    let mut cited_ops = Vec::new();
     if let Some(add) = end.ledger.counters.adds.iter().rev().find(explains) {
         let fact = if i128::from(add.delta) == missing {
             "the sum would be right without this add"
         } else {
             "the sum would be right if this add counted twice"
         };
-        points.push(Point::find(OpRef::Line(add.asked), fact));
-        points.push(Point::find(OpRef::Line(add.acknowledged), "every node must count it now, exactly once"));
+        cited_ops.push(CitedOp::find(OpRef::Line(add.asked), fact));
+        cited_ops.push(CitedOp::find(OpRef::Line(add.acknowledged), "every node must count it now, exactly once"));
     }
-    points.push(point(read, format!("it should be {sum}"), end));
+    cited_ops.push(cited_op(read, format!("it should be {sum}"), end));
 
     let sentence = format!("the final read of {node} is {number}, but {expectation}");
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: vec![read.answer.node],
         messages: Vec::new(),
         shape: "wrong-sum",
@@ -191,10 +191,10 @@ fn wrong_sum_proof(read: &Read, expected: &ExpectedSum, (least, greatest): (i128
 
 fn not_a_number_proof(read: &Read, end: &Ending<'_>) -> Proof {
     let sentence = format!("the final read of {} is not a whole number", end.name(read.answer.node));
-    let points = vec![point(read, "a counter must return its sum".to_owned(), end)];
+    let cited_ops = vec![cited_op(read, "a counter must return its sum".to_owned(), end)];
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: vec![read.answer.node],
         messages: Vec::new(),
         shape: "no-sum",
@@ -202,12 +202,12 @@ fn not_a_number_proof(read: &Read, end: &Ending<'_>) -> Proof {
     }
 }
 
-fn point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
+fn cited_op(read: &Read, fact: String, end: &Ending<'_>) -> CitedOp {
     let found = match &read.found {
         ReadValue::Number(number) => number.to_string(),
         ReadValue::Other(other) => other.clone(),
         ReadValue::Elements(_) => "a list".to_owned(),
     };
     let what = format!("reads {}: {found}", end.name(read.answer.node));
-    Point::known(read.answer.at, &client(read), what, fact)
+    CitedOp::known(read.answer.at, &client(read), what, fact)
 }

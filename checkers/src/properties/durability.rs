@@ -15,7 +15,7 @@ use crate::ledger::Ledger;
 use crate::ledger::messages::Id;
 use crate::ledger::topics::{FinalPoll, TopicHistory};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Close, Ending, Finding, Property, RecordedRequest, listed};
 use crate::tally::{Rank, Tally};
 
@@ -90,7 +90,7 @@ impl Property for Durability {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         // The requests in the history decide which check applies. A topic is one Kafka-style log.
-        let has_set_or_log = end.ledger.topics.given > 0 || end.ledger.reads.elements.are_read();
+        let has_set_or_log = end.ledger.topics.acknowledged_sends > 0 || end.ledger.reads.elements.are_read();
         if self.queue.has_enqueues() && !has_set_or_log {
             return queue::losses(&self.queue, end);
         }
@@ -98,14 +98,14 @@ impl Property for Durability {
         // Only judge what is promised: the broadcast algorithms of the lectures may lose a crashed sender's messages.
         if !end.promises.contains_key(NAME) {
             let unknown = has_set_or_log.then(|| "this system does not promise it".to_owned());
-            return Finding::of_safety(Tally::new(), 0).or_unknown(unknown);
+            return Finding::of_safety(Tally::new(), 0).unknown_if_held(unknown);
         }
         if !has_set_or_log && !end.ledger.transactions.transactions.is_empty() {
             return transactions::losses(end);
         }
 
         let mixed = self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
-        check_sets_and_logs(end).or_unknown(mixed)
+        check_sets_and_logs(end).unknown_if_held(mixed)
     }
 }
 
@@ -128,7 +128,7 @@ fn check_sets_and_logs(end: &Ending<'_>) -> Finding {
         Close::CutShort => "the history is cut short",
     };
     let unknown = undecided.first().map(|write| format!("no final read returns {}, but {why}", write.name));
-    Finding::of_safety(tally(&lost, end), elements + messages - undecided.len() as u64).or_unknown(unknown)
+    Finding::of_safety(tally(&lost, end), elements + messages - undecided.len() as u64).unknown_if_held(unknown)
 }
 
 /// The number of acknowledged writes, and those that are absent.
@@ -165,7 +165,7 @@ fn absent_elements(end: &Ending<'_>) -> (u64, Vec<AbsentWrite>) {
             name: reads.elements.name(id),
             acknowledged: element.acknowledged,
             acknowledged_by: element.node,
-            seen_ns: reads.elements.sight(id).present_ns,
+            seen_ns: reads.elements.latest_reads(id).present_ns,
             reads: later.collect(),
         });
     }
@@ -245,15 +245,15 @@ impl AbsentWrite {
         let acknowledged_by = end.name(self.acknowledged_by);
 
         let missing = end.listed_nodes(self.reads.iter().map(|read| read.node));
-        let mut points =
-            vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive")).about(missing)];
+        let mut cited_ops =
+            vec![CitedOp::find(OpRef::Line(self.acknowledged), format!("{name} must survive")).about(missing)];
         let mut shown: Vec<&FinalRead> = self.reads.iter().take(WITNESS_READS_MAX).collect();
         shown.sort_by_key(|read| read.line);
-        points.extend(shown.iter().map(|read| Point::find(OpRef::Line(read.line), format!("{name} is missing"))));
+        cited_ops.extend(shown.iter().map(|read| CitedOp::find(OpRef::Line(read.line), format!("{name} is missing"))));
 
         let nodes = listed(self.reads.iter().map(|read| end.name(read.node).to_owned()).collect());
         let sentence = format!("{acknowledged_by} acknowledged {name}, but in the end it is missing on {nodes}");
         let nodes = std::iter::once(self.acknowledged_by).chain(shown.iter().map(|read| read.node)).collect();
-        Proof { sentence, points, nodes, messages: Vec::new(), shape: "lost-write", consequence_of: None }
+        Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "lost-write", consequence_of: None }
     }
 }

@@ -20,7 +20,7 @@ use super::final_leader::{ROLE_IN_MISSING_LINES, UNFLUSHED_LOG, shows_final_lead
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -105,7 +105,7 @@ impl Property for EventualLeadership {
             ReportContent::StepsDown(_) | ReportContent::Follows(..) if !follows_itself => {
                 self.claimants.remove(&(node, report.group.clone()));
             }
-            ReportContent::Exited(..) | ReportContent::LeaderCut => {
+            ReportContent::Exited(..) | ReportContent::LeaderLogCut => {
                 self.claimants.retain(|(claimant, _)| *claimant != node);
             }
             _ => {}
@@ -116,7 +116,7 @@ impl Property for EventualLeadership {
         let mut tally = Tally::new();
         if !end.promises.contains_key(NAME) && !shows_final_leaders(end.ledger) {
             let unknown = Some("this system does not promise to elect leaders".to_owned());
-            return Finding::of_safety(tally, 0).or_unknown(unknown);
+            return Finding::of_safety(tally, 0).unknown_if_held(unknown);
         }
 
         // Each role that elects needs a leader of its own. If none has shown that it does, any leader will do.
@@ -132,7 +132,7 @@ impl Property for EventualLeadership {
 
         // `finding_of_liveness` makes violations inconclusive if the host was busy or the history is cut short.
         let finding = end.finding_of_liveness(tally, correct.len() as u64);
-        let finding = finding.or_unproven(self.buffered_leader(&correct, end));
+        let finding = finding.unproven_if_held(self.buffered_leader(&correct, end));
         let finding = self.add_doubts(finding, &correct, end.ledger);
         if finding.tally.count(|_| true) == 0 { self.check_fault_free_periods(finding, end) } else { finding }
     }
@@ -147,7 +147,7 @@ impl EventualLeadership {
 
     /// Whether a node was still leading when the demand began, or led later. The run may then end between two leaders.
     fn led_in_demand(&self, ledger: &Ledger, node: Node) -> bool {
-        let demand = ledger.logs.watch.as_ref().and_then(|watch| watch.demand);
+        let demand = ledger.logs.monitor.as_ref().and_then(|monitor| monitor.demand);
         let (Some(demand), Some(&line)) = (demand, self.resignations.get(&node)) else { return false };
         demand.began.index < line && (ledger.is_buffered(node) || ledger.logs.stopped.is_none_or(|stop| line < stop))
     }
@@ -156,7 +156,7 @@ impl EventualLeadership {
     fn buffered_leader(&self, correct: &[Node], end: &Ending<'_>) -> Option<String> {
         let ledger = end.ledger;
         // A demand waits for lines that may still come.
-        if ledger.logs.watch.as_ref()?.demand.is_some_and(|demand| demand.ended.is_none()) {
+        if ledger.logs.monitor.as_ref()?.demand.is_some_and(|demand| demand.ended.is_none()) {
             return None;
         }
         if let Some(why) = unwritten_claims(correct, end.last.index, end) {
@@ -195,9 +195,9 @@ impl EventualLeadership {
                     || ledger.tenures.has_restart_at(period.times.start)
                     || nodes.iter().any(|node| ledger.is_buffered(*node))
                 {
-                    finding = finding.or_unproven(Some(proof.sentence));
+                    finding = finding.unproven_if_held(Some(proof.sentence));
                 } else if let Some(why) = period.doubt(&nodes, end) {
-                    finding = finding.or_unknown(Some(format!("{}, but {why}", proof.sentence)));
+                    finding = finding.unknown_if_held(Some(format!("{}, but {why}", proof.sentence)));
                 } else {
                     let mut tally = Tally::new();
                     tally.add(None, Rank::First, period.last_line.index, || proof);
@@ -214,14 +214,16 @@ impl EventualLeadership {
         let (hidden, shown): (Vec<Node>, Vec<Node>) =
             correct.iter().partition(|node| ledger.logs.gaps.hides_role(**node));
         if !hidden.is_empty() && !shown.iter().any(|node| self.leads(ledger, *node)) {
-            finding = finding.or_unknown(Some(ROLE_IN_MISSING_LINES.to_owned())).or_doubt(Some(ROLE_IN_MISSING_LINES));
+            finding = finding
+                .unknown_if_held(Some(ROLE_IN_MISSING_LINES.to_owned()))
+                .unknown_if_violated(Some(ROLE_IN_MISSING_LINES));
         }
 
         if self.has_resigned {
-            return finding.or_doubt(Some("the last leader may have stepped down because it was stopped"));
+            return finding.unknown_if_violated(Some("the last leader may have stepped down because it was stopped"));
         }
         let is_unflushed = correct.iter().any(|node| ledger.logs.get(*node).is_some_and(|log| log.is_unflushed));
-        finding.or_doubt(is_unflushed.then_some(UNFLUSHED_LOG))
+        finding.unknown_if_violated(is_unflushed.then_some(UNFLUSHED_LOG))
     }
 }
 
@@ -239,9 +241,10 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
     let are = if correct.len() == 1 { "is" } else { "are" };
 
     // Show the last leader, and the last election if it came later.
-    let last_leader = checker.claim.map(|claim| claim.point("leads", "the last leader, but it no longer leads", end));
+    let last_leader =
+        checker.claim.map(|claim| claim.cited_op("leads", "the last leader, but it no longer leads", end));
     let later = checker.term.filter(|term| checker.claim.is_none_or(|claim| claim.term < term.term));
-    let last_election = later.map(|term| term.point("is in", "the last election, which nobody won", end));
+    let last_election = later.map(|term| term.cited_op("is in", "the last election, which nobody won", end));
 
     let role = end.ledger.members.roles.get(end.ledger.members.role(correct[0])).and_then(|role| role.name.as_ref());
     let sentence = match role {
@@ -254,10 +257,10 @@ fn leaderless_proof(checker: &EventualLeadership, correct: &[Node], end: &Ending
         _ => format!("no node leads any more, though {names} {are} up"),
     };
 
-    let last = end.last_point("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
+    let last = end.cite_end("no node that is up leads".to_owned()).about(end.listed_nodes(correct.iter().copied()));
     Proof {
         sentence,
-        points: last_leader.into_iter().chain(last_election).chain([last]).collect(),
+        cited_ops: last_leader.into_iter().chain(last_election).chain([last]).collect(),
         nodes: correct.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
@@ -271,7 +274,7 @@ fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &Endin
     let what = "ends a stretch without faults".to_owned();
     Proof {
         sentence: format!("{names} elected no leader {}", period.description),
-        points: vec![Point::known(period.last_line, "nemesis", what, "no node leads yet")],
+        cited_ops: vec![CitedOp::known(period.last_line, "nemesis", what, "no node leads yet")],
         nodes: nodes.to_vec(),
         messages: Vec::new(),
         shape: "leaderless",
@@ -281,8 +284,8 @@ fn leaderless_period_proof(nodes: &[Node], period: &FaultFreePeriod, end: &Endin
 
 impl TermReport {
     /// This report as an op of a witness.
-    fn point(self, verb: &str, fact: &str, end: &Ending<'_>) -> Point {
-        Point::known(self.at, end.name(self.node), format!("{verb} term {}", self.term), fact)
+    fn cited_op(self, verb: &str, fact: &str, end: &Ending<'_>) -> CitedOp {
+        CitedOp::known(self.at, end.name(self.node), format!("{verb} term {}", self.term), fact)
             .about([Subject::Term(self.term)])
     }
 }

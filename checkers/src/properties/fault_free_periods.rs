@@ -33,15 +33,15 @@ pub(super) fn fault_free_periods(ledger: &Ledger) -> Vec<FaultFreePeriod> {
     if ledger.members.is_dynamic {
         return Vec::new();
     }
-    let Some(watch) = &ledger.logs.watch else { return Vec::new() };
+    let Some(monitor) = &ledger.logs.monitor else { return Vec::new() };
 
     let mut periods = Vec::new();
-    for &(from_ns, last_line) in &watch.stretches {
-        let settled_ns = from_ns.saturating_add(watch.settle_ns);
+    for &(from_ns, last_line) in &monitor.fault_free_periods {
+        let settled_ns = from_ns.saturating_add(monitor.settle_ns);
         periods.push(FaultFreePeriod {
             times: settled_ns..last_line.time,
             last_line,
-            is_long: settled_ns.saturating_add(watch.settle_ns) <= last_line.time,
+            is_long: settled_ns.saturating_add(monitor.settle_ns) <= last_line.time,
             description: format!("in {} without faults", seconds(last_line.time.saturating_sub(from_ns))),
         });
     }

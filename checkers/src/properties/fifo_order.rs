@@ -17,7 +17,7 @@
 //! - In crash mode `stop` a restarted node misses earlier messages, so its later incarnations are checked by the weak
 //!   form. The broadcasts of each incarnation of a sender form an order of their own.
 //! - The unacknowledged broadcasts just before a crash may never have left the sender, so messages after the crash
-//!   don't require them. Each such unsent tail ([`Stream::open_end`]) ends an epoch of the stream ([`Stream::epoch`]).
+//!   don't require them. Each such unsent tail ([`Stream::unsent_tail`]) ends an epoch of the stream ([`Stream::epoch`]).
 //! - A message that may be among a node's lost lines counts as delivered.
 //! - A log may also have holes, where lines are missing for other reasons. The strict form then applies only within
 //!   each segment between two holes.
@@ -126,19 +126,19 @@ impl Property for FifoOrder {
     #[inline]
     fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
         // Only the first delivery of a message counts, and only if the message has a position in a stream.
-        if delivery.again {
+        if delivery.is_repeat {
             return;
         }
-        let Some(place) = delivery.place else { return self.overtakers.record(ledger, delivery) };
+        let Some(position) = delivery.position else { return self.overtakers.record(ledger, delivery) };
         if let Some(inversion) = self.overtakers.inversion(delivery) {
-            self.tally.add(Some(place.sender), ViolationKind::First, delivery.at.index, || inversion);
+            self.tally.add(Some(position.sender), ViolationKind::First, delivery.at.index, || inversion);
         }
 
         // A delivery is `contested` if a fault gave its message a chance to overtake another. The weak form can only
         // fail at a node that delivers two messages of the sender.
         let is_weak = self.gaps == FifoGaps::Allowed || starts_in_the_middle(ledger, delivery.node);
         let has_predecessor =
-            place.after > place.first && (!is_weak || self.has_delivery_from(ledger, delivery.node, place));
+            position.after > position.first && (!is_weak || self.has_delivery_from(ledger, delivery.node, position));
         if delivery.contested && has_predecessor {
             self.exercised += 1;
         }
@@ -146,13 +146,13 @@ impl Property for FifoOrder {
         // `follows_kill`: a kill may have cut earlier lines off this node's log. `is_partial`: the node need not show
         // all earlier messages, because its log has holes or it joined without a past.
         if is_weak {
-            self.check_weak(ledger, delivery, place);
+            self.check_weak(ledger, delivery, position);
         } else if delivery.follows_kill && segment_of(ledger, delivery) > 0 {
-            self.check_after_kill_and_hole(ledger, delivery, place);
+            self.check_after_kill_and_hole(ledger, delivery, position);
         } else if delivery.is_partial {
-            self.check_within_segment(ledger, delivery, place);
+            self.check_within_segment(ledger, delivery, position);
         } else {
-            self.check_strict(ledger, delivery, place);
+            self.check_strict(ledger, delivery, position);
         }
     }
 
@@ -171,7 +171,7 @@ impl Property for FifoOrder {
 
         let finding =
             Finding { gaps: count_gaps(&self.skipped, end.ledger), ..Finding::of_safety(tally, self.exercised) };
-        finding.or_unknown(unknown).or_unproven(explained_note).noting([
+        finding.unknown_if_held(unknown).unproven_if_held(explained_note).with_notes([
             unordered(end.ledger),
             end.ledger.logs.sends.unordered(),
             // A note on the deliveries that no order property compares.
@@ -185,7 +185,7 @@ fn count_gaps(skipped: &[(Node, Node, Range<u32>)], ledger: &Ledger) -> Gaps {
     let mut gaps = Gaps::default();
     for (node, sender, ranks) in skipped {
         let ids = ranks.clone().map(|rank| ledger.stream(*sender).at(rank));
-        for (nth, _) in ids.filter(|id| !ledger.nodes.get(*node).ever(*id)).enumerate() {
+        for (nth, _) in ids.filter(|id| !ledger.nodes.get(*node).has_ever_delivered(*id)).enumerate() {
             gaps.add_message(nth == 0);
         }
     }
@@ -223,7 +223,7 @@ fn starts_in_the_middle(ledger: &Ledger, node: Node) -> bool {
     let state = ledger.nodes.get(node);
     match ledger.crashes {
         // The node restarted, or joined without a past.
-        Crashes::Stop => state.later_life || state.owes_from.is_some(),
+        Crashes::Stop => state.is_later_incarnation || state.first_owed_id.is_some(),
         // The node installed a snapshot, so some of its earlier deliveries are unknown.
         Crashes::Recover => state.gone,
     }
@@ -232,64 +232,65 @@ fn starts_in_the_middle(ledger: &Ledger, node: Node) -> bool {
 /// Identifies the segment of its node's log that a delivery is in; 0 if no hole precedes it.
 #[inline]
 fn segment_of(ledger: &Ledger, delivery: &Delivery) -> u64 {
-    ledger.logs.gaps.stretch(delivery.node, delivery.at.index)
+    ledger.logs.gaps.segment(delivery.node, delivery.at.index)
 }
 
 impl FifoOrder {
     /// The strict form: the node must have delivered all earlier messages.
     #[inline]
-    fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
-        let stream = ledger.stream(place.sender);
+    fn check_strict(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
+        let stream = ledger.stream(position.sender);
         // The epoch of a rank is the number of unsent tails that lie wholly before it.
-        let epoch = stream.epoch(place.after);
+        let epoch = stream.epoch(position.after);
         if epoch > 0 {
-            self.inherit_cursor(ledger, delivery.node, place, epoch);
+            self.inherit_cursor(ledger, delivery.node, position, epoch);
         }
 
         // Advance the cursor over the predecessors that the node has. It reaches `place.after` if none is missing.
-        let mut cursor = self.cursors.get_mut(delivery.node, place, epoch);
+        let mut cursor = self.cursors.get_mut(delivery.node, position, epoch);
         let required = cursor.required;
-        let mut next = cursor.next.max(place.first);
-        if next < place.after {
-            next = self.first_missing(ledger, delivery, stream, next..place.after);
-            cursor = self.cursors.get_mut(delivery.node, place, epoch);
+        let mut next = cursor.next.max(position.first);
+        if next < position.after {
+            next = self.first_missing(ledger, delivery, stream, next..position.after);
+            cursor = self.cursors.get_mut(delivery.node, position, epoch);
         }
-        *cursor = Cursor { next, required: required.max(place.after) };
-        if next == place.after && stream.reporting == Reporting::Reports {
+        *cursor = Cursor { next, required: required.max(position.after) };
+        if next == position.after && stream.reporting == Reporting::Reports {
             // If the sender reports its broadcasts, `place.after` is the rank of this message, so pass that too.
             cursor.next += 1;
         }
 
-        if next < place.after {
+        if next < position.after {
             // Only a message that no earlier delivery required makes this a new violation.
-            let newly_skipped = self.first_missing(ledger, delivery, stream, required.max(next)..place.after);
-            if newly_skipped < place.after {
-                self.skipped.push((delivery.node, place.sender, newly_skipped..place.after));
+            let newly_skipped = self.first_missing(ledger, delivery, stream, required.max(next)..position.after);
+            if newly_skipped < position.after {
+                self.skipped.push((delivery.node, position.sender, newly_skipped..position.after));
             }
             self.report_skip(
                 delivery,
-                place,
-                (newly_skipped < place.after).then(|| stream.at(newly_skipped)),
+                position,
+                (newly_skipped < position.after).then(|| stream.at(newly_skipped)),
                 stream.at(next),
             );
         }
 
         // A delivery further along the stream, or from a later epoch, may have skipped this very message.
-        if place.after < required || stream.open_end(epoch).is_some() {
-            self.turn_gap_into_swap(delivery, place.sender);
+        if position.after < required || stream.unsent_tail(epoch).is_some() {
+            self.turn_gap_into_swap(delivery, position.sender);
         }
     }
 
     /// Lets a new cursor go on from where the previous epoch got to, leaving out that epoch's unsent tail.
-    fn inherit_cursor(&mut self, ledger: &Ledger, node: Node, place: StreamPosition, epoch: usize) {
+    fn inherit_cursor(&mut self, ledger: &Ledger, node: Node, position: StreamPosition, epoch: usize) {
         // A cursor that has required anything is not new.
-        if self.cursors.get_mut(node, place, epoch).required > 0 {
+        if self.cursors.get_mut(node, position, epoch).required > 0 {
             return;
         }
 
-        let previous = *self.cursors.get_mut(node, place, epoch - 1);
-        let open = ledger.stream(place.sender).open_end(epoch - 1).expect("an open end closes each earlier epoch");
-        *self.cursors.get_mut(node, place, epoch) =
+        let previous = *self.cursors.get_mut(node, position, epoch - 1);
+        let open =
+            ledger.stream(position.sender).unsent_tail(epoch - 1).expect("an open end closes each earlier epoch");
+        *self.cursors.get_mut(node, position, epoch) =
             Cursor { next: previous.next.min(open.start), required: previous.required.min(open.start) };
     }
 
@@ -298,7 +299,7 @@ impl FifoOrder {
     #[inline]
     fn first_missing(&mut self, ledger: &Ledger, delivery: &Delivery, stream: &Stream, ranks: Range<u32>) -> u32 {
         let epoch = stream.epoch(ranks.end);
-        let mut rank = stream.skip_open(ranks.start, epoch);
+        let mut rank = stream.skip_unsent(ranks.start, epoch);
         while rank < ranks.end {
             let id = stream.at(rank);
             let counts_as_delivered =
@@ -306,7 +307,7 @@ impl FifoOrder {
             if !counts_as_delivered {
                 break;
             }
-            rank = stream.skip_open(rank + 1, epoch);
+            rank = stream.skip_unsent(rank + 1, epoch);
         }
         rank
     }
@@ -327,45 +328,45 @@ impl FifoOrder {
 
     /// Checks a delivery that follows both a kill and a hole in the log. Either may hide a predecessor, so a missing
     /// one only makes the result unknown, and the weak form applies.
-    fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
-        let stream = ledger.stream(place.sender);
+    fn check_after_kill_and_hole(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
+        let stream = ledger.stream(position.sender);
         // Look only at the nearest predecessor that is not in an unsent tail.
-        let predecessor = stream.nearest_predecessor(place.first..place.after);
+        let predecessor = stream.nearest_predecessor(position.first..position.after);
         if predecessor.is_some_and(|rank| !ledger.nodes.has(delivery.node, stream.at(rank))) {
             self.skips_at_holes += 1;
         }
 
-        self.check_weak(ledger, delivery, place);
+        self.check_weak(ledger, delivery, position);
     }
 
     /// The strict form for a log with holes. At a sender's first message in each segment, its predecessors are assumed
     /// to have been delivered in the hole. If one of them shows up later, the weak form reports it.
-    fn check_within_segment(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+    fn check_within_segment(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
         let segment = segment_of(ledger, delivery);
-        let epoch = ledger.stream(place.sender).epoch(place.after);
-        let previous_segment = std::mem::replace(self.segments.get_mut(delivery.node, place, epoch), segment);
+        let epoch = ledger.stream(position.sender).epoch(position.after);
+        let previous_segment = std::mem::replace(self.segments.get_mut(delivery.node, position, epoch), segment);
 
         if previous_segment != segment {
             // The deliveries that seem to be skipped may be in the hole.
-            let cursor = self.cursors.get_mut(delivery.node, place, epoch);
-            if place.after > cursor.next.max(place.first) {
+            let cursor = self.cursors.get_mut(delivery.node, position, epoch);
+            if position.after > cursor.next.max(position.first) {
                 self.skips_at_holes += 1;
             }
-            cursor.next = cursor.next.max(place.after);
-            self.check_weak(ledger, delivery, place);
+            cursor.next = cursor.next.max(position.after);
+            self.check_weak(ledger, delivery, position);
         } else if let Some(rank) = ledger.rank(delivery.id) {
-            self.report_if_late(ledger, delivery, place, rank);
+            self.report_if_late(ledger, delivery, position, rank);
         }
 
-        self.check_strict(ledger, delivery, place);
+        self.check_strict(ledger, delivery, position);
     }
 
     /// Reports a delivery that skips earlier messages: `first` is the first of them, `newly_skipped` one that no
     /// earlier delivery skipped.
     #[cold]
-    fn report_skip(&mut self, delivery: &Delivery, place: StreamPosition, newly_skipped: Option<Id>, first: Id) {
+    fn report_skip(&mut self, delivery: &Delivery, position: StreamPosition, newly_skipped: Option<Id>, first: Id) {
         let kind = if newly_skipped.is_some() { ViolationKind::First } else { ViolationKind::Consequence };
-        self.tally.add(Some(place.sender), kind, delivery.at.index, || Inversion {
+        self.tally.add(Some(position.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early: delivery.id,
             early_at: delivery.at,
@@ -386,42 +387,44 @@ impl FifoOrder {
     }
 
     /// For the weak form: whether a node has already delivered a message of this incarnation of a sender.
-    fn has_delivery_from(&mut self, ledger: &Ledger, node: Node, place: StreamPosition) -> bool {
-        let epoch = ledger.stream(place.sender).epoch(place.after);
-        (0..=epoch).rev().any(|epoch| self.watermarks.get_mut(node, place, epoch).set_by.is_some())
+    fn has_delivery_from(&mut self, ledger: &Ledger, node: Node, position: StreamPosition) -> bool {
+        let epoch = ledger.stream(position.sender).epoch(position.after);
+        (0..=epoch).rev().any(|epoch| self.watermarks.get_mut(node, position, epoch).set_by.is_some())
     }
 
     /// The weak form: the node must not have delivered a later message.
-    fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
+    fn check_weak(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition) {
         // If its sender reports no broadcasts, a message has no rank until it is acknowledged.
         if let Some(rank) = ledger.rank(delivery.id) {
             // A message that was requested in one incarnation and acknowledged in the next comes before the others of
             // the next.
-            let life = ledger.stream(place.sender).life_of(rank);
-            self.report_if_late(ledger, delivery, StreamPosition { life, ..place }, rank);
+            let incarnation = ledger.stream(position.sender).incarnation_of(rank);
+            self.report_if_late(ledger, delivery, StreamPosition { incarnation, ..position }, rank);
         }
 
         // From now on, any predecessor of this message is late.
-        let watermark = self.watermarks.get_mut(delivery.node, place, ledger.stream(place.sender).epoch(place.after));
-        if watermark.set_by.is_none() || place.after > watermark.required {
-            *watermark = Watermark { required: place.after, set_by: Some((delivery.id, delivery.at)), blamed: false };
+        let watermark =
+            self.watermarks.get_mut(delivery.node, position, ledger.stream(position.sender).epoch(position.after));
+        if watermark.set_by.is_none() || position.after > watermark.required {
+            *watermark =
+                Watermark { required: position.after, set_by: Some((delivery.id, delivery.at)), blamed: false };
         }
     }
 
     /// Reports a violation if a later message of the same incarnation has already been delivered.
-    fn report_if_late(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, rank: u32) {
-        let stream = ledger.stream(place.sender);
+    fn report_if_late(&mut self, ledger: &Ledger, delivery: &Delivery, position: StreamPosition, rank: u32) {
+        let stream = ledger.stream(position.sender);
         let mut epoch = stream.epoch(rank);
 
         // A message outside an unsent tail precedes later epochs too, so use the last epoch that has a watermark.
-        if stream.open_end(epoch).is_some_and(|open| rank < open.start) {
+        if stream.unsent_tail(epoch).is_some_and(|open| rank < open.start) {
             let mut later = epoch..=stream.epoch(stream.len());
             epoch = later
-                .rfind(|later| self.watermarks.get_mut(delivery.node, place, *later).set_by.is_some())
+                .rfind(|later| self.watermarks.get_mut(delivery.node, position, *later).set_by.is_some())
                 .unwrap_or(epoch);
         }
 
-        let watermark = self.watermarks.get_mut(delivery.node, place, epoch);
+        let watermark = self.watermarks.get_mut(delivery.node, position, epoch);
         let Some((early, early_at)) = watermark.set_by else { return };
         // The message is late only if it is a predecessor of the furthest delivery.
         if rank >= watermark.required {
@@ -431,7 +434,7 @@ impl FifoOrder {
         // A message that overtakes several others is one violation; the rest are its consequences.
         let blamed = std::mem::replace(&mut watermark.blamed, true);
         let kind = if blamed { ViolationKind::Consequence } else { ViolationKind::First };
-        self.tally.add(Some(place.sender), kind, delivery.at.index, || Inversion {
+        self.tally.add(Some(position.sender), kind, delivery.at.index, || Inversion {
             node: delivery.node,
             early,
             early_at,
@@ -445,19 +448,24 @@ impl FifoOrder {
 impl<C: Default> PerStream<C> {
     /// The value for this node, the sender's incarnation at this position, and an epoch.
     #[inline]
-    fn get_mut(&mut self, node: Node, place: StreamPosition, epoch: usize) -> &mut C {
-        if place.life > 0 || epoch > 0 {
-            return self.later.entry(node).or_default().entry((place.sender, place.life, epoch)).or_default();
+    fn get_mut(&mut self, node: Node, position: StreamPosition, epoch: usize) -> &mut C {
+        if position.incarnation > 0 || epoch > 0 {
+            return self
+                .later
+                .entry(node)
+                .or_default()
+                .entry((position.sender, position.incarnation, epoch))
+                .or_default();
         }
 
         if node.at() >= self.first.len() {
             self.first.resize_with(node.at() + 1, Vec::new);
         }
         let by_sender = &mut self.first[node.at()];
-        if place.sender.at() >= by_sender.len() {
-            by_sender.resize_with(place.sender.at() + 1, C::default);
+        if position.sender.at() >= by_sender.len() {
+            by_sender.resize_with(position.sender.at() + 1, C::default);
         }
-        &mut by_sender[place.sender.at()]
+        &mut by_sender[position.sender.at()]
     }
 
     /// Removes all values of this node.

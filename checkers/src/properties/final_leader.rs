@@ -16,7 +16,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::tenures::Tenure;
 use crate::logs::Flushing;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -125,7 +125,7 @@ impl Property for OneLeaderInTheEnd {
         // Missing lines may hide a further leader.
         let is_hidden = end.correct().into_iter().any(|node| ledger.logs.gaps.hides_role(node));
         let unknown = unknown.or(is_hidden.then(|| ROLE_IN_MISSING_LINES.to_owned()));
-        end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unwritten_claims(
+        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unwritten_claims(
             end.processes,
             end.last.index,
             end,
@@ -149,7 +149,7 @@ impl OneLeaderInTheEnd {
             return;
         }
 
-        let incarnation = ledger.nodes.get(report.node).lives;
+        let incarnation = ledger.nodes.get(report.node).incarnations;
         let began_after_sigterm = self.has_claim_before_sigterm && is_after_sigterm;
         claims.insert(
             report.node,
@@ -179,19 +179,19 @@ impl Claim {
     /// Whether the node has not restarted since this claim, and no kill has cut off its log.
     fn is_current(&self, node: Node, ledger: &Ledger) -> bool {
         let last_kill = ledger.logs.get(node).and_then(|log| log.last_cut);
-        ledger.nodes.get(node).lives == self.incarnation && last_kill.is_none_or(|line| line < self.at.index)
+        ledger.nodes.get(node).incarnations == self.incarnation && last_kill.is_none_or(|line| line < self.at.index)
     }
 
     /// Whether the claim was made after the demand had ended, so that nobody waited for the old leader to step down.
     fn follows_demand(&self, node: Node, ledger: &Ledger) -> bool {
-        let ended = ledger.logs.watch.as_ref().and_then(|watch| watch.demand?.ended);
+        let ended = ledger.logs.monitor.as_ref().and_then(|monitor| monitor.demand?.ended);
         !ledger.is_buffered(node) && ended.is_some_and(|ended| ended.index < self.at.index)
     }
 
     /// This claim as an op of a witness.
-    fn point(&self, node: Node, end: &Ending<'_>) -> Point {
+    fn cited_op(&self, node: Node, end: &Ending<'_>) -> CitedOp {
         let what = self.term.map_or("leads".to_owned(), |term| format!("leads term {term}"));
-        Point::known(self.at, end.name(node), what, "it never steps down").about(self.term.map(Subject::Term))
+        CitedOp::known(self.at, end.name(node), what, "it never steps down").about(self.term.map(Subject::Term))
     }
 }
 
@@ -233,7 +233,7 @@ fn overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenu
         return None;
     }
 
-    let settle_ns = ledger.logs.watch.as_ref()?.settle_ns;
+    let settle_ns = ledger.logs.monitor.as_ref()?.settle_ns;
     let mut by_group = BTreeMap::new();
     for tenure in &ledger.tenures.all {
         let has_lasted =
@@ -253,13 +253,13 @@ fn overlap<'t>(period: &FaultFreePeriod, ledger: &'t Ledger) -> Option<[&'t Tenu
 fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &Ending<'_>) -> Proof {
     let [first, second] = pair.map(|tenure| end.name(tenure.node));
     let group = pair[0].group.as_ref().map_or(String::new(), |group| format!(" of group {}", shortened(group)));
-    let claims =
-        pair.map(|tenure| Point::known(tenure.began, end.name(tenure.node), "leads".to_owned(), "it goes on leading"));
+    let claims = pair
+        .map(|tenure| CitedOp::known(tenure.began, end.name(tenure.node), "leads".to_owned(), "it goes on leading"));
     let what = "ends a stretch without faults".to_owned();
-    let last = Point::known(period.last_line, "nemesis", what, "only one may lead now");
+    let last = CitedOp::known(period.last_line, "nemesis", what, "only one may lead now");
     Proof {
         sentence: format!("{first} and {second} both stayed leaders{group} {}", period.description),
-        points: claims.into_iter().chain([last]).collect(),
+        cited_ops: claims.into_iter().chain([last]).collect(),
         nodes: pair.map(|tenure| tenure.node).to_vec(),
         messages: Vec::new(),
         shape: "split-brain",
@@ -271,11 +271,11 @@ fn overlap_proof(pair: [&Tenure; 2], period: &FaultFreePeriod, end: &Ending<'_>)
 fn split_brain_proof(group: Option<&str>, claims: &[(Node, Claim)], end: &Ending<'_>) -> Proof {
     let names = listed(claims.iter().map(|(node, _)| end.name(*node).to_owned()).collect());
     let group = group.map_or(String::new(), |group| format!(" group {}", shortened(group)));
-    let points = claims.iter().take(3).map(|(node, claim)| claim.point(*node, end));
+    let cited_ops = claims.iter().take(3).map(|(node, claim)| claim.cited_op(*node, end));
 
     Proof {
         sentence: format!("{names} still lead{group} in the end"),
-        points: points.chain([end.last_point("only one may lead now".to_owned())]).collect(),
+        cited_ops: cited_ops.chain([end.cite_end("only one may lead now".to_owned())]).collect(),
         nodes: claims.iter().map(|(node, _)| *node).collect(),
         messages: Vec::new(),
         shape: "split-brain",

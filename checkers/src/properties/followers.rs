@@ -11,7 +11,7 @@ use super::final_leader::{ROLE_IN_MISSING_LINES, UNFLUSHED_LOG};
 use crate::ledger::faults::Moment;
 use crate::ledger::tenures::{Following, Tenure};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::shortened;
@@ -48,7 +48,7 @@ impl Property for AllFollowTheLeader {
             let nodes = election.running_nodes(elections.len(), end);
             if let Some(node) = nodes.iter().find(|node| end.ledger.is_buffered(**node)) {
                 let why = format!("{} buffers its log, so nothing shows whom it follows in the end", end.name(*node));
-                finding = finding.or_unproven(Some(why));
+                finding = finding.unproven_if_held(Some(why));
                 continue;
             }
 
@@ -63,10 +63,10 @@ impl Property for AllFollowTheLeader {
             is_running(**node, end) && elections.values().all(|election| !election.participants.contains(node))
         });
         let finding =
-            finding.or_unproven(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
+            finding.unproven_if_held(outsider.map(|node| format!("{} follows nobody in any group", end.name(*node))));
 
         let Finding { tally, exercised, unknown, unproven, .. } = finding;
-        end.finding_of_liveness(tally, exercised).or_unknown(unknown).or_unproven(unproven)
+        end.finding_of_liveness(tally, exercised).unknown_if_held(unknown).unproven_if_held(unproven)
     }
 }
 
@@ -74,7 +74,7 @@ impl Property for AllFollowTheLeader {
 fn last_lines(end: &Ending<'_>) -> RangeInclusive<u64> {
     let logs = &end.ledger.logs;
     let last = logs.stopped.unwrap_or(end.last.index);
-    logs.watch.as_ref().and_then(|watch| watch.demand).map_or(last, |demand| demand.began.index)..=last
+    logs.monitor.as_ref().and_then(|monitor| monitor.demand).map_or(last, |demand| demand.began.index)..=last
 }
 
 /// By group: the tenures and followings that last beyond this line.
@@ -166,13 +166,13 @@ impl<'a> Election<'a> {
             self.tenures.iter().map(|tenure| tenure.ended.map_or(u64::MAX, |at| at.index - 1).min(*lines.end()));
         let leaders = last_lines.filter_map(|line| Some((self.leader_at(line, nodes)?, line)));
         let Some((leader, line)) = leaders.max_by_key(|(leader, _)| time_to_learn_ns(leader, end)) else {
-            return finding.or_unknown(Some("no node leads in the end, so there is none to follow"));
+            return finding.unknown_if_held(Some("no node leads in the end, so there is none to follow"));
         };
 
         for &node in nodes.iter().filter(|node| !self.accepts(**node, leader, line, end)) {
             let proof = straggler_proof(node, self.following_at(node, line), leader, group, end);
             match doubt(node, leader, end) {
-                Some(why) => finding = finding.or_unknown(Some(format!("{}, but {why}", proof.sentence))),
+                Some(why) => finding = finding.unknown_if_held(Some(format!("{}, but {why}", proof.sentence))),
                 None => finding.tally.add(None, Rank::First, end.last.index, || proof),
             }
         }
@@ -231,15 +231,15 @@ fn straggler_proof(
     let mut facts = vec![(leader.began.index, "the last leader")];
     facts.extend(following.map(|following| (following.began.index, "it never learns of another leader")));
     facts.sort_unstable();
-    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact));
-    let last = end.last_point(format!("{name} must follow the leader now")).about(end.listed_nodes([node]));
+    let cited_ops = facts.into_iter().map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact));
+    let last = end.cite_end(format!("{name} must follow the leader now")).about(end.listed_nodes([node]));
     Proof {
         sentence: format!(
             "{} leads{group}{} in the end, but {name} {view}",
             end.name(leader.node),
             in_term(leader.term)
         ),
-        points: points.chain([last]).collect(),
+        cited_ops: cited_ops.chain([last]).collect(),
         nodes: vec![node, leader.node],
         messages: Vec::new(),
         shape: "straggler",

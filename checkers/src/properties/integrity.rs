@@ -18,8 +18,8 @@ use crate::ledger::bits::Bits;
 use crate::ledger::logs::BROADCAST;
 use crate::ledger::messages::MessageFlag;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Delivery, Ending, Finding, Invention, Property};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Delivery, Ending, Finding, Property, SpuriousDelivery};
 use crate::tally::{Rank, Tally};
 
 /// Checks no duplication. Each [`Delivery`] already says whether it is a repetition.
@@ -55,12 +55,12 @@ impl Property for NoDuplication {
     fn delivered(&mut self, ledger: &Ledger, delivery: &Delivery) {
         self.exercised += u64::from(delivery.disturbed);
         let may_have_restarted = ledger.crashes == Crashes::Recover && self.is_first_since_restart(ledger, delivery);
-        if !delivery.again {
+        if !delivery.is_repeat {
             return;
         }
         if may_have_restarted {
             // A node that has forgotten a message rightly delivers it again.
-            self.reported_again += u64::from(ledger.memories.is_none());
+            self.reported_again += u64::from(ledger.volatile_state.is_none());
             return;
         }
         let sender = ledger.messages.get(delivery.id).sender;
@@ -76,7 +76,7 @@ impl Property for NoDuplication {
                      duplicates"
             )
         });
-        Finding::of_safety(tally, self.exercised).or_unknown(unknown)
+        Finding::of_safety(tally, self.exercised).unknown_if_held(unknown)
     }
 }
 
@@ -95,7 +95,7 @@ impl NoDuplication {
             if ledger.logs.gaps.is_anywhere(node) {
                 return true;
             }
-            incarnation.segment = ledger.logs.gaps.stretch(node, at.index);
+            incarnation.segment = ledger.logs.gaps.segment(node, at.index);
         }
         if incarnation == Incarnation::default() {
             return false;
@@ -117,9 +117,9 @@ fn duplicate_proof(repeat: &Delivery, end: &Ending<'_>) -> Proof {
     let earlier = OpRef::DeliveryBefore(entry.number, repeat.node, repeat.at.index);
     Proof {
         sentence: format!("{name} delivered {message} more than once"),
-        points: vec![
-            Point::find(earlier, "the first delivery".to_owned()),
-            Point::delivery(repeat.at, name, entry.number, "the second delivery"),
+        cited_ops: vec![
+            CitedOp::find(earlier, "the first delivery".to_owned()),
+            CitedOp::delivery(repeat.at, name, entry.number, "the second delivery"),
         ],
         nodes: vec![repeat.node, entry.sender],
         messages: vec![entry.number],
@@ -130,7 +130,7 @@ fn duplicate_proof(repeat: &Delivery, end: &Ending<'_>) -> Proof {
 
 /// Checks no creation.
 struct NoCreation {
-    tally: Tally<Invention>,
+    tally: Tally<SpuriousDelivery>,
 }
 
 /// A checker of no creation.
@@ -139,18 +139,18 @@ pub fn no_creation() -> Box<dyn Property> {
 }
 
 impl Property for NoCreation {
-    fn wants_inventions(&self) -> bool {
+    fn wants_spurious_deliveries(&self) -> bool {
         true
     }
 
-    fn invented(&mut self, invention: &Invention) {
-        self.tally.add(None, Rank::First, invention.at.index, || *invention);
+    fn delivered_spurious(&mut self, spurious: &SpuriousDelivery) {
+        self.tally.add(None, Rank::First, spurious.at.index, || *spurious);
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let exercised = end.deliveries;
         let unlogged = end.ledger.logs.summary.unlogged;
-        let mut tally = self.tally.map(|invention| creation_proof(&invention, end));
+        let mut tally = self.tally.map(|spurious| creation_proof(&spurious, end));
 
         // Only the protocol of users' nodes and adapters, and a `refused` pattern, define a refusal as having no
         // effect.
@@ -164,11 +164,11 @@ impl Property for NoCreation {
         for sender in possible_retriers {
             let why = format!("a refused message of {} arrived, but its log may lack a retry", end.name(sender));
             finding = if end.ledger.is_buffered(sender) {
-                finding.or_unproven(Some(why))
-            } else if end.ledger.logs.watch.is_some() {
-                finding.or_unknown(Some(format!("{why} (if lines are written at once, set `flushed = true`)")))
+                finding.unproven_if_held(Some(why))
+            } else if end.ledger.logs.monitor.is_some() {
+                finding.unknown_if_held(Some(format!("{why} (if lines are written at once, set `flushed = true`)")))
             } else {
-                finding.or_unknown(Some(why))
+                finding.unknown_if_held(Some(why))
             };
         }
 
@@ -178,7 +178,7 @@ impl Property for NoCreation {
             logs.declares_at(BROADCAST, *node)
                 && logs.get(*node).is_some_and(|log| log.last_cut.is_some() || log.is_unflushed)
         });
-        if may_lack_lines { finding.or_unproven(excused) } else { finding.noting([excused]) }
+        if may_lack_lines { finding.unproven_if_held(excused) } else { finding.with_notes([excused]) }
     }
 }
 
@@ -190,7 +190,7 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
         if !entry.is(MessageFlag::Refused) || entry.is(MessageFlag::Retried) || entry.is(MessageFlag::Acknowledged) {
             continue;
         }
-        let Some((node, _)) = end.ledger.nodes.iter().find(|(_, state)| state.ever(id)) else { continue };
+        let Some((node, _)) = end.ledger.nodes.iter().find(|(_, state)| state.has_ever_delivered(id)) else { continue };
 
         let name = end.name(node);
         let sender = end.name(entry.sender);
@@ -201,18 +201,18 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
             }
             Some(at) => (
                 format!("{sender} got a refusal for it"),
-                Point::find(OpRef::Line(at.index), "no attempt to send it took effect"),
+                CitedOp::find(OpRef::Line(at.index), "no attempt to send it took effect"),
             ),
             None => (
                 format!("{sender} refused to broadcast it"),
-                Point::find(OpRef::Request(entry.number), format!("{sender} refuses this request")),
+                CitedOp::find(OpRef::Request(entry.number), format!("{sender} refuses this request")),
             ),
         };
         tally.add(None, Rank::First, end.last.index, || Proof {
             sentence: format!("{name} delivered {}, although {cause}", end.message(id)),
-            points: vec![
+            cited_ops: vec![
                 refusal,
-                Point::find(OpRef::DeliveryAt(entry.number, node), "a refused request has no effect"),
+                CitedOp::find(OpRef::DeliveryAt(entry.number, node), "a refused request has no effect"),
             ],
             nodes: vec![node, entry.sender],
             messages: vec![entry.number],
@@ -223,11 +223,11 @@ fn add_refused(tally: &mut Tally<Proof>, end: &Ending<'_>) -> BTreeSet<Node> {
     possible_retriers
 }
 
-fn creation_proof(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
+fn creation_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} delivered m{message}, which nobody broadcast"),
-        points: vec![Point::delivery(at, name, message, "no client requested it, and no node broadcast it")],
+        cited_ops: vec![CitedOp::delivery(at, name, message, "no client requested it, and no node broadcast it")],
         nodes: vec![node],
         messages: vec![message],
         shape: "creation",

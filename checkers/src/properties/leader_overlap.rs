@@ -4,7 +4,7 @@
 //! leader that is cut off keeps its claim. So it is judged only if it is promised.
 //!
 //! A node leads during its [`Tenure`]. If nodes report a leader's work, that decides instead, and a node leads from the
-//! first to the last work of a [`Shift`]. A node that is paused or stalled does not lead, and gets the whole bound once
+//! first to the last work of a [`WorkPeriod`]. A node that is paused or stalled does not lead, and gets the whole bound once
 //! it resumes.
 
 use std::collections::BTreeMap;
@@ -14,9 +14,9 @@ use super::final_leader::lacks_steps_down_pattern;
 use crate::ledger::Ledger;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::logs::LEADER;
-use crate::ledger::tenures::{Shift, Tenure};
+use crate::ledger::tenures::{Tenure, WorkPeriod};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Close, Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::text::{seconds, shortened};
@@ -80,7 +80,7 @@ impl Property for OneLeaderAtATime {
             return finding;
         }
         if ledger.logs.summary.of_files {
-            return finding.or_unknown(Some(NO_CLOCK));
+            return finding.unknown_if_held(Some(NO_CLOCK));
         }
 
         let excuses = Excuses::new(end);
@@ -105,33 +105,33 @@ impl Property for OneLeaderAtATime {
 
         let buffered =
             end.processes.iter().find(|node| ledger.logs.declares_at(LEADER, **node) && ledger.is_buffered(**node));
-        let lacks_work = ledger.logs.declares(WORKS) && ledger.tenures.shifts.is_empty();
+        let lacks_work = ledger.logs.declares(WORKS) && ledger.tenures.work_periods.is_empty();
         finding
-            .or_unproven(
+            .unproven_if_held(
                 buffered.map(|node| format!("{} buffers its log, so nothing shows when it led", end.name(*node))),
             )
-            .or_unproven(assumed_election(end))
-            .or_unknown(lacks_work.then_some("no log line matched the `works` pattern"))
-            .or_doubt(ledger.logs.skipped(LEADER))
-            .or_doubt(ledger.logs.unordered(LEADER))
+            .unproven_if_held(assumed_election(end))
+            .unknown_if_held(lacks_work.then_some("no log line matched the `works` pattern"))
+            .unknown_if_violated(ledger.logs.skipped(LEADER))
+            .unknown_if_violated(ledger.logs.unordered(LEADER))
     }
 }
 
 /// Why work periods may have been split wrongly: a node claimed to lead again after another had worked, and never
 /// stepped down.
 fn assumed_election(end: &Ending<'_>) -> Option<String> {
-    let shifts = &end.ledger.tenures.shifts;
-    let has_rival = |pair: &&[Shift]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
-    let shift = &shifts.windows(2).filter(has_rival).find(|pair| pair[0].is_end_assumed)?[0];
-    Some(format!("{} claimed to lead again, and nothing shows whether it had stepped down", end.name(shift.node)))
+    let work_periods = &end.ledger.tenures.work_periods;
+    let has_rival = |pair: &&[WorkPeriod]| pair[0].node != pair[1].node && pair[0].group == pair[1].group;
+    let work_period = &work_periods.windows(2).filter(has_rival).find(|pair| pair[0].is_end_assumed)?[0];
+    Some(format!("{} claimed to lead again, and nothing shows whether it had stepped down", end.name(work_period.node)))
 }
 
 /// The activities of each group, in the order of their beginnings.
 fn activities_by_group<'a>(excuses: &Excuses, end: &Ending<'a>) -> BTreeMap<Option<&'a str>, Vec<Activity>> {
     let ledger = end.ledger;
     let mut groups: BTreeMap<Option<&str>, Vec<Activity>> = BTreeMap::new();
-    for shift in &ledger.tenures.shifts {
-        groups.entry(shift.group.as_deref()).or_default().extend(activities_of_shift(shift, excuses));
+    for work_period in &ledger.tenures.work_periods {
+        groups.entry(work_period.group.as_deref()).or_default().extend(activities_of_shift(work_period, excuses));
     }
 
     for tenure in ledger.tenures.all.iter().filter(|tenure| !ledger.logs.declares_at(WORKS, tenure.node)) {
@@ -169,23 +169,23 @@ fn activities_of_tenure(tenure: &Tenure, excuses: &Excuses, end: &Ending<'_>) ->
 
 /// Whether the line in which a leader stepped down may be lost.
 fn may_lack_end(tenure: &Tenure, ledger: &Ledger) -> bool {
-    let has_no_line = tenure.is_cut || tenure.ended.is_none();
+    let has_no_line = tenure.ended_with_program || tenure.ended.is_none();
     let is_logged = ledger.logs.declares_at(LEADER, tenure.node);
     is_logged && has_no_line && ledger.may_lack_lines_after(tenure.node, tenure.last_claim.index)
 }
 
 /// The parts of a work period between the suspensions of its node. Each ends with its last work.
-fn activities_of_shift(shift: &Shift, excuses: &Excuses) -> Vec<Activity> {
+fn activities_of_shift(work_period: &WorkPeriod, excuses: &Excuses) -> Vec<Activity> {
     let mut activities: Vec<Activity> = Vec::new();
-    for &work in &shift.works {
+    for &work in &work_period.works {
         let since_ns = activities.last().map_or(work.time, |activity| activity.times.end);
-        let suspensions = excuses.suspensions_of(shift.node, &(since_ns..work.time));
+        let suspensions = excuses.suspensions_of(work_period.node, &(since_ns..work.time));
         let resumed_ns = suspensions.map(|suspension| suspension.end.min(work.time)).max();
 
         if activities.is_empty() || resumed_ns.is_some() {
             let times = resumed_ns.unwrap_or(work.time)..work.time;
             activities.push(Activity {
-                node: shift.node,
+                node: work_period.node,
                 times,
                 certain_ns: u64::MAX,
                 first: work,
@@ -216,13 +216,15 @@ impl Overlap<'_> {
         let proof = self.proof(excuses.bound_ns, end);
         let but = |why: &str| Some(format!("{}, but {why}", proof.sentence));
         if !self.first.is_work() && nodes.iter().any(|node| lacks_steps_down_pattern(*node, ledger)) {
-            finding.or_unknown(but("the log has no `steps-down` pattern"))
+            finding.unknown_if_held(but("the log has no `steps-down` pattern"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks]) {
-            finding.or_unproven(but("a clock was wrong, which the system does not claim to survive"))
+            finding.unproven_if_held(but("a clock was wrong, which the system does not claim to survive"))
         } else if !is_too_long(&times, &[&excuses.wrong_clocks, &excuses.late_host]) {
-            finding.or_unknown(but("the host was busy"))
+            finding.unknown_if_held(but("the host was busy"))
         } else if !is_too_long(&certain, &[&excuses.wrong_clocks, &excuses.late_host]) {
-            finding.or_unknown(but("a log may lack its last lines (if they are written at once, set `flushed = true`)"))
+            finding.unknown_if_held(but(
+                "a log may lack its last lines (if they are written at once, set `flushed = true`)",
+            ))
         } else {
             finding.tally.add(None, Rank::First, times.start, || proof);
             finding
@@ -257,9 +259,10 @@ impl Overlap<'_> {
         facts.sort_by_key(|(at, _)| at.index);
         facts.dedup_by_key(|(at, _)| at.index);
 
-        let mut points = Vec::from_iter(facts.into_iter().map(|(at, fact)| Point::find(OpRef::Line(at.index), fact)));
+        let mut cited_ops =
+            Vec::from_iter(facts.into_iter().map(|(at, fact)| CitedOp::find(OpRef::Line(at.index), fact)));
         if !first.is_work() && times.end == end.last.time && ends_first.last.is_none() {
-            points.push(end.last_point(too_late));
+            cited_ops.push(end.cite_end(too_late));
         }
 
         // The order of the two in the history is random, so the sentence names the lower node first.
@@ -267,7 +270,7 @@ impl Overlap<'_> {
         let group = group.map_or(String::new(), |group| format!(" in group {}", shortened(group)));
         Proof {
             sentence: format!("{lower} and {higher} both {verb}{group} for {}", seconds(times.end - times.start)),
-            points,
+            cited_ops,
             nodes: vec![first.node, second.node],
             messages: Vec::new(),
             shape: "split-brain",

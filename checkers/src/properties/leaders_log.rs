@@ -18,7 +18,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::{Entry, LogVersion};
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -68,8 +68,8 @@ fn truncation_proof(&Truncation { node, term, from, at }: &Truncation, end: &End
     let step = format!("removes entry {from} and everything after it");
     Proof {
         sentence: format!("{name} led term {term} and removed entry {from} and everything after it from its own log"),
-        points: vec![
-            Point::known(at, name, step, "a leader must only append")
+        cited_ops: vec![
+            CitedOp::known(at, name, step, "a leader must only append")
                 .about([Subject::Entry(from), Subject::Term(term)]),
         ],
         nodes: vec![node],
@@ -180,10 +180,10 @@ fn missing_entry_proof(leader: &Elected, commitment: &Commitment, has_other_entr
             "{committer} knew entry {index} was committed in term {}; {name}, leader of term {term}, {has}",
             commitment.term
         ),
-        points: vec![
-            Point::known(commitment.at, committer, what, "every later leader must have them")
+        cited_ops: vec![
+            CitedOp::known(commitment.at, committer, what, "every later leader must have them")
                 .about([Subject::Entry(index), Subject::Term(commitment.term)]),
-            Point::known(leader.at, name, format!("leads term {term}"), format!("its log {has}"))
+            CitedOp::known(leader.at, name, format!("leads term {term}"), format!("its log {has}"))
                 .about([Subject::Term(term)]),
         ],
         nodes: vec![leader.node, commitment.node],

@@ -15,7 +15,7 @@ use super::fault_free_periods::unwritten_claims;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -127,11 +127,9 @@ impl Property for OneLeaderPerTerm {
         let unknown = (self.leader_reports == 0 && self.lacks_terms).then_some(
             "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
         );
-        Finding::of_safety(tally, exercised).or_unknown(unknown.map(str::to_owned)).or_unproven(unwritten_claims(
-            end.processes,
-            0,
-            end,
-        ))
+        Finding::of_safety(tally, exercised)
+            .unknown_if_held(unknown.map(str::to_owned))
+            .unproven_if_held(unwritten_claims(end.processes, 0, end))
     }
 }
 
@@ -140,8 +138,11 @@ impl OneLeaderPerTerm {
     fn record_claim(&mut self, term: Term, report: &NodeReport, ledger: &Ledger) {
         // A new incarnation begins when temblor restarts the node, or when its program logs a start of its own.
         let state = ledger.nodes.get(report.node);
-        let claim =
-            Claim { node: report.node, incarnation: state.lives.saturating_add(state.program_starts), at: report.at };
+        let claim = Claim {
+            node: report.node,
+            incarnation: state.incarnations.saturating_add(state.program_starts),
+            at: report.at,
+        };
 
         // A node may claim a term again after a restart if nobody can have seen its first claim.
         let first = self.claims.entry(term.clone()).or_insert(claim);
@@ -178,7 +179,8 @@ impl OneLeaderPerTerm {
 /// Whether no peer or client can have relied on a claim: the node is the only member, and a fault ended that
 /// incarnation before it was ready. A lone node needs no votes, so it may claim a term before it has synced it.
 fn is_unobserved(claim: &Claim, ledger: &Ledger) -> bool {
-    ledger.nodes.get(claim.node).unready_lives.contains(&claim.incarnation) && ledger.members.is_alone(claim.node)
+    ledger.nodes.get(claim.node).unready_incarnations.contains(&claim.incarnation)
+        && ledger.members.is_alone(claim.node)
 }
 
 /// A node's view of the leader of a term.
@@ -192,19 +194,19 @@ struct LeaderView {
 
 impl LeaderView {
     /// The report of this view, as an op of a witness.
-    fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
+    fn cited_op(&self, term: &Term, fact: &str, end: &Ending<'_>) -> CitedOp {
         let leader = end.name(self.leader);
         let what =
             if self.reporter == self.leader { format!("leads {term}") } else { format!("follows {leader} in {term}") };
-        Point::known(self.at, end.name(self.reporter), what, fact)
+        CitedOp::known(self.at, end.name(self.reporter), what, fact)
             .about([Subject::Term(term.number), Subject::Node(leader.to_owned())])
     }
 }
 
 impl Claim {
     /// This claim as an op of a witness.
-    fn point(&self, term: &Term, fact: &str, end: &Ending<'_>) -> Point {
-        Point::known(self.at, end.name(self.node), format!("leads {term}"), fact).about([Subject::Term(term.number)])
+    fn cited_op(&self, term: &Term, fact: &str, end: &Ending<'_>) -> CitedOp {
+        CitedOp::known(self.at, end.name(self.node), format!("leads {term}"), fact).about([Subject::Term(term.number)])
     }
 
     /// Whether both claims come from the same incarnation.
@@ -226,7 +228,10 @@ fn wrong_leader_proof(term: &Term, accepted: LeaderView, other: LeaderView, end:
 
     Proof {
         sentence,
-        points: vec![accepted.point(term, "the leader of the term", end), other.point(term, "a second leader", end)],
+        cited_ops: vec![
+            accepted.cited_op(term, "the leader of the term", end),
+            other.cited_op(term, "a second leader", end),
+        ],
         nodes: vec![other.reporter, accepted.leader],
         messages: Vec::new(),
         shape: "two-leaders",
@@ -250,9 +255,9 @@ impl Conflict {
 
         Proof {
             sentence,
-            points: vec![
-                first.point(&term, "the first to claim the term", end),
-                second.point(&term, "the term already has a leader", end),
+            cited_ops: vec![
+                first.cited_op(&term, "the first to claim the term", end),
+                second.cited_op(&term, "the term already has a leader", end),
             ],
             nodes: vec![second.node, first.node],
             messages: Vec::new(),

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::ledger::faults::Moment;
 use crate::ledger::locks::Loss;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Property, Remark};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Ending, Finding, Note, Property};
 use crate::tally::{Rank, Tally};
 
 struct LeaseKept;
@@ -36,13 +36,13 @@ impl Property for LeaseKept {
             |(_, loss): &(&String, Loss)| clock_fault.as_ref().is_some_and(|(at, _)| at.index < loss.at.index);
         let (excused, proven): (Vec<_>, Vec<_>) = losses.into_values().partition(is_excused);
         let are_all_excused = proven.is_empty() && !excused.is_empty();
-        let remark = if are_all_excused { clock_fault.map(|(_, why)| Remark::NotInForce(why)) } else { None };
+        let note = if are_all_excused { clock_fault.map(|(_, why)| Note::NotInForce(why)) } else { None };
 
         let mut tally = Tally::new();
         for (key, loss) in if proven.is_empty() { excused } else { proven } {
             tally.add(None, Rank::First, loss.at.index, || lost_lease_proof(key, &loss, end));
         }
-        Finding { remark, ..Finding::of_safety(tally, end.ledger.locks.presented + end.ledger.locks.contested) }
+        Finding { note, ..Finding::of_safety(tally, end.ledger.locks.presented + end.ledger.locks.contested) }
     }
 }
 
@@ -80,9 +80,9 @@ fn lost_lease_proof(key: &str, Loss { hold, at, node, is_refusal }: &Loss, end: 
         facts.push((hold.line, "it holds the lock from here on".to_owned()));
     }
     facts.sort();
-    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let cited_ops = facts.into_iter().map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
 
     let mut nodes = vec![*node, hold.node];
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape, consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape, consequence_of: None }
 }

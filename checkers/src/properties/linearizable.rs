@@ -51,7 +51,7 @@ impl Property for Linearizable {
             let key = registers.value(register.key);
             unknown = Some(format!("it takes too long to find out whether key {key} is linearizable"));
         }
-        Finding::of_safety(tally, exercised).or_unknown(unknown)
+        Finding::of_safety(tally, exercised).unknown_if_held(unknown)
     }
 }
 

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::ledger::locks::{Clash, Hold, Misuse, StaleToken};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -75,11 +75,11 @@ fn held_twice_proof(key: &str, Clash { first, second }: &Clash, count: usize) ->
     };
     let mut facts = [facts_of(first), facts_of(second)].concat();
     facts.sort();
-    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let cited_ops = facts.into_iter().map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
 
     let mut nodes = vec![second.node, first.node];
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "held-twice", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "held-twice", consequence_of: None }
 }
 
 fn stale_token_proof(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proof {
@@ -103,6 +103,6 @@ fn stale_token_proof(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proo
         ),
     };
     let lines = [given, line].into_iter().zip(facts);
-    let points = lines.map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
-    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape, consequence_of: None }
+    let cited_ops = lines.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
+    Proof { sentence, cited_ops, nodes: vec![node], messages: Vec::new(), shape, consequence_of: None }
 }

@@ -9,7 +9,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -75,9 +75,9 @@ impl Property for LogMatching {
 
 fn conflict_proof(index: u64, term: u64, claims: [HashReport; 2], end: &Ending<'_>) -> Proof {
     let [first, second] = claims.map(|claim| end.name(claim.node));
-    let point = |claim: HashReport, fact: &str| {
+    let cited_op = |claim: HashReport, fact: &str| {
         let what = format!("has entry {index} of term {term}, hash {:016x}", claim.hash);
-        Point::known(claim.at, end.name(claim.node), what, fact).about([Subject::Entry(index), Subject::Term(term)])
+        CitedOp::known(claim.at, end.name(claim.node), what, fact).about([Subject::Entry(index), Subject::Term(term)])
     };
     let sentence = match first == second {
         true => format!("{first} had two different logs up to entry {index} of term {term}"),
@@ -85,9 +85,9 @@ fn conflict_proof(index: u64, term: u64, claims: [HashReport; 2], end: &Ending<'
     };
     Proof {
         sentence,
-        points: vec![
-            point(claims[0], "the log up to this entry"),
-            point(claims[1], "a different log up to this entry"),
+        cited_ops: vec![
+            cited_op(claims[0], "the log up to this entry"),
+            cited_op(claims[1], "a different log up to this entry"),
         ],
         nodes: vec![claims[1].node, claims[0].node],
         messages: Vec::new(),

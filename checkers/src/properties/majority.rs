@@ -2,7 +2,7 @@
 //! healthy means.
 
 use crate::ledger::majority::Stall;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property, listed};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
@@ -23,7 +23,7 @@ impl Property for MajorityServes {
         let mut tally = Tally::new();
         let Some(bound_ns) = ledger.serves_within_ns() else {
             let why = "the history has no bound for it; `serves-within` under [majority] in a description sets one";
-            return Finding::of_safety(tally, 0).or_unknown(end.promises.contains_key(NAME).then_some(why));
+            return Finding::of_safety(tally, 0).unknown_if_held(end.promises.contains_key(NAME).then_some(why));
         };
 
         let (excused, proven): (Vec<&Stall>, Vec<&Stall>) =
@@ -33,7 +33,7 @@ impl Property for MajorityServes {
         for stall in if proven.is_empty() { excused } else { proven } {
             tally.add(None, Rank::First, stall.since.index, || stall_proof(stall, bound_ns, end));
         }
-        Finding::of_safety(tally, ledger.majorities.exercised).or_doubt(doubt)
+        Finding::of_safety(tally, ledger.majorities.exercised).unknown_if_violated(doubt)
     }
 }
 
@@ -57,15 +57,15 @@ fn stall_proof(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {
     let bound = seconds(bound_ns);
     let sentence = format!("a healthy majority ({nodes}) answered no request for {length}; the bound is {bound}");
 
-    let mut points = vec![Point::find(OpRef::Line(stall.since.index), "from here on no request gets an answer")];
+    let mut cited_ops = vec![CitedOp::find(OpRef::Line(stall.since.index), "from here on no request gets an answer")];
     let mut lines = stall.lines.clone();
     lines.sort_unstable();
-    points.extend(lines.into_iter().filter(|(line, _)| *line != stall.since.index).map(|(line, has_ended)| {
+    cited_ops.extend(lines.into_iter().filter(|(line, _)| *line != stall.since.index).map(|(line, has_ended)| {
         let fact = if has_ended { "the bound has passed" } else { "it still waits when the bound has passed" };
-        Point::find(OpRef::Line(line), fact)
+        CitedOp::find(OpRef::Line(line), fact)
     }));
     // The fault behind the stall is usually outside the majority.
     let others = end.processes.iter().filter(|node| !stall.nodes.contains(node));
     let nodes = stall.nodes.iter().chain(others).copied().collect();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "stalled", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "stalled", consequence_of: None }
 }

@@ -10,7 +10,7 @@
 
 use crate::ledger::topics::{Ahead, Listed, Reversal, TopicHistory, before};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -58,11 +58,12 @@ impl Property for OffsetsUnique {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let topics = &end.ledger.topics;
         let mut tally = Tally::new();
-        for (line, node) in &topics.strange {
+        for (line, node) in &topics.non_integer_offsets {
             tally.add(None, Rank::First, *line, || {
                 let sentence = format!("{} replied without an offset", end.name(*node));
-                let points = vec![Point::find(OpRef::Line(*line), "every message needs an offset, a whole number")];
-                proof(sentence, points, vec![*node], "no-offset")
+                let cited_ops =
+                    vec![CitedOp::find(OpRef::Line(*line), "every message needs an offset, a whole number")];
+                proof(sentence, cited_ops, vec![*node], "no-offset")
             });
         }
         for (key, topic) in &topics.topics {
@@ -80,7 +81,7 @@ impl Property for OffsetsUnique {
                 }
             }
         }
-        Finding::of_safety(tally, topics.given.saturating_sub(1))
+        Finding::of_safety(tally, topics.acknowledged_sends.saturating_sub(1))
     }
 }
 
@@ -106,8 +107,8 @@ impl Property for PollsInventNothing {
                 tally.add(None, Rank::First, *line, || {
                     let sentence =
                         format!("{} returned {name} from log {key:?}, which no client had sent there", end.name(*node));
-                    let points = vec![Point::find(OpRef::Line(*line), format!("the reply includes {name}"))];
-                    proof(sentence, points, vec![*node], "invented-message")
+                    let cited_ops = vec![CitedOp::find(OpRef::Line(*line), format!("the reply includes {name}"))];
+                    proof(sentence, cited_ops, vec![*node], "invented-message")
                 });
             }
         }
@@ -131,11 +132,11 @@ fn add_aborted_reads(tally: &mut Tally<Proof>, end: &Ending<'_>) {
                 let name = topics.values.text(*message);
                 let sentence =
                     format!("{} returned {name} from log {key:?}, although its send was refused", end.name(node));
-                let points = vec![
-                    Point::find(OpRef::Line(sent.refused), "a refused request has no effect"),
-                    Point::find(OpRef::Line(line), format!("the reply includes {name}")),
+                let cited_ops = vec![
+                    CitedOp::find(OpRef::Line(sent.refused), "a refused request has no effect"),
+                    CitedOp::find(OpRef::Line(line), format!("the reply includes {name}")),
                 ];
-                proof(sentence, points, vec![node], "aborted-read")
+                proof(sentence, cited_ops, vec![node], "aborted-read")
             });
         }
     }
@@ -169,28 +170,28 @@ impl Property for CommitsNeverBehind {
 
 fn offset_taken_proof(key: &str, offset: i64, [first, second]: [String; 2], [before, after]: [u64; 2]) -> Proof {
     let sentence = format!("offset {offset} of log {key:?} has two messages: {first} and {second}");
-    let points = vec![
-        Point::find(OpRef::Line(before), format!("{first} is at offset {offset}")),
-        Point::find(OpRef::Line(after), format!("{second} is at offset {offset}")),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(before), format!("{first} is at offset {offset}")),
+        CitedOp::find(OpRef::Line(after), format!("{second} is at offset {offset}")),
     ];
-    proof(sentence, points, Vec::new(), "offset-taken")
+    proof(sentence, cited_ops, Vec::new(), "offset-taken")
 }
 
 fn appended_twice_proof(key: &str, name: &str, [first, last]: [(i64, u64); 2]) -> Proof {
     let sentence = format!("{name} has two offsets in log {key:?}: {} and {}", first.0, last.0);
-    let point = |(offset, line)| Point::find(OpRef::Line(line), format!("{name} is at offset {offset}"));
-    proof(sentence, vec![point(first), point(last)], Vec::new(), "appended-twice")
+    let cited_op = |(offset, line)| CitedOp::find(OpRef::Line(line), format!("{name} is at offset {offset}"));
+    proof(sentence, vec![cited_op(first), cited_op(last)], Vec::new(), "appended-twice")
 }
 
 fn falling_offset_proof(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
     let Reversal { client, node, sends: [(higher, first), (lower, second)] } = *reversal;
     let sentence =
         format!("{} gave client {client} offset {higher} of log {key:?}, and then offset {lower}", end.name(node));
-    let points = vec![
-        Point::find(OpRef::Line(first), format!("its next message must come after offset {higher}")),
-        Point::find(OpRef::Line(second), "consumers get the two messages in the wrong order"),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(first), format!("its next message must come after offset {higher}")),
+        CitedOp::find(OpRef::Line(second), "consumers get the two messages in the wrong order"),
     ];
-    proof(sentence, points, vec![node], "send-back")
+    proof(sentence, cited_ops, vec![node], "send-back")
 }
 
 fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
@@ -201,8 +202,8 @@ fn commit_ahead_proof(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
     let node = end.name(ahead.node);
     let sentence = format!("{node} lists {} as the committed offset of log {key:?}, {committed}", ahead.listed);
     let fact = "a client that starts there misses messages";
-    let points = vec![Point::find(OpRef::Line(ahead.line), fact)];
-    proof(sentence, points, vec![ahead.node], "commit-ahead")
+    let cited_ops = vec![CitedOp::find(OpRef::Line(ahead.line), fact)];
+    proof(sentence, cited_ops, vec![ahead.node], "commit-ahead")
 }
 
 /// The proof that a listed offset is too low; `None` if the commits before it no longer count.
@@ -216,13 +217,13 @@ fn commit_behind_proof(key: &str, topic: &TopicHistory, listed: &Listed, end: &E
     let found = listed.offset.map_or("no committed offset".to_owned(), |offset| format!("committed offset {offset}"));
     let sentence =
         format!("{node} lists {found} for log {key:?}, though {} had acknowledged a commit of {highest}", end.name(by));
-    let points = vec![
-        Point::find(OpRef::Line(commit.line), format!("the committed offset is at least {highest} from now on")),
-        Point::find(OpRef::Line(listed.line), "a client that starts there reads messages again"),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(commit.line), format!("the committed offset is at least {highest} from now on")),
+        CitedOp::find(OpRef::Line(listed.line), "a client that starts there reads messages again"),
     ];
-    Some(proof(sentence, points, vec![listed.node], "commit-behind"))
+    Some(proof(sentence, cited_ops, vec![listed.node], "commit-behind"))
 }
 
-fn proof(sentence: String, points: Vec<Point>, nodes: Vec<Node>, shape: &'static str) -> Proof {
-    Proof { sentence, points, nodes, messages: Vec::new(), shape, consequence_of: None }
+fn proof(sentence: String, cited_ops: Vec<CitedOp>, nodes: Vec<Node>, shape: &'static str) -> Proof {
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape, consequence_of: None }
 }

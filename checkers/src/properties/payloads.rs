@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::ledger::faults::Moment;
 use crate::op::{Message, Names, Node};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Finding;
 use crate::tally::{Rank, Tally};
 use crate::text::quoted;
@@ -53,12 +53,12 @@ impl DamagedDeliveries {
 fn proof(Damaged { node, at, message, damage }: &Damaged, names: &Names) -> Proof {
     let name = names.name(*node);
     let what = message.map_or("a message".to_owned(), |message| format!("m{message}"));
-    let mut points =
-        Vec::from_iter(message.map(|message| Point::find(OpRef::Request(message), "with a large payload")));
-    points.push(Point::known(*at, name, format!("delivers {what}"), format!("its payload is {}", quoted(damage))));
+    let mut cited_ops =
+        Vec::from_iter(message.map(|message| CitedOp::find(OpRef::Request(message), "with a large payload")));
+    cited_ops.push(CitedOp::known(*at, name, format!("delivers {what}"), format!("its payload is {}", quoted(damage))));
     Proof {
         sentence: format!("{name} delivered {what} with a damaged payload"),
-        points,
+        cited_ops,
         nodes: vec![*node],
         messages: Vec::from_iter(*message),
         shape: "damaged",

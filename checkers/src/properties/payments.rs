@@ -10,7 +10,7 @@
 
 use crate::ledger::payments::{Account, Author, LineKind, Purchase, PurchaseLine, Reading};
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -65,7 +65,7 @@ impl Property for Payments {
         let Some(reading) = payments.reading else {
             let asked = payments.accounts.values().any(|account| account.asked > 0);
             let unknown = asked.then(|| "no client has read the ledger".to_owned());
-            return Finding::of_safety(tally, 0).or_unknown(unknown);
+            return Finding::of_safety(tally, 0).unknown_if_held(unknown);
         };
         for (purchase, account) in payments.accounts.iter().filter(|(_, account)| (self.is_wrong)(account)) {
             let order = account.lines.first().map_or(u64::MAX, |line| line.at.index);
@@ -92,9 +92,9 @@ fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: R
         _ => format!("{charged}, but no client asked for it"),
     };
 
-    let mut points: Vec<Point> = account.lines.iter().map(|line| point(line, purchase, end)).collect();
+    let mut cited_ops: Vec<CitedOp> = account.lines.iter().map(|line| cited_op(line, purchase, end)).collect();
     let what = format!("reads the ledger of {server}");
-    points.push(Point::known(
+    cited_ops.push(CitedOp::known(
         reading.at,
         &format!("client {}", reading.client),
         what,
@@ -108,7 +108,7 @@ fn proof(shape: &'static str, purchase: &Purchase, account: &Account, reading: R
         LineKind::Asked(number) => Some(number),
         _ => None,
     });
-    Proof { sentence, points, nodes, messages: numbers.collect(), shape, consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: numbers.collect(), shape, consequence_of: None }
 }
 
 /// The requests for a purchase, by number: `charge 17 amount_and_card n2`.
@@ -128,7 +128,7 @@ fn client(line: &PurchaseLine) -> Option<Node> {
     }
 }
 
-fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
+fn cited_op(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> CitedOp {
     let process = match line.who {
         Author::Client(number, _) => format!("client {number}"),
         Author::Server(node) => end.name(node).to_owned(),
@@ -155,7 +155,7 @@ fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
         LineKind::Asked(n) | LineKind::Acknowledged(n) | LineKind::Failed(n) | LineKind::Unsure(n) => Some(n),
         LineKind::Charged(..) => None,
     };
-    Point::known(line.at, &process, what, fact).about(charge.map(Subject::Charge))
+    CitedOp::known(line.at, &process, what, fact).about(charge.map(Subject::Charge))
 }
 
 /// `117p on card 4000 0000 0000 0028`.

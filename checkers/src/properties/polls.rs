@@ -19,7 +19,7 @@ use crate::ledger::messages::Id;
 use crate::ledger::requests::NEVER;
 use crate::ledger::topics::{Disorder, FinalPoll, OffsetEntry, TopicHistory};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -111,7 +111,7 @@ impl Losses {
     }
 
     fn into_finding(self, end: &Ending<'_>) -> Finding {
-        end.finding_of_liveness(self.tally, self.exercised).or_unknown(self.unread)
+        end.finding_of_liveness(self.tally, self.exercised).unknown_if_held(self.unread)
     }
 
     /// Checks that the final polls of each correct node return all messages that one log owes.
@@ -248,8 +248,8 @@ fn disorder_proof(key: &str, disorder: &Disorder, end: &Ending<'_>) -> Proof {
     } else {
         (format!("{name} returned offset {after} of log {key:?} after offset {before}"), "offsets must rise")
     };
-    let points = vec![Point::find(OpRef::Line(line), fact)];
-    proof(sentence, points, vec![node], "poll-back")
+    let cited_ops = vec![CitedOp::find(OpRef::Line(line), fact)];
+    proof(sentence, cited_ops, vec![node], "poll-back")
 }
 
 /// Explains that the reply of `node` in `line` returned offset `after`, but skipped an earlier message.
@@ -259,11 +259,11 @@ fn skip_proof(key: &str, skipped: (i64, Id, u64), after: i64, line: u64, node: N
     let message = end.ledger.topics.values.text(message);
     let sentence =
         format!("{name} returned offset {after} of log {key:?} but skipped offset {offset}, which holds {message}");
-    let points = vec![
-        Point::find(OpRef::Line(shown_at), format!("{message} is at offset {offset}")),
-        Point::find(OpRef::Line(line), format!("the reply has {after} but not {offset}")),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(shown_at), format!("{message} is at offset {offset}")),
+        CitedOp::find(OpRef::Line(line), format!("the reply has {after} but not {offset}")),
     ];
-    proof(sentence, points, vec![node], "poll-skip")
+    proof(sentence, cited_ops, vec![node], "poll-skip")
 }
 
 /// Explains that a final poll passed over an acknowledged message.
@@ -274,11 +274,11 @@ fn lost_proof(key: &str, offset: i64, entry: &OffsetEntry, poll: &FinalPoll, end
     let sentence = format!(
         "{by} acknowledged {message} at offset {offset} of log {key:?}, but {name} does not return it in the end"
     );
-    let points = vec![
-        Point::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
-        Point::find(OpRef::Line(poll.line), format!("a poll from offset {} on does not return {offset}", poll.from)),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
+        CitedOp::find(OpRef::Line(poll.line), format!("a poll from offset {} on does not return {offset}", poll.from)),
     ];
-    proof(sentence, points, vec![poll.node, entry.node], "lost-message")
+    proof(sentence, cited_ops, vec![poll.node, entry.node], "lost-message")
 }
 
 /// Explains that no poll returned a message, though the one in `line` returned the higher offset `last`.
@@ -295,11 +295,11 @@ fn never_polled_proof(
         "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, though polls \
          reached offset {last}"
     );
-    let points = vec![
-        Point::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
-        Point::find(OpRef::Line(line), format!("this poll returned offset {last}")),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
+        CitedOp::find(OpRef::Line(line), format!("this poll returned offset {last}")),
     ];
-    proof(sentence, points, vec![entry.node], "never-polled")
+    proof(sentence, cited_ops, vec![entry.node], "never-polled")
 }
 
 /// Explains that no poll returned a message, and that the one in `line` found the end of the log.
@@ -310,13 +310,13 @@ fn unseen_proof(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64,
         "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, and the last one \
          found nothing"
     );
-    let points = vec![
-        Point::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
-        Point::find(OpRef::Line(line), format!("{message} is still unseen")),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
+        CitedOp::find(OpRef::Line(line), format!("{message} is still unseen")),
     ];
-    proof(sentence, points, vec![node, entry.node], "unseen")
+    proof(sentence, cited_ops, vec![node, entry.node], "unseen")
 }
 
-fn proof(sentence: String, points: Vec<Point>, nodes: Vec<Node>, shape: &'static str) -> Proof {
-    Proof { sentence, points, nodes, messages: Vec::new(), shape, consequence_of: None }
+fn proof(sentence: String, cited_ops: Vec<CitedOp>, nodes: Vec<Node>, shape: &'static str) -> Proof {
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape, consequence_of: None }
 }

@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::ledger::Ledger;
 use crate::ledger::requests::RecordedRequest;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
@@ -82,17 +82,22 @@ fn check_nothing_invented(record: &QueueHistory, end: &Ending<'_>) -> Finding {
 
 fn invention_proof(name: &str, element: &Element, dequeue: &Reply, end: &Ending<'_>) -> Proof {
     let node = end.name(dequeue.node);
-    let dequeued = Point::find(OpRef::Line(dequeue.at), format!("{name} is not in the queue"));
+    let dequeued = CitedOp::find(OpRef::Line(dequeue.at), format!("{name} is not in the queue"));
     let earlier = element.enqueues.iter().find(|enqueue| enqueue.asked < dequeue.at);
     let Some(refusal) = earlier.and_then(|enqueue| enqueue.refused()) else {
         let sentence = format!("{node} returned {name}, which no client had enqueued");
         return proof("invented", sentence, vec![dequeued], vec![dequeue.node]);
     };
-    let mut points = vec![Point::find(OpRef::Line(refusal), "a refused request has no effect"), dequeued];
+    let mut cited_ops = vec![CitedOp::find(OpRef::Line(refusal), "a refused request has no effect"), dequeued];
     if dequeue.at < refusal {
-        points.reverse();
+        cited_ops.reverse();
     }
-    proof("refused-element", format!("{node} returned {name}, though its enqueue failed"), points, vec![dequeue.node])
+    proof(
+        "refused-element",
+        format!("{node} returned {name}, though its enqueue failed"),
+        cited_ops,
+        vec![dequeue.node],
+    )
 }
 
 fn check_dequeued_once(record: &QueueHistory, end: &Ending<'_>) -> Finding {
@@ -113,19 +118,19 @@ fn check_dequeued_once(record: &QueueHistory, end: &Ending<'_>) -> Finding {
         tally.add(None, Rank::First, repeat.at, || {
             let name = name();
             let node = end.name(repeat.node);
-            let points = vec![
-                Point::find(OpRef::Line(first.at), format!("this removes {name} from the queue")),
-                Point::find(OpRef::Line(repeat.at), format!("{name} again")),
+            let cited_ops = vec![
+                CitedOp::find(OpRef::Line(first.at), format!("this removes {name} from the queue")),
+                CitedOp::find(OpRef::Line(repeat.at), format!("{name} again")),
             ];
             let times = if copies == 1 { "once".to_owned() } else { format!("{copies} times") };
             let sentence = format!("{node} returned {name} again, though it was enqueued only {times}");
-            proof("dequeued-again", sentence, points, vec![repeat.node, first.node])
+            proof("dequeued-again", sentence, cited_ops, vec![repeat.node, first.node])
         });
     }
     Finding::of_safety(tally, exercised)
 }
 
-fn proof(shape: &'static str, sentence: String, points: Vec<Point>, mut nodes: Vec<Node>) -> Proof {
+fn proof(shape: &'static str, sentence: String, cited_ops: Vec<CitedOp>, mut nodes: Vec<Node>) -> Proof {
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape, consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape, consequence_of: None }
 }

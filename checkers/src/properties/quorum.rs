@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -73,7 +73,7 @@ impl Property for CommitOnQuorum {
             tally.add(None, Rank::First, commit.at.index, || self.proof(commit, end));
         }
         let unknown = (!end.ledger.judges_quorums).then(|| "it is only checked on request".to_owned());
-        Finding::of_safety(tally, self.commits.len() as u64).or_unknown(unknown)
+        Finding::of_safety(tally, self.commits.len() as u64).unknown_if_held(unknown)
     }
 }
 
@@ -123,19 +123,20 @@ impl CommitOnQuorum {
         let names = listed(holders.clone().map(|(holder, _)| end.name(*holder).to_owned()).collect());
 
         let holder_point = |(holder, since): &(Node, Moment)| {
-            Point::known(*since, end.name(*holder), format!("has entry {index} of term {term}"), "this is one copy")
+            CitedOp::known(*since, end.name(*holder), format!("has entry {index} of term {term}"), "this is one copy")
         };
-        let mut points: Vec<Point> = holders.map(holder_point).collect();
+        let mut cited_ops: Vec<CitedOp> = holders.map(holder_point).collect();
         let fact = format!("that needs copies on {} of the {} nodes", end.processes.len() / 2 + 1, end.processes.len());
-        points.push(
-            Point::known(at, end.name(node), format!("commits entry {index}"), fact).about(vec![Subject::Entry(index)]),
+        cited_ops.push(
+            CitedOp::known(at, end.name(node), format!("commits entry {index}"), fact)
+                .about(vec![Subject::Entry(index)]),
         );
         Proof {
             sentence: format!(
                 "{} committed entry {index} of term {term} when only {names} had reported it",
                 end.name(node)
             ),
-            points,
+            cited_ops,
             nodes: vec![node],
             messages: Vec::new(),
             shape: "no-quorum",

@@ -30,7 +30,7 @@ use crate::ledger::messages::Id;
 use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -130,14 +130,18 @@ impl Property for ReadsOmitRefused {
         for (id, line) in elements.refused() {
             let shown = elements.get(id).shown;
             // A refusal is tested once any read has returned the element or lacked it.
-            if shown != NEVER || elements.sight(id).absent_ns.is_some() {
+            if shown != NEVER || elements.latest_reads(id).absent_ns.is_some() {
                 exercised += 1;
             }
             if shown != NEVER {
                 tally.add(None, Rank::First, shown, || refused_proof(id, line, end));
             }
         }
-        Finding::of_safety(tally, exercised).or_unknown(missing_final_read("reads-omit-refused", &end.correct(), end))
+        Finding::of_safety(tally, exercised).unknown_if_held(missing_final_read(
+            "reads-omit-refused",
+            &end.correct(),
+            end,
+        ))
     }
 }
 
@@ -196,8 +200,11 @@ impl Property for ReadsComplete {
         });
 
         let tally = report_unmet(&requirements, &from_others, end);
-        let finding =
-            end.finding_of_liveness(tally, exercised).or_unknown(missing_final_read("reads-complete", &correct, end));
+        let finding = end.finding_of_liveness(tally, exercised).unknown_if_held(missing_final_read(
+            "reads-complete",
+            &correct,
+            end,
+        ));
 
         // A busy machine puts losses in doubt, except those of elements that were read once and have long been gone.
         despite_lateness(finding, Object::Set, end)
@@ -293,7 +300,7 @@ impl Property for ReadsInventNothing {
         }
         let unknown = missing_final_read("reads-invent-nothing", &end.correct(), end);
         // Each element in each reply exercises the property; `seen` is their total.
-        Finding::of_safety(tally, elements.seen).or_unknown(unknown)
+        Finding::of_safety(tally, elements.seen).unknown_if_held(unknown)
     }
 }
 
@@ -306,7 +313,7 @@ impl Property for ReadsRepeatNothing {
             tally.add(None, Rank::First, order, || repeated_proof(*id, repetition, elements, end));
         }
         let unknown = missing_final_read("reads-repeat-nothing", &end.correct(), end);
-        Finding::of_safety(tally, elements.seen).or_unknown(unknown)
+        Finding::of_safety(tally, elements.seen).unknown_if_held(unknown)
     }
 }
 
@@ -347,23 +354,30 @@ fn missing_proof(id: Id, why: Reason<'_>, read: &Read, end: &Ending<'_>) -> Proo
     let name = elements.name(id);
     let node = end.name(read.answer.node);
 
-    let mut points = request_points(id, elements);
+    let mut cited_ops = request_points(id, elements);
     let (sentence, source) = match why {
         Reason::InOtherRead(other) => {
-            points.push(read_point(other, format!("{name} is there"), end));
+            cited_ops.push(read_point(other, format!("{name} is there"), end));
             let holder = end.name(other.answer.node);
             (format!("the final read of {holder} holds {name}, but that of {node} does not"), elements.get(id).node)
         }
         Reason::Acknowledged((line, by)) => {
-            points.push(Point::find(OpRef::Line(line), format!("every node must return {name} from now on")));
+            cited_ops.push(CitedOp::find(OpRef::Line(line), format!("every node must return {name} from now on")));
             let by_name = end.name(by);
             (format!("{by_name} acknowledged {name}, but the final read of {node} lacks it"), by)
         }
     };
-    points.push(read_point(read, format!("{name} is missing"), end));
+    cited_ops.push(read_point(read, format!("{name} is missing"), end));
 
     let nodes = vec![read.answer.node, source];
-    Proof { sentence, points, nodes, messages: messages(id, elements), shape: "missing-in-read", consequence_of: None }
+    Proof {
+        sentence,
+        cited_ops,
+        nodes,
+        messages: messages(id, elements),
+        shape: "missing-in-read",
+        consequence_of: None,
+    }
 }
 
 /// Explains that a final read lacks an element which an earlier read returned.
@@ -371,13 +385,13 @@ fn vanished_proof(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
     let elements = &end.ledger.reads.elements;
     let name = elements.name(id);
     let node = read.answer.node;
-    let mut points = request_points(id, elements);
-    points.push(Point::find(OpRef::Line(elements.get(id).shown), format!("{name} is there")));
-    points.push(read_point(read, format!("{name} is missing"), end));
+    let mut cited_ops = request_points(id, elements);
+    cited_ops.push(CitedOp::find(OpRef::Line(elements.get(id).shown), format!("{name} is there")));
+    cited_ops.push(read_point(read, format!("{name} is missing"), end));
     let sentence = format!("a read returned {name}, but the final read of {} lacks it", end.name(node));
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: vec![node],
         messages: messages(id, elements),
         shape: "vanished",
@@ -394,10 +408,17 @@ fn refused_proof(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
     // The read may have come before the refusal.
     let mut facts = [(refusal, format!("so {name} must never be there")), (shown, format!("{name} is there"))];
     facts.sort();
-    let mut points = request_points(id, elements);
-    points.extend(facts.map(|(line, fact)| Point::find(OpRef::Line(line), fact)));
+    let mut cited_ops = request_points(id, elements);
+    cited_ops.extend(facts.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)));
     let sentence = format!("{} refused to add {name}, but a read returned it", end.name(node));
-    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "refused-but-read", consequence_of: None }
+    Proof {
+        sentence,
+        cited_ops,
+        nodes: vec![node],
+        messages: Vec::new(),
+        shape: "refused-but-read",
+        consequence_of: None,
+    }
 }
 
 /// Explains that a read returned an element which no client had added.
@@ -407,10 +428,10 @@ fn invented_proof(id: Id, answer: &RecordedReply, elements: &Elements, end: &End
     let asked = if elements.is_set { "added" } else { "asked to broadcast" };
     let asked = if elements.get(id).asked == NEVER { asked.to_owned() } else { format!("had {asked} by then") };
     let sentence = format!("{} of {node} holds {name}, which no client {asked}", describe_read(answer, end));
-    let points = vec![reply_point(answer, format!("{name} is there"), end)];
+    let cited_ops = vec![reply_point(answer, format!("{name} is there"), end)];
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: vec![answer.node],
         messages: Vec::new(),
         shape: "invented-read",
@@ -425,17 +446,17 @@ fn repeated_proof(id: Id, repetition: &Repetition, elements: &Elements, end: &En
     let node = end.name(answer.node);
     let times = if *times == 2 { "twice".to_owned() } else { format!("{times} times") };
     let sentence = format!("{} of {node} holds {name} {times}", describe_read(answer, end));
-    let mut points = request_points(id, elements);
-    points.push(reply_point(answer, format!("{name} is there {times}"), end));
+    let mut cited_ops = request_points(id, elements);
+    cited_ops.push(reply_point(answer, format!("{name} is there {times}"), end));
     let nodes = vec![answer.node];
-    Proof { sentence, points, nodes, messages: messages(id, elements), shape: "read-twice", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: messages(id, elements), shape: "read-twice", consequence_of: None }
 }
 
 /// The line of the first request for an element, if any.
-fn request_points(id: Id, elements: &Elements) -> Vec<Point> {
+fn request_points(id: Id, elements: &Elements) -> Vec<CitedOp> {
     match elements.get(id).asked {
         NEVER => Vec::new(),
-        line => vec![Point::find(OpRef::Line(line), format!("{} begins here", elements.name(id)))],
+        line => vec![CitedOp::find(OpRef::Line(line), format!("{} begins here", elements.name(id)))],
     }
 }
 
@@ -450,7 +471,7 @@ fn describe_read(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
 }
 
 /// A node's last read as an op of a witness, with the size of its result.
-fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
+fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> CitedOp {
     let what = match &read.found {
         ReadValue::Elements(list) => {
             let noun = if end.ledger.reads.elements.is_set { "element" } else { "message" };
@@ -461,16 +482,16 @@ fn read_point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
         ReadValue::Other(other) => other.clone(),
     };
     let what = format!("reads {}: {what}", end.name(read.answer.node));
-    Point::known(read.answer.at, &client(read), what, fact)
+    CitedOp::known(read.answer.at, &client(read), what, fact)
 }
 
 /// Any reply to a read as an op of a witness. Only the last one of each node has its result recorded.
-fn reply_point(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
+fn reply_point(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> CitedOp {
     match end.ledger.reads.last.get(&answer.node).filter(|read| read.answer.at == answer.at) {
         Some(read) => read_point(read, fact, end),
         None => {
             let what = format!("reads {}", end.name(answer.node));
-            Point::known(answer.at, &format!("client {}", answer.client), what, fact)
+            CitedOp::known(answer.at, &format!("client {}", answer.client), what, fact)
         }
     }
 }

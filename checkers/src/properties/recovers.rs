@@ -13,8 +13,8 @@ use crate::ledger::faults::Moment;
 use crate::ledger::nodes::VersionChange;
 use crate::ledger::service::Period;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, Remark, listed};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Ending, Finding, NodeReport, Note, Property, listed};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 
@@ -46,12 +46,12 @@ impl Property for Recovers {
             // host was busy or the history is cut short, and the finding is not one of liveness.
             let why = "the history does not show that clients kept asking after a heal";
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
-            return Finding::of_safety(tally, 0).or_unknown(unknown);
+            return Finding::of_safety(tally, 0).unknown_if_held(unknown);
         };
         let last_heal = service.last_heal().unwrap_or(healed);
         check_restarts(last_heal, &mut tally, end);
 
-        let before = service.of(Period::Calm).and(&service.of(Period::Faulty)).all();
+        let before = service.of(Period::FaultFree).and(&service.of(Period::Faulty)).all();
         let after = service.of(Period::Healed).all();
         // A system that never served was probably set up wrongly.
         if before.succeeded > 0 && after.asked > 0 && service.served(after) == 0 {
@@ -74,13 +74,13 @@ impl Property for Recovers {
         if !has_violation {
             // These are signs that the system has not fully recovered, but no proof. Only the first one is reported.
             finding = finding
-                .or_unknown(partly_served(end))
-                .or_unknown(doubt_of_parts.or(doubt_of_exits))
-                .or_unknown(unreadable_key(end))
-                .or_unknown(node_without_reads(end));
+                .unknown_if_held(partly_served(end))
+                .unknown_if_held(doubt_of_parts.or(doubt_of_exits))
+                .unknown_if_held(unreadable_key(end))
+                .unknown_if_held(node_without_reads(end));
         }
         // The verdict names the nodes that did not have to come back because their disks failed.
-        Finding { remark: end.excused().map(Remark::Excused), ..finding.or_unknown(failed_ready_checks(end)) }
+        Finding { note: end.excused().map(Note::Excused), ..finding.unknown_if_held(failed_ready_checks(end)) }
     }
 }
 
@@ -157,7 +157,7 @@ fn unreadable_key(end: &Ending<'_>) -> Option<String> {
 /// The latest error of some node, if any has one. Nodes with failed disks are preferred.
 fn latest_error(end: &Ending<'_>) -> Option<String> {
     let nodes = end.processes.iter().map(|node| (node, end.ledger.nodes.get(*node)));
-    let nodes = nodes.filter_map(|(node, state)| Some((state.impairment.is_none(), *node, state.error.as_ref()?)));
+    let nodes = nodes.filter_map(|(node, state)| Some((state.disk_fault.is_none(), *node, state.error.as_ref()?)));
     nodes.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
 }
 
@@ -174,9 +174,10 @@ fn node_without_reads(end: &Ending<'_>) -> Option<String> {
     let error =
         end.ledger.nodes.get(*node).error.as_ref().map_or(String::new(), |error| format!("its last error: {error}; "));
     let mut initial_members =
-        end.founders().filter(|node| correct.contains(node) || end.ledger.members.has_left(*node));
-    let all_served_earlier = initial_members
-        .all(|node| service.read_in_calm.contains(&node) || are_peers && service.read_under_faults.contains(&node));
+        end.initial_replicas().filter(|node| correct.contains(node) || end.ledger.members.has_left(*node));
+    let all_served_earlier = initial_members.all(|node| {
+        service.read_before_faults.contains(&node) || are_peers && service.read_under_faults.contains(&node)
+    });
     if !all_served_earlier {
         return None;
     }
@@ -191,31 +192,31 @@ fn node_without_reads(end: &Ending<'_>) -> Option<String> {
 /// Explains that a restarted node never got ready.
 fn never_ready_proof(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
-    let points = vec![
-        Point::known(restarted, "nemesis", format!("restarts {name}"), "it has to get ready"),
+    let cited_ops = vec![
+        CitedOp::known(restarted, "nemesis", format!("restarts {name}"), "it has to get ready"),
         heal_point(healed, end),
-        end.last_point(format!("{name} is still not ready")),
+        end.cite_end(format!("{name} is still not ready")),
     ];
     let state = end.ledger.nodes.get(node);
     let cause = state.next_version.or(state.version).map_or("restart", VersionChange::name);
     let sentence =
         format!("{name} was not ready {} after its {cause}{}", time_since(restarted, end), error_suffix(node, end));
-    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-ready", consequence_of: None }
+    Proof { sentence, cited_ops, nodes: vec![node], messages: Vec::new(), shape: "never-ready", consequence_of: None }
 }
 
 /// Explains that a node which had a disk fault exited again when it was restarted after that fault.
 fn failed_restart_proof(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     let state = end.ledger.nodes.get(node);
-    let impairment = state.impairment.as_ref().expect("only such a node gives up");
-    let fault = &impairment.fault;
-    let points = vec![
-        Point::known(impairment.at, name, format!("gets an error from {fault}"), "it may stop"),
-        Point::find(OpRef::Line(state.started), "the fault is over, so it has to come back"),
-        Point::known(exited, name, format!("exits ({status})"), "it stays down"),
+    let disk_fault = state.disk_fault.as_ref().expect("only such a node gives up");
+    let fault = &disk_fault.fault;
+    let cited_ops = vec![
+        CitedOp::known(disk_fault.at, name, format!("gets an error from {fault}"), "it may stop"),
+        CitedOp::find(OpRef::Line(state.started), "the fault is over, so it has to come back"),
+        CitedOp::known(exited, name, format!("exits ({status})"), "it stays down"),
     ];
     let sentence = format!("{name} did not come back when it was restarted after {fault}{}", error_suffix(node, end));
-    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-opens", consequence_of: None }
+    Proof { sentence, cited_ops, nodes: vec![node], messages: Vec::new(), shape: "never-opens", consequence_of: None }
 }
 
 /// A node's last error, as a suffix for a sentence.
@@ -225,14 +226,14 @@ fn error_suffix(node: Node, end: &Ending<'_>) -> String {
 
 /// Explains that none of the `asked` requests after the heal succeeded.
 fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
-    let mut points = vec![heal_point(healed, end)];
+    let mut cited_ops = vec![heal_point(healed, end)];
     if let Some((first, last)) = end.ledger.service.failures {
-        points.push(Point::find(OpRef::Line(first.index), "the first attempt"));
+        cited_ops.push(CitedOp::find(OpRef::Line(first.index), "the first attempt"));
         if first.index < last.index {
-            points.push(Point::find(OpRef::Line(last.index), "the last attempt"));
+            cited_ops.push(CitedOp::find(OpRef::Line(last.index), "the last attempt"));
         }
     }
-    points.push(end.last_point("no request has succeeded since the heal".to_owned()));
+    cited_ops.push(end.cite_end("no request has succeeded since the heal".to_owned()));
 
     let errors = latest_error(end).map_or(String::new(), |errors| format!(" ({errors})"));
     // Final tests and the comparison of replicas may go on long after the last request.
@@ -241,7 +242,7 @@ fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
     let sentence = format!("the system served none of {asked} requests in the {time} after the heal{errors}");
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: end.correct(),
         messages: Vec::new(),
         shape: "serves-nothing",
@@ -250,11 +251,11 @@ fn serves_nothing_proof(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
 }
 
 /// The heal as an op of a witness.
-fn heal_point(at: Moment, end: &Ending<'_>) -> Point {
+fn heal_point(at: Moment, end: &Ending<'_>) -> CitedOp {
     let unhealed = end.ledger.nodes.iter().filter(|(_, state)| state.unhealed);
     let unhealed = Vec::from_iter(unhealed.map(|(node, _)| end.name(node).to_owned()));
     let but = if unhealed.is_empty() { String::new() } else { format!(" but those of {}", listed(unhealed)) };
-    Point::known(at, "nemesis", format!("lifts all faults{but}"), "the system has to come back")
+    CitedOp::known(at, "nemesis", format!("lifts all faults{but}"), "the system has to come back")
 }
 
 /// The time from `begin` to the end of the history, in words.

@@ -14,8 +14,8 @@ use serde_json::Value;
 
 use crate::copies::{DifferencePath, Disagreement, PartCopy, Round, Shape, differing_fields};
 use crate::ledger::faults::Moment;
-use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Remark, listed};
+use crate::proof::{CitedOp, Proof};
+use crate::property::{Ending, Finding, Note, Property, listed};
 use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::text::{excerpt, seconds, shortened};
@@ -37,14 +37,14 @@ impl Property for ReplicasAgree {
         let copies = &end.ledger.copies;
         if copies.has_dropped {
             let why = "a line about the replicas' copies is invalid, or there are more than temblor can compare";
-            return Finding::of_safety(Tally::new(), 0).or_unknown(Some(why));
+            return Finding::of_safety(Tally::new(), 0).unknown_if_held(Some(why));
         }
         // `closed` is the line that ends the last round. Without it, a comparison that has begun is unknown.
         let Some(closed) = copies.end.closed else {
             let has_begun =
                 [&copies.start, &copies.end].iter().any(|occasion| !occasion.comparison.rounds().is_empty());
             let why = "the run ended before the replicas had been compared";
-            return Finding::of_safety(Tally::new(), 0).or_unknown(has_begun.then_some(why));
+            return Finding::of_safety(Tally::new(), 0).unknown_if_held(has_begun.then_some(why));
         };
 
         // Leave out the answers of unknown and faulty nodes.
@@ -74,8 +74,8 @@ impl Property for ReplicasAgree {
         // Copies that neither agree nor prove a violation make the result unknown.
         let obstacle = if disagreements.is_empty() { comparison.obstacle() } else { None };
         let exercised = last.parts().into_iter().filter(|part| is_tested(part, last, end)).count() as u64;
-        let finding = Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(obstacle);
-        Finding { remark: left_out(last).map(Remark::Excused), ..finding }
+        let finding = Finding::of_safety(tally, exercised).unknown_if_violated(doubt).unknown_if_held(obstacle);
+        Finding { note: left_out(last).map(Note::Excused), ..finding }
     }
 }
 
@@ -122,17 +122,17 @@ impl Witness<'_> {
         let mut shown =
             Vec::from_iter(others.filter(|node| self.round.copy(node, part).is_some()).take(NODES_SHOWN - 2));
         shown.extend([reference, outlier]);
-        let mut points = Vec::from_iter(shown.iter().filter_map(|node| self.point(node, &fields)));
+        let mut cited_ops = Vec::from_iter(shown.iter().filter_map(|node| self.cited_op(node, &fields)));
 
         let fact = format!("neither {reference} nor {outlier} has come closer for {}", seconds(self.within_ns));
         // Failures with the same shape are told apart by their fields.
         let message = (!fields.is_empty()).then(|| Vec::from_iter(fields.iter().copied()).join(" "));
-        let last = Point::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
-        points.push(last.with_details(Details { message, ..Details::default() }));
+        let last = CitedOp::known(self.closed, "nemesis", "compares the replicas for the last time".to_owned(), fact);
+        cited_ops.push(last.with_details(Details { message, ..Details::default() }));
 
         Proof {
             sentence: self.sentence([reference, outlier], &fields),
-            points,
+            cited_ops,
             nodes: shown.iter().rev().filter_map(|node| self.end.names.find(node)).collect(),
             messages: Vec::new(),
             shape: shape.name(),
@@ -194,12 +194,12 @@ impl Witness<'_> {
     }
 
     /// The op of the witness that shows a node's copy; `None` if the node has never reported the part.
-    fn point(&self, node: &str, fields: &BTreeSet<&str>) -> Option<Point> {
+    fn cited_op(&self, node: &str, fields: &BTreeSet<&str>) -> Option<CitedOp> {
         let part = &self.disagreement.part;
         let at = self.end.ledger.copies.line(node, part)?;
         let name = shortened(part);
         let Some(copy) = self.round.copy(node, part) else {
-            return Some(Point::known(at, node, format!("no longer holds {name}"), "it is still a member"));
+            return Some(CitedOp::known(at, node, format!("no longer holds {name}"), "it is still a member"));
         };
 
         let position = (!copy.position.is_null()).then(|| format!("position {}", excerpt(&copy.position)));
@@ -209,7 +209,7 @@ impl Witness<'_> {
         });
         let listing = fields.is_empty().then(|| format!("members {}", members(copy)));
         let fact = Vec::from_iter(position.into_iter().chain(values).chain(listing)).join(", ");
-        Some(Point::known(at, node, format!("reports its copy of {name}"), fact))
+        Some(CitedOp::known(at, node, format!("reports its copy of {name}"), fact))
     }
 }
 

@@ -4,7 +4,7 @@
 //! - Every generated id is unique, across all nodes, clients and crashes.
 
 use crate::ledger::answers::{RecordedReply, RepeatedId, WrongEcho};
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -48,22 +48,22 @@ fn wrong_echo_proof(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
     let WrongEcho { asked, sent, answer, received } = wrong;
     let client = format!("client {}", answer.client);
     let node = end.name(answer.node);
-    let points = vec![
-        Point::known(*asked, &client, format!("asks {node} to echo {sent}"), "the reply must be the same"),
-        Point::known(answer.at, &client, format!("gets {received} from {node}"), "the reply is different"),
+    let cited_ops = vec![
+        CitedOp::known(*asked, &client, format!("asks {node} to echo {sent}"), "the reply must be the same"),
+        CitedOp::known(answer.at, &client, format!("gets {received} from {node}"), "the reply is different"),
     ];
     let sentence = format!("{node} echoed {sent} as {received}");
     let nodes = vec![answer.node];
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "wrong-echo", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "wrong-echo", consequence_of: None }
 }
 
 fn repeated_id_proof(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
     let RepeatedId { id, first, again } = repeated;
-    let point = |answer: &RecordedReply, fact: &str| {
+    let cited_op = |answer: &RecordedReply, fact: &str| {
         let what = format!("gets the id {id} from {}", end.name(answer.node));
-        Point::known(answer.at, &format!("client {}", answer.client), what, fact)
+        CitedOp::known(answer.at, &format!("client {}", answer.client), what, fact)
     };
-    let points = vec![point(first, "the id is taken now"), point(again, "the id was already taken")];
+    let cited_ops = vec![cited_op(first, "the id is taken now"), cited_op(again, "the id was already taken")];
 
     let first_node = end.name(first.node);
     let second_node = end.name(again.node);
@@ -73,5 +73,5 @@ fn repeated_id_proof(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
     };
     let mut nodes = vec![again.node, first.node];
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "repeated-id", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "repeated-id", consequence_of: None }
 }

@@ -12,8 +12,8 @@
 use crate::ledger::Ledger;
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Invention, Property};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Ending, Finding, Property, SpuriousDelivery};
 use crate::tally::{Rank, Tally};
 
 /// The decisions of each node, in the order of the message numbers.
@@ -23,7 +23,7 @@ fn decisions(ledger: &Ledger) -> Vec<(Node, Vec<Id>)> {
 
     let mut decisions = Vec::new();
     for (node, state) in ledger.nodes.iter() {
-        let decided: Vec<Id> = ids.iter().copied().filter(|id| state.ever(*id)).collect();
+        let decided: Vec<Id> = ids.iter().copied().filter(|id| state.has_ever_delivered(*id)).collect();
         if !decided.is_empty() {
             decisions.push((node, decided));
         }
@@ -37,11 +37,11 @@ fn where_promised(name: &str, end: &Ending<'_>, find: impl FnOnce() -> Finding) 
         return find();
     }
     let unknown = Some("this system does not promise consensus on a single value".to_owned());
-    Finding::of_safety(Tally::new(), 0).or_unknown(unknown)
+    Finding::of_safety(Tally::new(), 0).unknown_if_held(unknown)
 }
 
-fn decision_point(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> Point {
-    Point::find(OpRef::DeliveryAt(end.ledger.messages.get(id).number, node), fact)
+fn decision_point(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> CitedOp {
+    CitedOp::find(OpRef::DeliveryAt(end.ledger.messages.get(id).number, node), fact)
 }
 
 /// Checks agreement, at the end of the history.
@@ -83,7 +83,7 @@ fn two_decisions_proof([(first, one), (second, another)]: [(Node, Id); 2], end: 
             end.name(second),
             end.message(another)
         ),
-        points: vec![
+        cited_ops: vec![
             decision_point(first, one, "a decision", end),
             decision_point(second, another, "a different decision", end),
         ],
@@ -121,7 +121,7 @@ fn decided_twice_proof(node: Node, [one, another]: [Id; 2], end: &Ending<'_>) ->
     let number = |id: Id| end.ledger.messages.get(id).number;
     Proof {
         sentence: format!("{} decided twice: {} and {}", end.name(node), end.message(one), end.message(another)),
-        points: vec![
+        cited_ops: vec![
             decision_point(node, one, "a decision", end),
             decision_point(node, another, "a different decision", end),
         ],
@@ -134,7 +134,7 @@ fn decided_twice_proof(node: Node, [one, another]: [Id; 2], end: &Ending<'_>) ->
 
 /// Checks validity.
 struct Validity {
-    tally: Tally<Invention>,
+    tally: Tally<SpuriousDelivery>,
 }
 
 /// A checker of the validity of consensus.
@@ -143,26 +143,26 @@ pub fn validity() -> Box<dyn Property> {
 }
 
 impl Property for Validity {
-    fn wants_inventions(&self) -> bool {
+    fn wants_spurious_deliveries(&self) -> bool {
         true
     }
 
-    fn invented(&mut self, invention: &Invention) {
-        self.tally.add(None, Rank::First, invention.at.index, || *invention);
+    fn delivered_spurious(&mut self, spurious: &SpuriousDelivery) {
+        self.tally.add(None, Rank::First, spurious.at.index, || *spurious);
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         where_promised("consensus-validity", end, || {
-            Finding::of_safety(self.tally.map(|invention| unproposed_proof(&invention, end)), end.deliveries)
+            Finding::of_safety(self.tally.map(|spurious| unproposed_proof(&spurious, end)), end.deliveries)
         })
     }
 }
 
-fn unproposed_proof(&Invention { node, message, at }: &Invention, end: &Ending<'_>) -> Proof {
+fn unproposed_proof(&SpuriousDelivery { node, message, at }: &SpuriousDelivery, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     Proof {
         sentence: format!("{name} decided m{message}, which nobody proposed"),
-        points: vec![Point::delivery(at, name, message, "nobody proposed it")],
+        cited_ops: vec![CitedOp::delivery(at, name, message, "nobody proposed it")],
         nodes: vec![node],
         messages: vec![message],
         shape: "unproposed",
@@ -206,9 +206,9 @@ fn no_decision_proof(node: Node, proposal: Id, end: &Ending<'_>) -> Proof {
     let fact = format!("{name} has not decided, and never will");
     Proof {
         sentence: format!("{name} never decided, though {} proposed {}", end.name(entry.sender), end.message(proposal)),
-        points: vec![
-            Point::find(OpRef::Broadcast(entry.number), "a node that stays up proposes a value"),
-            end.last_point(fact),
+        cited_ops: vec![
+            CitedOp::find(OpRef::Broadcast(entry.number), "a node that stays up proposes a value"),
+            end.cite_end(fact),
         ],
         nodes: vec![node],
         messages: vec![entry.number],

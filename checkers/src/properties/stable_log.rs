@@ -8,7 +8,7 @@
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, LogError, NodeReport, Property, ReportContent};
 use crate::steps::Action;
 use crate::tally::{Rank, Tally};
@@ -45,31 +45,31 @@ impl Property for StableLog {
 
 fn proof(node: Node, at: Moment, error: LogError, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
-    let (sentence, points, messages) = match error {
+    let (sentence, cited_ops, messages) = match error {
         LogError::Other { position, before, after } => {
             let sentence =
                 format!("{name} delivered m{before} at position {position}, and later m{after} at the same position");
             let earlier = OpRef::DeliveryBefore(before, node, at.index);
-            let points = vec![
-                Point::find(earlier, format!("m{before} is delivered at position {position}")),
-                Point::known(at, name, format!("delivers m{after} at position {position}"), "a different message")
+            let cited_ops = vec![
+                CitedOp::find(earlier, format!("m{before} is delivered at position {position}")),
+                CitedOp::known(at, name, format!("delivers m{after} at position {position}"), "a different message")
                     .doing(Action::Delivers(after)),
             ];
-            (sentence, points, vec![before, after])
+            (sentence, cited_ops, vec![before, after])
         }
         LogError::Skipped { expected, position, message } => {
             let sentence = format!("{name} delivered m{message} at position {position}, but nothing at {expected}");
             let what = format!("delivers m{message} at position {position}");
-            let point = Point::known(at, name, what, format!("it skipped position {expected}"));
-            (sentence, vec![point.doing(Action::Delivers(message))], vec![message])
+            let cited_op = CitedOp::known(at, name, what, format!("it skipped position {expected}"));
+            (sentence, vec![cited_op.doing(Action::Delivers(message))], vec![message])
         }
         LogError::Snapshot { through } => {
             let sentence = format!(
                 "{name} installed a snapshot up to position {through} that differs from what other nodes delivered"
             );
             let what = format!("installs a snapshot up to position {through}");
-            (sentence, vec![Point::known(at, name, what, "its hash does not match these deliveries")], Vec::new())
+            (sentence, vec![CitedOp::known(at, name, what, "its hash does not match these deliveries")], Vec::new())
         }
     };
-    Proof { sentence, points, nodes: vec![node], messages, shape: "displaced", consequence_of: None }
+    Proof { sentence, cited_ops, nodes: vec![node], messages, shape: "displaced", consequence_of: None }
 }

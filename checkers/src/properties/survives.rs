@@ -9,7 +9,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::nodes::ExitCause;
 use crate::logs::without_ids;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, ReportContent};
 use crate::steps::Details;
 use crate::tally::{KEPT, Rank, Tally};
@@ -104,8 +104,8 @@ impl Property for Survives {
         // If the system never started, the cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
         Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), started_nodes)
-            .or_doubt(doubt)
-            .or_unknown(excused_silence(end))
+            .unknown_if_violated(doubt)
+            .unknown_if_held(excused_silence(end))
     }
 }
 
@@ -118,13 +118,13 @@ fn excused_silence(end: &Ending<'_>) -> Option<String> {
 impl Failure {
     fn into_proof(self, end: &Ending<'_>) -> Proof {
         let name = end.name(self.node);
-        let point = match self.lines.is_empty() {
-            true => Point::known(self.at, name, self.what.clone(), "a correct node never does this"),
-            false => Point::known(self.at, name, "logs a forbidden text".to_owned(), self.lines.join(" ")),
+        let cited_op = match self.lines.is_empty() {
+            true => CitedOp::known(self.at, name, self.what.clone(), "a correct node never does this"),
+            false => CitedOp::known(self.at, name, "logs a forbidden text".to_owned(), self.lines.join(" ")),
         };
         Proof {
             sentence: format!("{name} {}", self.what),
-            points: vec![point.with_details(self.details)],
+            cited_ops: vec![cited_op.with_details(self.details)],
             nodes: vec![self.node],
             messages: Vec::new(),
             shape: self.shape,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::steps::Subject;
 use crate::tally::{Rank, Tally};
@@ -81,10 +81,10 @@ fn decrease_proof(&TermDecrease { node, from, to, is_vote }: &TermDecrease, end:
 
     Proof {
         sentence: format!("{name} was in term {}, but then {did} term {}", from.term, to.term),
-        points: vec![
-            Point::known(from.at, name, format!("is in term {}", from.term), "its term must never fall below this")
+        cited_ops: vec![
+            CitedOp::known(from.at, name, format!("is in term {}", from.term), "its term must never fall below this")
                 .about([Subject::Term(from.term)]),
-            Point::known(to.at, name, format!("{does} term {}", to.term), "a lower term")
+            CitedOp::known(to.at, name, format!("{does} term {}", to.term), "a lower term")
                 .about([Subject::Term(to.term)]),
         ],
         nodes: vec![node],
@@ -152,7 +152,7 @@ fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) 
 
     Proof {
         sentence: format!("{name} voted for {first} and for {second} in term {term}"),
-        points: vec![
+        cited_ops: vec![
             vote_point(name, *term, votes[0], "its vote for this term", end),
             vote_point(name, *term, votes[1], "a second vote", end),
         ],
@@ -164,8 +164,8 @@ fn two_votes_proof(TwoVotes { node, term, votes }: &TwoVotes, end: &Ending<'_>) 
 }
 
 /// A vote as an op of a witness.
-fn vote_point(voter: &str, term: u64, vote: Vote, fact: &str, end: &Ending<'_>) -> Point {
+fn vote_point(voter: &str, term: u64, vote: Vote, fact: &str, end: &Ending<'_>) -> CitedOp {
     let candidate = end.name(vote.candidate);
-    Point::known(vote.at, voter, format!("votes for {candidate} in term {term}"), fact)
+    CitedOp::known(vote.at, voter, format!("votes for {candidate} in term {term}"), fact)
         .about([Subject::Term(term), Subject::Node(candidate.to_owned())])
 }

@@ -7,11 +7,11 @@
 //! The ledger has already collected the violating [`Failure`]s among all [`Executions`]. This file excuses timeouts on
 //! a busy machine, decides whether the tests met enough faults to earn an OK, and explains each failure.
 
-use crate::ledger::contact::Met;
-use crate::ledger::executions::{Executions, Failure, Part};
+use crate::ledger::contact::Overlap;
+use crate::ledger::executions::{Executions, FailedPart, Failure};
 use crate::ledger::faults::RecordedFault;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Property, Remark};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Ending, Finding, Note, Property};
 use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::text::{interned, on_one_line, quoted, shortened};
@@ -52,28 +52,29 @@ impl Property for TestsPass {
         let faults = Vec::from_iter(end.ledger.faults.all());
         let completed_checks = count_checks_after_fault(executions, &faults);
         // The finding reports `completed_checks` as the number of times that the property could have failed.
-        let mut finding =
-            Finding::of_safety(tally, completed_checks).or_unknown(setup_mistake).or_unknown(why_no_verdict.clone());
+        let mut finding = Finding::of_safety(tally, completed_checks)
+            .unknown_if_held(setup_mistake)
+            .unknown_if_held(why_no_verdict.clone());
         // If the property is promised and the run reached the heal or has a check, an OK also needs evidence.
         let needs_evidence =
             end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || executions.has_judge);
         if needs_evidence {
-            finding = finding.or_unknown(missing_evidence(executions, completed_checks, &faults, end));
+            finding = finding.unknown_if_held(missing_evidence(executions, completed_checks, &faults, end));
         }
 
         if let Some(why) = why_no_verdict {
-            return Finding { remark: Some(Remark::Undecided(why)), ..finding };
+            return Finding { note: Some(Note::Undecided(why)), ..finding };
         }
-        let overlaps_only_in_time = !executions.has_suite && best_overlap(executions, &faults) == Some(Met::InTime);
+        let overlaps_only_in_time = !executions.has_suite && best_overlap(executions, &faults) == Some(Overlap::InTime);
         let note = "temblor can't see what these tests use, so faults counted that overlapped them in time";
-        finding.noting([load_note(executions), overlaps_only_in_time.then(|| note.to_owned())])
+        finding.with_notes([load_note(executions), overlaps_only_in_time.then(|| note.to_owned())])
     }
 }
 
 /// Whether a test reached its time limit while the harness or a node was waiting for a processor.
 fn is_timeout_on_busy_machine(failure: &Failure, end: &Ending<'_>) -> bool {
     // A test case that failed is not excused by a later timeout of its execution.
-    if !failure.is_timeout() || matches!(failure.part, Part::Case(..)) {
+    if !failure.is_timeout() || matches!(failure.part, FailedPart::Case(..)) {
         return false;
     }
 
@@ -168,8 +169,8 @@ fn faults_missed_tests(executions: &Executions, faults: &[&RecordedFault]) -> Op
 }
 
 /// The best evidence that a fault met a test: it hit a node in use, or at least overlapped the test in time.
-fn best_overlap(executions: &Executions, faults: &[&RecordedFault]) -> Option<Met> {
-    faults.iter().filter_map(|fault| executions.contacts.met(fault)).max()
+fn best_overlap(executions: &Executions, faults: &[&RecordedFault]) -> Option<Overlap> {
+    faults.iter().filter_map(|fault| executions.contacts.overlap(fault)).max()
 }
 
 /// A note on the outcomes of the executions that were only load.
@@ -185,11 +186,11 @@ fn load_note(executions: &Executions) -> Option<String> {
 }
 
 /// The latest start of the test's node, which may be the restart after the last fault.
-fn latest_start(failure: &Failure, end: &Ending<'_>) -> Point {
+fn latest_start(failure: &Failure, end: &Ending<'_>) -> CitedOp {
     let started = end.ledger.nodes.get(failure.node).started;
     let has_later_fault = end.ledger.faults.all().any(|fault| fault.began.index > started);
     let fact = if has_later_fault { "the faults come after this" } else { "the faults began before this" };
-    Point::find(OpRef::Line(started), fact)
+    CitedOp::find(OpRef::Line(started), fact)
 }
 
 /// Whether a fault that may have done harm was in force while the test ran.
@@ -220,8 +221,8 @@ fn describe_timing(failure: &Failure, end: &Ending<'_>) -> &'static str {
 }
 
 /// The lines of the history from before the failed execution that help to explain it.
-fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
-    let mut points = Vec::new();
+fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<CitedOp> {
+    let mut cited_ops = Vec::new();
 
     // A witness shows the faults between its first op and its last. If the test met none, begin earlier: at its last
     // success, or else at the start of its node.
@@ -230,9 +231,9 @@ fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
             && passed.index < failure.began.index
         {
             let what = format!("starts {}", shortened(&failure.name));
-            points.push(Point::known(passed, end.name(failure.node), what, "this time it passes"));
+            cited_ops.push(CitedOp::known(passed, end.name(failure.node), what, "this time it passes"));
         } else if failure.is_disturbed {
-            points.push(latest_start(failure, end));
+            cited_ops.push(latest_start(failure, end));
         }
     }
 
@@ -244,14 +245,14 @@ fn earlier_points(failure: &Failure, end: &Ending<'_>) -> Vec<Point> {
         };
         let fact =
             format!("{}\n{later}; if failed load leaves data behind, add a test with when = \"cleanup\"", first.cause);
-        points.push(Point::known(
+        cited_ops.push(CitedOp::known(
             first.ended,
             end.name(first.node),
             format!("{} failed as load", shortened(&first.name)),
             fact,
         ));
     }
-    points
+    cited_ops
 }
 
 /// Builds the witness of a failure.
@@ -261,12 +262,12 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let node_name = end.name(*node);
     let when = describe_timing(failure, end);
 
-    let mut points = earlier_points(failure, end);
-    points.push(Point::known(*began, node_name, format!("starts {test}"), "it has to end with code 0"));
+    let mut cited_ops = earlier_points(failure, end);
+    cited_ops.push(CitedOp::known(*began, node_name, format!("starts {test}"), "it has to end with code 0"));
 
     // The last op quotes the end of the test's output.
     let message = match part {
-        Part::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
+        FailedPart::Case(case, message) => Some(format!("{case}: {}", message.replace(['\n', '\r'], " "))),
         _ => None,
     };
     let lost = failure.lost.as_ref().map(|files| format!("power failures had lost changes to {files}"));
@@ -274,25 +275,26 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     let details = Details {
         message: failure.message().map(|line| on_one_line(line)),
         status: Some(shortened(&failure.status)),
-        is_test_case: matches!(part, Part::Case(..) | Part::Rest),
+        is_test_case: matches!(part, FailedPart::Case(..) | FailedPart::Rest),
         is_before_faults: !failure.is_disturbed && failure.lost.is_none(),
         ..Details::default()
     };
-    points.push(Point::known(*ended, node_name, format!("{test} {}", failure.how()), output).with_details(details));
+    cited_ops
+        .push(CitedOp::known(*ended, node_name, format!("{test} {}", failure.how()), output).with_details(details));
 
     // The shape tells kinds of failure apart. `Rest` stands for cases beyond those kept, and `End` for a kill or
     // timeout that the failed cases don't explain.
     let (what, shape) = match part {
-        Part::Rest => (format!("more cases of the test {test}"), format!("{test}: more cases")),
-        Part::Case(case, _) => (format!("{case} of the test {test}"), format!("{test}: {case}")),
+        FailedPart::Rest => (format!("more cases of the test {test}"), format!("{test}: more cases")),
+        FailedPart::Case(case, _) => (format!("{case} of the test {test}"), format!("{test}: {case}")),
         _ if failure.is_timeout() => (format!("the test {test}"), format!("{test}: timeout")),
-        Part::End => (format!("the test {test}"), format!("{test}: {}", failure.status)),
-        Part::Whole => (format!("the test {test}"), test.clone()),
+        FailedPart::End => (format!("the test {test}"), format!("{test}: {}", failure.status)),
+        FailedPart::Whole => (format!("the test {test}"), test.clone()),
     };
     Proof {
         // `how()` is a text like "failed (code 1)", and `words()` appends the error message or signal, if any.
         sentence: format!("{what} {} on {node_name} {when}{}", failure.how(), failure.words()),
-        points,
+        cited_ops,
         // A test may have used any node.
         nodes: [*node].into_iter().chain(end.processes.iter().copied().filter(|other| other != node)).collect(),
         messages: Vec::new(),

@@ -16,13 +16,13 @@
 mod restarts;
 
 use crate::ledger::logs::gaps;
-use crate::ledger::logs::neighbours::Step;
+use crate::ledger::logs::neighbours::Succession;
 use crate::ledger::members::UNANNOUNCED;
 use crate::ledger::messages::Id;
 use crate::op::{Message, Node};
 use crate::orders::merge::Edge;
 use crate::orders::{ForkSide, Inversion};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -92,7 +92,7 @@ impl Property for OneOrder {
         if let Some(inversion) = first {
             let weaker = Some("uniform total order");
             tally.add(None, Rank::Consequence, inversion.at.index, || inversion_proof(inversion, weaker, end));
-        } else if let Some(cycle) = end.orders.circle(end.ledger.messages.len()) {
+        } else if let Some(cycle) = end.orders.find_cycle(end.ledger.messages.len()) {
             tally.add(None, Rank::First, end.last.index, || cycle_proof(&cycle, end));
         }
         pairwise_finding(tally, end)
@@ -114,8 +114,8 @@ impl Property for GapFree {
                 let order = other_at.or(first_at).map_or(end.last.index, |at| at.index);
                 tally.add(None, Rank::First, order, || fork_proof(position, [*first, *other], end));
             }
-        } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.owes_from.is_some()) {
-            // A node that joined late and need not deliver old messages (`owes_from`), or whose log lacks lines, has no
+        } else if end.orders.are_partial() || end.ledger.nodes.iter().any(|(_, state)| state.first_owed_id.is_some()) {
+            // A node that joined late and need not deliver old messages (`first_owed_id`), or whose log lacks lines, has no
             // positions to compare, but it has an order.
             let finding = Finding { exercised: end.orders.compared_positions(), ..Box::new(OneOrder).finish(end) };
 
@@ -145,19 +145,19 @@ fn check_neighbours(mut finding: Finding, end: &Ending<'_>) -> Finding {
 
     // Other logs show which message belongs at the end of a hole (`presumed`). If the node never logged it, it may have
     // delivered or skipped it, so the result is unknown.
-    let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).ever(*id));
-    finding.or_unknown(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
+    let unseen = logs.neighbours.presumed().filter(|(node, id)| !end.ledger.nodes.get(*node).has_ever_delivered(*id));
+    finding.unknown_if_held(gaps::unproven(unseen.count() as u64, "skipped deliveries"))
 }
 
-/// Proves that a message has different neighbours at two nodes. Each [`Step`] is two consecutive deliveries of a node.
-fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
-    let mut points = Vec::new();
+/// Proves that a message has different neighbours at two nodes. Each [`Succession`] is two consecutive deliveries of a node.
+fn neighbour_proof(steps: [Succession; 2], end: &Ending<'_>) -> Proof {
+    let mut cited_ops = Vec::new();
     let mut messages = Vec::new();
     for step in &steps {
         if let Some(from) = step.from {
-            points.push(delivery_point(from, step.node, "no line is missing after this one".to_owned(), end));
+            cited_ops.push(delivery_point(from, step.node, "no line is missing after this one".to_owned(), end));
         }
-        points.push(delivery_point(step.to, step.node, format!("it comes {}", describe_position(step, end)), end));
+        cited_ops.push(delivery_point(step.to, step.node, format!("it comes {}", describe_position(step, end)), end));
 
         for id in step.from.into_iter().chain([step.to]) {
             let message = number(id, end);
@@ -172,7 +172,7 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
     });
     Proof {
         sentence: format!("{one}, but {other}"),
-        points,
+        cited_ops,
         // A proof lists the node that it blames first.
         nodes: vec![steps[1].node, steps[0].node],
         messages,
@@ -182,7 +182,7 @@ fn neighbour_proof(steps: [Step; 2], end: &Ending<'_>) -> Proof {
 }
 
 /// Describes where `step.to` comes in its node's order.
-fn describe_position(step: &Step, end: &Ending<'_>) -> String {
+fn describe_position(step: &Succession, end: &Ending<'_>) -> String {
     match step.from {
         Some(from) => format!("right after {}", end.message(from)),
         None => "first".to_owned(),
@@ -194,7 +194,7 @@ fn pairwise_finding(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
     // If a node joined unannounced, positions that it had to be compared with may already have been freed. The result
     // is then unknown. `left_out` is a note on the deliveries that were not compared.
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
-    Finding::of_safety(tally, end.orders.exercised()).or_unknown(unknown).noting([end.ledger.logs.left_out()])
+    Finding::of_safety(tally, end.orders.exercised()).unknown_if_held(unknown).with_notes([end.ledger.logs.left_out()])
 }
 
 /// Proves that two nodes delivered two messages in opposite orders. `weaker` is a property that this violates too.
@@ -207,7 +207,7 @@ fn inversion_proof(inversion: &Inversion, weaker: Option<&str>, end: &Ending<'_>
 
     Proof {
         sentence: format!("{name_p} delivered {m} before {m2}, but {name_q} delivered {m2} before {m}"),
-        points: vec![
+        cited_ops: vec![
             delivery_point(early, p, format!("{m} comes first at {name_p}"), end),
             delivery_point(late, p, format!("then {m2}"), end),
             delivery_point(late, q, format!("{m2} comes first at {name_q}"), end),
@@ -229,10 +229,11 @@ fn fork_proof(position: u32, sides: [ForkSide; 2], end: &Ending<'_>) -> Proof {
     let m_name = end.message(m);
     let m2_name = end.message(m2);
 
-    let both_have_both = end.ledger.nodes.get(p).ever(m2) && end.ledger.nodes.get(q).ever(m);
+    let both_have_both =
+        end.ledger.nodes.get(p).has_ever_delivered(m2) && end.ledger.nodes.get(q).has_ever_delivered(m);
     Proof {
         sentence: format!("{name_p} delivered {m_name} as message number {nth}, but {name_q} delivered {m2_name}"),
-        points: vec![
+        cited_ops: vec![
             fork_point(sides[0], format!("number {nth} at {name_p}; both nodes agree up to here"), end),
             fork_point(sides[1], format!("number {nth} at {name_q} is a different message"), end),
         ],
@@ -246,17 +247,17 @@ fn fork_proof(position: u32, sides: [ForkSide; 2], end: &Ending<'_>) -> Proof {
 /// Proves that the nodes' orders form a cycle, so that no sequence fits them all.
 fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
     let mut clauses = Vec::new();
-    let mut points = Vec::new();
+    let mut cited_ops = Vec::new();
     for &(earlier, later, node) in cycle {
         let name = end.name(node);
         clauses.push(format!("{name} delivered {} before {}", end.message(earlier), end.message(later)));
-        points.push(delivery_point(earlier, node, format!("{} first at {name}", end.message(earlier)), end));
-        points.push(delivery_point(later, node, format!("then {}", end.message(later)), end));
+        cited_ops.push(delivery_point(earlier, node, format!("{} first at {name}", end.message(earlier)), end));
+        cited_ops.push(delivery_point(later, node, format!("then {}", end.message(later)), end));
     }
 
     Proof {
         sentence: format!("no single order fits all nodes: {}", clauses.join("; ")),
-        points,
+        cited_ops,
         nodes: cycle.iter().map(|(.., node)| *node).collect(),
         messages: cycle.iter().map(|(earlier, ..)| number(*earlier, end)).collect(),
         shape: "cycle",
@@ -265,16 +266,16 @@ fn cycle_proof(cycle: &[Edge], end: &Ending<'_>) -> Proof {
 }
 
 /// The delivery on one side of a fork, as an op of a witness.
-fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> Point {
+fn fork_point((node, id, at): ForkSide, fact: String, end: &Ending<'_>) -> CitedOp {
     match at {
-        Some(at) => Point::delivery(at, end.name(node), number(id, end), fact),
+        Some(at) => CitedOp::delivery(at, end.name(node), number(id, end), fact),
         None => delivery_point(id, node, fact, end),
     }
 }
 
 /// A delivery as an op of a witness. A second pass over the history has to find its line.
-fn delivery_point(id: Id, node: Node, fact: String, end: &Ending<'_>) -> Point {
-    Point::find(OpRef::DeliveryAt(number(id, end), node), fact)
+fn delivery_point(id: Id, node: Node, fact: String, end: &Ending<'_>) -> CitedOp {
+    CitedOp::find(OpRef::DeliveryAt(number(id, end), node), fact)
 }
 
 /// The number by which the history names a message.

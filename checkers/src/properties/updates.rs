@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ledger::messages::Id;
 use crate::ledger::resources::{Load, Store};
 use crate::op::Kind;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -113,11 +113,11 @@ fn lost_update_proof(first: Update<'_>, second: Update<'_>, end: &Ending<'_>) ->
         facts.push((update.line, format!("{value} took effect")));
     }
     facts.sort();
-    let points = facts.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let cited_ops = facts.into_iter().map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
 
     let mut nodes = vec![other.node, one.node];
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "lost-update", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "lost-update", consequence_of: None }
 }
 
 /// Explains that a load returned a value which no store can have written by then.
@@ -137,7 +137,7 @@ fn invented_value_proof(load: &Load, is_stored_later: bool, end: &Ending<'_>) ->
         .values()
         .find(|store| store.request.kind == Kind::Fail && store.key == load.key && Some(store.value) == load.value);
     let refusal =
-        refused.map(|store| Point::find(OpRef::Line(store.request.at.index), "a refused store must not take effect"));
-    let points = refusal.into_iter().chain([Point::find(OpRef::Line(load.line), "this is impossible")]).collect();
-    Proof { sentence, points, nodes: vec![load.node], messages: Vec::new(), shape: "invented", consequence_of: None }
+        refused.map(|store| CitedOp::find(OpRef::Line(store.request.at.index), "a refused store must not take effect"));
+    let cited_ops = refusal.into_iter().chain([CitedOp::find(OpRef::Line(load.line), "this is impossible")]).collect();
+    Proof { sentence, cited_ops, nodes: vec![load.node], messages: Vec::new(), shape: "invented", consequence_of: None }
 }

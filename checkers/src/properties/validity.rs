@@ -29,7 +29,7 @@ use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::streams::Reporting;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
@@ -89,28 +89,28 @@ impl Property for Validity {
             let sender = entry.sender;
             match find_violation(id, &receivers, end) {
                 // The message may never have left: its sender crashed without acknowledging it.
-                Some(_) if ledger.is_open(id) => absences.add(Absence::SenderCrashed),
+                Some(_) if ledger.may_be_unsent(id) => absences.add(Absence::SenderCrashed),
                 Some((violation, Absence::Proven)) => {
                     exercised += 1;
                     tally.add(Some(sender), Rank::First, id.at() as u64, || (id, sender, violation));
                 }
                 Some((_, absence)) => absences.add(absence),
                 // Losing this message would have been excused, so its delivery does not test the property.
-                None if ledger.is_open(id) || ledger.may_be_in_flight(id) => {}
+                None if ledger.may_be_unsent(id) || ledger.may_be_in_flight(id) => {}
                 None => exercised += 1,
             }
         }
 
         // The acknowledgement of a lost message may be among the lost lines of its sender.
         for &(id, at) in &ledger.logs.sends.unanswered {
-            let is_delivered = ledger.nodes.iter().any(|(_, state)| state.ever(id));
+            let is_delivered = ledger.nodes.iter().any(|(_, state)| state.has_ever_delivered(id));
             if !is_delivered && ledger.may_lack_lines_after(ledger.messages.get(id).sender, at.index) {
                 absences.add(Absence::LostLine);
             }
         }
 
         let tally = tally.map(|(id, sender, violation)| violation_proof(id, sender, violation, end));
-        end.finding_of_deliveries(tally, exercised, &absences).noting([ledger.logs.sends.failures()])
+        end.finding_of_deliveries(tally, exercised, &absences).with_notes([ledger.logs.sends.failures()])
     }
 }
 
@@ -192,7 +192,7 @@ fn find_violation(id: Id, receivers: &Receivers, end: &Ending<'_>) -> Option<(Vi
     if is_unreported
         && ledger.logs.sends.last_attempt(id).is_none()
         && state.crashes == 0
-        && !ledger.logs.has_cut(sender)
+        && !ledger.logs.may_have_lost_lines(sender)
     {
         return Some((Violation::NotBroadcast, ledger.absence(sender, id)));
     }
@@ -244,25 +244,25 @@ fn violation_proof(id: Id, sender: Node, violation: Violation, end: &Ending<'_>)
 
     // Show where the obligation arose, then the end of the history, where it is still unmet.
     let is_owed_by_broadcast = is_reported && matches!(violation, Violation::Undelivered | Violation::Unreceived);
-    let mut points = if let Some(acknowledgement) = sends.acknowledgement(id) {
+    let mut cited_ops = if let Some(acknowledgement) = sends.acknowledgement(id) {
         vec![
-            Point::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
-            Point::find(OpRef::Line(acknowledgement.index), fact),
+            CitedOp::find(OpRef::Broadcast(entry.number), format!("{message} begins here")),
+            CitedOp::find(OpRef::Line(acknowledgement.index), fact),
         ]
     } else if is_owed_by_broadcast {
-        vec![Point::find(OpRef::Broadcast(entry.number), fact)]
+        vec![CitedOp::find(OpRef::Broadcast(entry.number), fact)]
     } else {
         vec![
-            Point::find(OpRef::Request(entry.number), format!("{message} begins here")),
-            Point::find(OpRef::Acknowledgement(entry.number), fact),
+            CitedOp::find(OpRef::Request(entry.number), format!("{message} begins here")),
+            CitedOp::find(OpRef::Acknowledgement(entry.number), fact),
         ]
     };
     let missing_event = if violation == Violation::NotBroadcast { "broadcast" } else { "delivered" };
-    points.push(end.last_point(format!("{message} was never {missing_event}")));
+    cited_ops.push(end.cite_end(format!("{message} was never {missing_event}")));
 
     Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: vec![sender],
         messages: vec![entry.number],
         shape: violation.shape(),

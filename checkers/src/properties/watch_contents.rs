@@ -12,11 +12,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::watch_streams::{change_point, count_delivered, unreadable};
-use crate::ledger::changes::{Change, Effect, LowRevision, Sighting};
+use crate::ledger::changes::{Change, Effect, LowRevision, Observation};
 use crate::ledger::messages::Id;
 use crate::ledger::watches::Listing;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
@@ -25,7 +25,7 @@ use crate::unknown::Unknown;
 #[derive(Clone, Copy)]
 struct ObservedChange<'a> {
     change: &'a Change,
-    observation: &'a Sighting,
+    observation: &'a Observation,
 }
 
 struct Consistent;
@@ -60,7 +60,7 @@ impl Property for Consistent {
         }
 
         let exercised = count_delivered(end) + watches.listings.len() as u64;
-        Finding::of_safety(tally, exercised).or_unknown(unreadable(end).map(Unknown::checker_error))
+        Finding::of_safety(tally, exercised).unknown_if_held(unreadable(end).map(Unknown::checker_error))
     }
 }
 
@@ -151,17 +151,17 @@ fn unrequested_proof(ObservedChange { change, observation }: ObservedChange<'_>,
         observed_changes(end).find(|other| other.change.effect == change.effect && other.change != change);
     let refused = watches.changes.attempts.get(&change.effect).and_then(|attempts| attempts.refused);
     let (why, cause, shape) = if is_put && let Some(line) = refused {
-        let refusal = Point::find(OpRef::Line(line), "a refused change must not take effect");
+        let refusal = CitedOp::find(OpRef::Line(line), "a refused change must not take effect");
         ("that request was refused".to_owned(), Some(refusal), "refused")
     } else if is_put && let Some(same_effect) = same_effect {
-        let point = change_point(same_effect.change, same_effect.observation, end);
-        (format!("that request has revision {}", same_effect.change.revision), Some(point), "applied-twice")
+        let cited_op = change_point(same_effect.change, same_effect.observation, end);
+        (format!("that request has revision {}", same_effect.change.revision), Some(cited_op), "applied-twice")
     } else {
         ("no request can have caused it".to_owned(), None, "invented")
     };
 
-    let points = cause.into_iter().chain([change_point(change, observation, end)]).collect();
-    proof(format!("{got}, though {why}"), points, observation.node, shape)
+    let cited_ops = cause.into_iter().chain([change_point(change, observation, end)]).collect();
+    proof(format!("{got}, though {why}"), cited_ops, observation.node, shape)
 }
 
 /// Explains that one revision of a key has two changes.
@@ -170,9 +170,9 @@ fn conflict_proof(first: ObservedChange<'_>, second: ObservedChange<'_>, end: &E
         format!("{} on {}", end.ledger.watches.text(observed.change.effect), end.name(observed.observation.node))
     });
     let sentence = format!("revision {} is {one}, but {other}", first.change.revision);
-    let points =
+    let cited_ops =
         vec![change_point(first.change, first.observation, end), change_point(second.change, second.observation, end)];
-    proof(sentence, points, second.observation.node, "two-changes")
+    proof(sentence, cited_ops, second.observation.node, "two-changes")
 }
 
 /// Explains a reply whose revision is too low for what had been acknowledged before its request.
@@ -181,11 +181,11 @@ fn low_revision_proof(low: &LowRevision, end: &Ending<'_>) -> Proof {
     let name = end.name(node);
     let sentence =
         format!("{name} replied with revision {revision}, though {earlier} was acknowledged before the request");
-    let points = vec![
-        Point::find(OpRef::Line(acknowledged), format!("the store has reached revision {earlier}")),
-        Point::find(OpRef::Line(line), format!("revision {revision} is too low")),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(acknowledged), format!("the store has reached revision {earlier}")),
+        CitedOp::find(OpRef::Line(line), format!("revision {revision} is too low")),
     ];
-    proof(sentence, points, node, "revision-fell")
+    proof(sentence, cited_ops, node, "revision-fell")
 }
 
 /// Explains that a listing differs from the latest change of a key.
@@ -206,10 +206,11 @@ fn wrong_listing_proof(
     let sentence = format!("{} listed {what} at revision {}, though {why}", end.name(listing.node), listing.revision);
 
     let cause = latest.map(|ObservedChange { change, observation }| change_point(change, observation, end));
-    let points = cause.into_iter().chain([Point::find(OpRef::Line(listing.line), format!("it has {what}"))]).collect();
-    proof(sentence, points, listing.node, "wrong-listing")
+    let cited_ops =
+        cause.into_iter().chain([CitedOp::find(OpRef::Line(listing.line), format!("it has {what}"))]).collect();
+    proof(sentence, cited_ops, listing.node, "wrong-listing")
 }
 
-fn proof(sentence: String, points: Vec<Point>, node: Node, shape: &'static str) -> Proof {
-    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape, consequence_of: None }
+fn proof(sentence: String, cited_ops: Vec<CitedOp>, node: Node, shape: &'static str) -> Proof {
+    Proof { sentence, cited_ops, nodes: vec![node], messages: Vec::new(), shape, consequence_of: None }
 }

@@ -10,10 +10,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::ledger::changes::{Change, Sighting};
+use crate::ledger::changes::{Change, Observation};
 use crate::ledger::messages::Id;
 use crate::ledger::watches::{Batch, Watcher};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 use crate::unknown::Unknown;
@@ -43,7 +43,7 @@ impl Property for WatchOrder {
                 tally.add(None, rank, batch.line, || out_of_order_proof(batch, before, revision, end));
             }
         }
-        Finding::of_safety(tally, count_delivered(end)).or_unknown(unreadable(end).map(Unknown::checker_error))
+        Finding::of_safety(tally, count_delivered(end)).unknown_if_held(unreadable(end).map(Unknown::checker_error))
     }
 }
 
@@ -79,7 +79,7 @@ impl Property for WatchComplete {
                 tally.add(None, Rank::First, watcher.replied.index, || stuck_proof(*number, watcher, owed, end));
             }
         }
-        Finding::of_safety(tally, count_delivered(end)).or_unknown(unknown)
+        Finding::of_safety(tally, count_delivered(end)).unknown_if_held(unknown)
     }
 }
 
@@ -115,14 +115,14 @@ pub(super) fn count_delivered(end: &Ending<'_>) -> u64 {
 }
 
 /// The reply that proves a change, as an op of a witness.
-pub(super) fn change_point(change: &Change, observation: &Sighting, end: &Ending<'_>) -> Point {
+pub(super) fn change_point(change: &Change, observation: &Observation, end: &Ending<'_>) -> CitedOp {
     let fact = format!("revision {} is {}", change.revision, end.ledger.watches.text(change.effect));
-    Point::find(OpRef::Line(observation.acknowledged.unwrap_or(observation.at.index)), fact)
+    CitedOp::find(OpRef::Line(observation.acknowledged.unwrap_or(observation.at.index)), fact)
 }
 
 /// A change for which a watcher on a correct node has waited in vain, for half of the time to settle and after the
 /// heal.
-fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a Sighting)> {
+fn overdue<'a>(watcher: &Watcher, end: &Ending<'a>) -> Option<(&'a Change, &'a Observation)> {
     if end.ledger.faulty(watcher.node) {
         return None;
     }
@@ -166,43 +166,48 @@ fn out_of_order_proof(batch: &Batch, before: Option<u64>, revision: u64, end: &E
         Some(before) if before > revision => (format!("{got} after revision {before}"), "back-in-time"),
         _ => (format!("{got}, though the next one had to be at least {}", batch.from), "back-in-time"),
     };
-    let points =
-        vec![position_point(batch), Point::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
-    Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape, consequence_of: None }
+    let cited_ops =
+        vec![position_point(batch), CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
+    Proof { sentence, cited_ops, nodes: vec![batch.node], messages: Vec::new(), shape, consequence_of: None }
 }
 
 /// Explains that a batch skipped a change, and `more` after it.
-fn skip_proof(batch: &Batch, (change, observation): (&Change, &Sighting), more: usize, end: &Ending<'_>) -> Proof {
+fn skip_proof(batch: &Batch, (change, observation): (&Change, &Observation), more: usize, end: &Ending<'_>) -> Proof {
     let name = end.name(batch.node);
     let revision = change.revision;
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {} on {name} skipped revision {revision} ({what}){more}", batch.watcher);
 
-    let gap = Point::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
-    let points = vec![change_point(change, observation, end), position_point(batch), gap];
-    Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape: "gap", consequence_of: None }
+    let gap = CitedOp::find(OpRef::Line(batch.line), format!("revision {revision} is missing"));
+    let cited_ops = vec![change_point(change, observation, end), position_point(batch), gap];
+    Proof { sentence, cited_ops, nodes: vec![batch.node], messages: Vec::new(), shape: "gap", consequence_of: None }
 }
 
 /// Explains that a watcher's stream stayed empty, though a change was overdue.
-fn stuck_proof(number: u64, watcher: &Watcher, (change, observation): (&Change, &Sighting), end: &Ending<'_>) -> Proof {
+fn stuck_proof(
+    number: u64,
+    watcher: &Watcher,
+    (change, observation): (&Change, &Observation),
+    end: &Ending<'_>,
+) -> Proof {
     let name = end.name(watcher.node);
     let what = end.ledger.watches.text(change.effect);
     let sentence = format!("watcher {number} on {name} never got revision {} ({what})", change.revision);
 
     let quiet_s = watcher.replied.time.saturating_sub(watcher.quiet_ns) as f64 / 1e9;
-    let points = vec![
+    let cited_ops = vec![
         change_point(change, observation, end),
-        Point::find(
+        CitedOp::find(
             OpRef::Line(watcher.replied.index),
             format!("its stream has been open and empty for {quiet_s:.1} s"),
         ),
-        end.last_point("no more changes will come".to_owned()),
+        end.cite_end("no more changes will come".to_owned()),
     ];
-    Proof { sentence, points, nodes: vec![watcher.node], messages: Vec::new(), shape: "stuck", consequence_of: None }
+    Proof { sentence, cited_ops, nodes: vec![watcher.node], messages: Vec::new(), shape: "stuck", consequence_of: None }
 }
 
 /// The line that shows which revision a batch had to start from: the watch request, or the previous batch.
-fn position_point(batch: &Batch) -> Point {
-    Point::find(OpRef::Line(batch.previous), format!("it needs every revision from {} on, and no other", batch.from))
+fn position_point(batch: &Batch) -> CitedOp {
+    CitedOp::find(OpRef::Line(batch.previous), format!("it needs every revision from {} on, and no other", batch.from))
 }

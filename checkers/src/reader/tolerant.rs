@@ -193,7 +193,7 @@ fn required_keys(f: &str, context: &Context) -> Option<&'static [&'static str]> 
     let header = context.header.as_ref()?;
     match objects::find(f)?.needs {
         Needs::OneOf(keys) => Some(keys),
-        Needs::Lately(keys) => needs_later_objects(header).then_some(keys),
+        Needs::OneOfOrCustom(keys) => needs_later_objects(header).then_some(keys),
         // `No` only names a key that would make this a request to a register.
         Needs::Nothing | Needs::No(_) => None,
     }
@@ -206,7 +206,7 @@ fn broadcast_request(value: &Value, context: &mut Context) -> Result<Event, Stri
     Ok(Event::Request { node: context.node(node)?, message })
 }
 
-/// Whether a checked property needs the requests that were added to the format later (`Needs::Lately`), such as `put`.
+/// Whether a checked property needs the requests that were added to the format later (`Needs::OneOfOrCustom`), such as `put`.
 /// Only then are those validated.
 fn needs_later_objects(header: &Header) -> bool {
     let mut judged = header.promises.keys().chain(header.require.iter().flatten());

@@ -287,7 +287,7 @@ pub fn read() -> Result<Cli, clap::Error> {
 /// Parses this process's command line. `command` builds the full parser, if that is needed.
 fn parse_with(command: fn() -> clap::Command) -> Result<Parsed, clap::Error> {
     // Declare that this binary understands temblor's command lines, so that runs can start it again for their helpers.
-    crate::host::info::play_temblor();
+    crate::host::info::mark_as_temblor();
     // The hidden subcommands for container images are carried out here, and end the process.
     crate::testbed::images::run_if_asked();
 

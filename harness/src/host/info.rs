@@ -90,7 +90,7 @@ pub fn in_words(machine: &Value) -> String {
 }
 
 /// Records that this program is the `temblor` command, so that it can execute itself to start a machine.
-pub(crate) fn play_temblor() {
+pub(crate) fn mark_as_temblor() {
     IS_TEMBLOR.store(true, Ordering::Relaxed);
 }
 

@@ -27,12 +27,12 @@ impl Load {
     /// Takes a sample, and returns the moving average in percent. Under a container's CPU quota, the load is the busy
     /// share of the processors or the used share of the quota, whichever is larger.
     pub(crate) fn look(&mut self) -> u64 {
-        self.percent = 0.7 * self.percent + 0.3 * self.since_last_look() as f64;
+        self.percent = 0.7 * self.percent + 0.3 * self.since_last_sample() as f64;
         self.percent as u64
     }
 
     /// The load since the previous sample, or since the start, in percent; 100 if /proc/stat can't be read.
-    pub(crate) fn since_last_look(&mut self) -> u64 {
+    pub(crate) fn since_last_sample(&mut self) -> u64 {
         let before = std::mem::replace(self, Self { percent: self.percent, ..Self::begin() });
         let seconds = (self.since - before.since).as_secs_f64().max(0.01);
 

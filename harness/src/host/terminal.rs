@@ -63,12 +63,12 @@ static HAS_STATUS: AtomicBool = AtomicBool::new(false);
 static SHOWS_RUN_EVENTS: AtomicBool = AtomicBool::new(false);
 
 /// Turns on the printing of a run's events.
-pub(crate) fn follow_runs() {
+pub(crate) fn show_run_events() {
     SHOWS_RUN_EVENTS.store(true, Ordering::Relaxed);
 }
 
 /// Prints an event of a run as progress, unless the run is one of many.
-pub(crate) fn news(text: &str) {
+pub(crate) fn print_run_event(text: &str) {
     if SHOWS_RUN_EVENTS.load(Ordering::Relaxed) {
         progress(text);
     }

@@ -7,7 +7,7 @@ use super::conductor::Conductor;
 use super::inputs::Input;
 use super::order::{Admin, Order};
 use crate::testbed::machines::calls::CallOrder;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 
 /// Something for the executor to do.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub(crate) enum Command {
     /// An order, with the aim of its fault.
     Order(Order, Option<Box<Aim>>),
     /// Start or cancel a command on the machine of a node.
-    Job { job: JobId, node: usize, admin: Admin },
+    OnMachine { job: CommandId, node: usize, admin: Admin },
     /// Answer a script, once all orders and their consequences are carried out.
     Reply { connection: u64, line: Value },
     /// An order for the fault of a remote call with this id.

@@ -37,7 +37,7 @@ use super::scripts::Scripts;
 use super::triggers::Triggers;
 use super::user_tests::UserTests;
 use crate::run::client_op::Asked;
-use crate::store::excused_exits::Stop;
+use crate::store::excused_exits::ObservedExit;
 use crate::store::logged_errors::LoggedErrors;
 use crate::store::record::facts::Blame;
 use crate::systems::daemons::{Layout, MemberView};
@@ -83,7 +83,7 @@ pub struct Conductor<'a> {
     /// The behaviours and steps that the run has shown, for searches.
     pub(super) coverage: Coverage,
     /// The exits and crashes that faults have excused.
-    pub(super) excused_exits: Vec<Stop>,
+    pub(super) excused_exits: Vec<ObservedExit>,
     /// The programming errors in the logs, without the latest one of each node.
     pub(super) logged_errors: LoggedErrors,
     /// The faults that the user's scripts request while the run is under way.

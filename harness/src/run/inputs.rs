@@ -10,9 +10,9 @@ use super::schedule::ScheduleEntry;
 use super::user_tests::suite::SuiteEvent;
 use crate::store::logged_errors::LoggedError;
 use crate::store::test_cases::Junit;
-use crate::systems::daemons::Hit;
+use crate::systems::daemons::ForbiddenMatch;
 use crate::testbed::machines::calls::CallNotice;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 use crate::testbed::machines::traffic::{ConnectionReport, Exchange};
 
 /// Everything that can change the state of a run.
@@ -62,8 +62,8 @@ pub(crate) enum Input {
         delay_ns: u64,
         due: ScheduleEntry,
     },
-    JobEnded {
-        job: JobId,
+    CommandEnded {
+        job: CommandId,
         outcome: Outcome,
     },
     /// The result files of the execution whose end comes next.
@@ -85,7 +85,7 @@ pub(crate) enum Input {
     },
     ForbiddenLine {
         node: usize,
-        hit: Hit,
+        hit: ForbiddenMatch,
     },
     /// The stack trace of a programming error that is no crash.
     LoggedError {
@@ -239,7 +239,7 @@ impl Conductor<'_> {
                 applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
             }
             Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
-            Input::JobEnded { job, outcome } => self.handle_command_outcome(now_ns, job, outcome),
+            Input::CommandEnded { job, outcome } => self.handle_command_outcome(now_ns, job, outcome),
             Input::TestFiles { execution, junit, has_torn_assertion } => {
                 self.user_tests.add_files(execution, junit, has_torn_assertion)
             }

@@ -201,7 +201,7 @@ pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
         quiet.idle += 1;
         return Ok(());
     }
-    if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::Undecided(_)) {
+    if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_)) {
         quiet.unknown.push(seed);
     }
     quiet.runs += 1;

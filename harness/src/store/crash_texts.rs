@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use temblor_checkers::status::ProcessStatus;
 
-use Meaning::{BusError, Crash, DeadThread, Exception, Message, Remark};
+use Meaning::{BusError, Crash, DeadThread, Exception, Message, Note};
 use Position::{AfterFileAndLine, Anywhere, LineStart, WholeNumber};
 use Runtime::{Java, Python};
 
@@ -42,7 +42,7 @@ pub(crate) enum Meaning {
     /// A part of a crash's report that healthy programs may log too.
     Message,
     /// A process of Erlang has crashed, which is routine there.
-    Remark,
+    Note,
 }
 
 /// The form of a stack trace.
@@ -201,8 +201,8 @@ fn uncertain() -> Vec<CrashText> {
         text(": sysmalloc: Assertion `", Anywhere, Message).memory(),
         text("[signal SIGBUS", Anywhere, BusError),
         text("AssertionError", Anywhere, Exception),
-        text("=CRASH REPORT====", Anywhere, Remark),
-        text("Error in process <", Anywhere, Remark),
+        text("=CRASH REPORT====", Anywhere, Note),
+        text("Error in process <", Anywhere, Note),
     ];
 
     let nulls = [

@@ -53,7 +53,7 @@ pub(crate) struct ExitError {
 #[derive(Debug)]
 pub(crate) struct Crash {
     /// The index in the history of the start before the crash.
-    pub life: u64,
+    pub start_index: u64,
     pub time_ns: u64,
     /// The exit status, if the program has ended.
     pub status: Option<String>,
@@ -137,7 +137,7 @@ pub(crate) fn crash_behind<E: AsRef<[Event]>>(
     let is_only_logged = status.is_none()
         && !forbidden_lines.is_empty()
         && (0..forbidden_lines.len()).all(|at| error_line::read(&forbidden_lines, at).severity < Severity::Fatal);
-    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error, place, is_only_logged })
+    Some(Crash { start_index: start.map_or(0, |start| start.index), time_ns, status, error, place, is_only_logged })
 }
 
 /// The error of a segfault, with its function if a backtrace in these logs names it.

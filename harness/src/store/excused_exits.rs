@@ -25,14 +25,14 @@ const ERROR_MAX: usize = 300;
 
 /// An excused exit or crash as the conductor has seen it, before its error is looked up in the logs.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop {
+pub(crate) struct ObservedExit {
     pub node: String,
     /// The daemon; `None` for the adapter, or the node as a whole.
     pub daemon: Option<String>,
     /// The name of the fault that excuses it.
     pub fault: &'static str,
     /// The time from the program's start to this end, in ns.
-    pub life_ns: Range<u64>,
+    pub incarnation_ns: Range<u64>,
     /// `None` if only its log shows a crash, as when a server restarts a child.
     pub status: Option<String>,
     /// The first lines of its log that show a crash.
@@ -90,12 +90,12 @@ impl ExcusedExit {
 
 impl ExcusedExits {
     /// Looks up the errors of these stops in the logs of the run in this folder.
-    pub fn of(stops: &[Stop], run: &Path) -> Self {
+    pub fn of(stops: &[ObservedExit], run: &Path) -> Self {
         let mut all = Self::default();
-        for Stop { node, daemon, fault, life_ns, status, crash_lines } in stops {
+        for ObservedExit { node, daemon, fault, incarnation_ns, status, crash_lines } in stops {
             let lines = Vec::from_iter(crash_lines.iter().map(String::as_str));
             let error = match lines.is_empty() {
-                true => crashes::error_at_exit(run, node, daemon.as_deref(), life_ns, status.as_deref()),
+                true => crashes::error_at_exit(run, node, daemon.as_deref(), incarnation_ns, status.as_deref()),
                 false => Some(error_line::read(&lines, 0)),
             };
             let is_crash = !lines.is_empty() || crashes::ends_in_crash(status.as_deref(), error.as_ref());
@@ -168,13 +168,13 @@ pub(crate) fn list_with_runs(heading: &str, items: Vec<(String, Option<String>)>
 mod tests {
     use std::path::Path;
 
-    use super::{ExcusedExits, LISTED_MAX, Stop};
+    use super::{ExcusedExits, LISTED_MAX, ObservedExit};
 
-    fn stop(status: &str, line: Option<String>) -> Stop {
+    fn stop(status: &str, line: Option<String>) -> ObservedExit {
         let node = "n1".to_owned();
         let status = Some(status.to_owned());
         let crash_lines = Vec::from_iter(line);
-        Stop { node, daemon: None, fault: "fsync-error", life_ns: 0..1, status, crash_lines }
+        ObservedExit { node, daemon: None, fault: "fsync-error", incarnation_ns: 0..1, status, crash_lines }
     }
 
     #[test]

@@ -175,7 +175,7 @@ impl System {
     }
 
     /// The expected reasons why a run has no verdict.
-    pub(crate) fn expected_undecided(&self) -> Vec<&ExpectedFailure> {
+    pub(crate) fn expected_without_verdict(&self) -> Vec<&ExpectedFailure> {
         self.expected_entries().into_iter().filter(|entry| entry.undecided.is_some()).collect()
     }
 

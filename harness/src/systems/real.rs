@@ -29,7 +29,7 @@ use crate::host::exit::usage;
 use crate::host::sort::SortCold;
 use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
 use crate::systems::daemons::{ASSERTIONS_HOLD, Model, RealSystem};
 use crate::systems::launch::{Launch, Probes};
@@ -171,10 +171,9 @@ impl System {
             // A role counts as a replica if it gets requests (`serves`), or has a log pattern for broadcasts or
             // deliveries.
             let is_replica = role.serves
-                || role
-                    .nodes
-                    .iter()
-                    .any(|node| real.has_pattern_on(node, Key::Broadcast) || real.has_pattern_on(node, Key::Deliver));
+                || role.nodes.iter().any(|node| {
+                    real.has_pattern_on(node, PatternKey::Broadcast) || real.has_pattern_on(node, PatternKey::Deliver)
+                });
             roles.push(NodeRole::new(&role.name, role.nodes.clone(), is_replica, role.faulty_max));
         }
         roles.sort_cold_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));

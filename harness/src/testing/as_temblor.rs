@@ -11,7 +11,7 @@ use std::env;
 use std::process::{Command, exit};
 
 use crate::cli;
-use crate::host::containment::heed_broken_pipes;
+use crate::host::containment::ignore_sigpipe;
 
 /// The environment variable with the path of the binary that has to act as `temblor`.
 const BINARY_VARIABLE: &str = "TEMBLOR_PLAYED_BY";
@@ -29,7 +29,7 @@ extern "C" fn take_over() {
         return;
     }
     // If the signal can't be configured, the process will soon fail in a clearer way.
-    let _ = heed_broken_pipes();
+    let _ = ignore_sigpipe();
     exit(i32::from(cli::main_in_test_binary()));
 }
 

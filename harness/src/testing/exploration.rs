@@ -11,7 +11,7 @@ use crate::campaign::reached::Reached;
 use crate::campaign::report::{closing, commands_in, data_directory};
 use crate::campaign::summary::Summary;
 use crate::host::files::read_within;
-use crate::runner::sources::explore::ACCOUNT;
+use crate::runner::sources::explore::CRASH_REPORT;
 use crate::store::folder::create_group;
 
 /// The longest exploration, unless the test says otherwise.
@@ -89,7 +89,7 @@ fn failure(summary: &Summary, folder: &Path) -> anyhow::Error {
     let Some(failure) = summary.failures.first() else {
         return anyhow!("{}\nfiles: {}", closing(summary), folder.display());
     };
-    let account = failure.folder.as_ref().and_then(|run| read_within(&folder.join(run), ACCOUNT).ok());
+    let account = failure.folder.as_ref().and_then(|run| read_within(&folder.join(run), CRASH_REPORT).ok());
     let account = account.unwrap_or_else(|| failure.sentence.clone());
     let data = data_directory(failure, folder).unwrap_or_default();
     let commands = commands_in(summary, failure, folder).join("\n");

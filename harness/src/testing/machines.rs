@@ -38,7 +38,7 @@ impl Check {
         // Without its reasons, an inconclusive run may hide a violation.
         let reasons = RunFile::read(&run).reasons;
         let outcome = match verdict.outcome {
-            Outcome::Inconclusive(_) if reasons.is_empty() => RunOutcome::Undecided(Doubt::Harness),
+            Outcome::Inconclusive(_) if reasons.is_empty() => RunOutcome::NoVerdict(Doubt::Harness),
             _ => RunOutcome::new(&verdict, &reasons),
         };
         Ok(Attempt { outcome, verdict, folder: group })

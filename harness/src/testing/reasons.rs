@@ -111,9 +111,9 @@ fn result_of_check(runs: &[&Example]) -> &'static str {
 
 fn state_of_exploration(run: &Example) -> &'static str {
     match Tolerance::EXPLORE.apply(RunOutcome::of(&run.record.judged)) {
-        RunOutcome::Held => "held",
+        RunOutcome::Ok => "held",
         RunOutcome::Untested { .. } => "untested",
-        RunOutcome::Undecided(_) => "undecided",
+        RunOutcome::NoVerdict(_) => "undecided",
         RunOutcome::Failed | RunOutcome::Expected => "failed",
     }
 }

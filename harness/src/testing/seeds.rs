@@ -34,7 +34,7 @@ impl Check {
                 let outcome = Tolerance::CHECK.apply(outcome);
                 attempts.push(scheduler::Attempt::new(outcome.clone()));
                 let is_last = next(&policy, &attempts, Duration::MAX) == Next::Keep;
-                if !is_last || outcome == RunOutcome::Held {
+                if !is_last || outcome == RunOutcome::Ok {
                     std::fs::remove_dir_all(folder).context("failed to remove the run directory")?;
                 }
                 if is_last {
@@ -71,9 +71,9 @@ impl Runs {
         self.tally.add(outcome);
         let why = format!("seed {seed}: {}", reason(verdict));
         match outcome {
-            RunOutcome::Undecided(_) => self.without_verdict.push(why),
+            RunOutcome::NoVerdict(_) => self.without_verdict.push(why),
             RunOutcome::Untested { .. } => self.untested.push(why),
-            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => {
+            RunOutcome::Ok | RunOutcome::Failed | RunOutcome::Expected => {
                 self.passed.runs += 1;
                 self.passed.acknowledged += verdict.counts.acknowledged;
                 self.passed.deliveries += verdict.counts.deliveries;

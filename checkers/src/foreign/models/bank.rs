@@ -12,7 +12,7 @@ use super::{Context, Model, Setup, shape_error};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
-use crate::ledger::reads::whole;
+use crate::ledger::reads::as_integer;
 use crate::op::Kind;
 
 /// The total in Jepsen's test, unless it is changed.
@@ -72,7 +72,7 @@ impl Model for Bank {
 
         let Some(balances) = balances(&request.reply_value) else { return request.reply_value.is_null() };
         self.reads_maps |= request.reply_value.is_object();
-        let total = balances.values().filter_map(whole).fold(0, i64::saturating_add);
+        let total = balances.values().filter_map(as_integer).fold(0, i64::saturating_add);
         self.totals.entry(total).or_insert((0, request.end)).0 += 1;
         true
     }

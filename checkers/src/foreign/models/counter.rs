@@ -10,7 +10,7 @@ use super::{Context, Model, Setup, has_only_key, shape_error};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
-use crate::ledger::reads::whole;
+use crate::ledger::reads::as_integer;
 
 #[derive(Default)]
 pub struct Counter {
@@ -31,7 +31,8 @@ fn is_read(request: &Request) -> bool {
 
 /// What a request adds.
 fn delta(request: &Request) -> Option<i64> {
-    let amount = if request.invoke_value.is_null() && request.f != "add" { Some(1) } else { whole(request.argument()) };
+    let amount =
+        if request.invoke_value.is_null() && request.f != "add" { Some(1) } else { as_integer(request.argument()) };
     if request.f.starts_with("decr") { amount?.checked_neg() } else { amount }
 }
 
@@ -48,7 +49,7 @@ impl Model for Counter {
 
     fn configure(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         if let Some(initial) = &context.settings.initial {
-            self.initial = whole(initial).ok_or_else(|| {
+            self.initial = as_integer(initial).ok_or_else(|| {
                 ImportError::of_settings(format!("a counter's initial value must be a whole number, not {initial}"))
             })?;
         }
@@ -90,7 +91,7 @@ impl Model for Counter {
         }
 
         // A key that was never written reads as nil.
-        let sum = if request.reply_value.is_null() { Some(0) } else { whole(&request.reply_value) };
+        let sum = if request.reply_value.is_null() { Some(0) } else { as_integer(&request.reply_value) };
         let sum = sum.and_then(|sum| sum.checked_sub(self.initial)).map(Value::from);
         Ok(Translation::at(node, request, "read", &[], &[("value", sum.as_ref().unwrap_or(&request.reply_value))]))
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Period, SentMessage, Shortfall, Traffic};
 use crate::ledger::logs::absence::Absence;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::text::quoted;
 
 /// A sender and one of its groups.
@@ -87,7 +87,7 @@ fn add_channel(
     let latest_ns = received.latest_ns.get(&channel.0).copied();
 
     // A subscriber that reconnects by itself may miss the only message of a group between two sessions.
-    let is_preview = traffic.watch.demand.is_some_and(|demand| demand.ended.is_none());
+    let is_preview = traffic.monitor.demand.is_some_and(|demand| demand.ended.is_none());
     let may_have_reconnected = ["session", "subscribed"].iter().any(|key| ledger.logs.declares_at(key, node))
         && overdue.len() == 1
         && latest_ns >= Some(period.fresh_ns)
@@ -144,9 +144,9 @@ fn proof(traffic: &Traffic<'_>, period: &Period, node: Node, first: &SentMessage
     let source = describe(traffic, (first.sender, first.group));
     Proof {
         sentence: format!("{name} got neither {message} nor any later message {source} {}", period.describe()),
-        points: vec![
-            Point::find(OpRef::Broadcast(number), "the system has had its time to settle, so this message is owed"),
-            period.last_point(traffic, format!("{name} is still deaf")).about(end.listed_nodes([node])),
+        cited_ops: vec![
+            CitedOp::find(OpRef::Broadcast(number), "the system has had its time to settle, so this message is owed"),
+            period.cite_end(traffic, format!("{name} is still deaf")).about(end.listed_nodes([node])),
         ],
         nodes: vec![node, first.sender],
         messages: vec![number],

@@ -5,7 +5,7 @@ use crate::ledger::logs::absence::Absence;
 use crate::ledger::logs::events::EventKind;
 use crate::logs::Flushing;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::listed;
 
 /// Adds the deliveries that one property required in a period, and that did not happen in time.
@@ -100,12 +100,10 @@ fn proof(traffic: &Traffic<'_>, nodes: &[Node], message: &SentMessage<'_>, perio
     let receivers = names(traffic, nodes);
     Proof {
         sentence: format!("{sender} broadcast {name}, but {receivers} did not deliver it {}", period.describe()),
-        points: vec![
-            Point::find(OpRef::Broadcast(number), format!("{name} begins here")),
-            period.last_point(
-                traffic,
-                format!("the system has had twice its time to settle, and {name} is still missing"),
-            ),
+        cited_ops: vec![
+            CitedOp::find(OpRef::Broadcast(number), format!("{name} begins here")),
+            period
+                .cite_end(traffic, format!("the system has had twice its time to settle, and {name} is still missing")),
         ],
         nodes: nodes.iter().copied().chain([message.sender]).collect(),
         messages: vec![number],

@@ -12,7 +12,7 @@ use crate::property::listed;
 pub(super) fn silent(traffic: &Traffic<'_>) -> Option<String> {
     let end = traffic.end;
     let logs = &end.ledger.logs;
-    let demand = traffic.watch.demand.filter(|_| !logs.summary.settled)?;
+    let demand = traffic.monitor.demand.filter(|_| !logs.summary.settled)?;
     let is_probed = traffic.sent.iter().any(|message| logs.sends.is_probe(message.id));
 
     // A probe stands in for the senders that are slow or done, but not for one that a fault has left blocked.
@@ -68,7 +68,7 @@ fn silent_in(traffic: &Traffic<'_>, period: &Period) -> Option<String> {
 
 /// Until when the demand waits for fresh messages, in ns. This only decides how long a run takes.
 pub(super) fn awaited_until_ns(traffic: &Traffic<'_>, demand: Demand) -> u64 {
-    let watch = traffic.watch;
+    let monitor = traffic.monitor;
     let mut until_ns = 0;
     if traffic.end.ledger.logs.summary.settled {
         return until_ns;
@@ -77,14 +77,14 @@ pub(super) fn awaited_until_ns(traffic: &Traffic<'_>, demand: Demand) -> u64 {
     let is_probed = traffic.end.ledger.logs.sends.has_probes();
     for mut times in times_by_sender(traffic).into_values() {
         // A sender that has been silent since the heal is not waited for.
-        times.retain(|time_ns| *time_ns >= watch.heal_ns);
+        times.retain(|time_ns| *time_ns >= monitor.heal_ns);
         let Some(&last_ns) = times.last() else { continue };
 
-        until_ns = until_ns.max(watch.window_end_ns(demand));
+        until_ns = until_ns.max(monitor.window_end_ns(demand));
         if last_ns < demand.began.time && !is_probed {
-            times.insert(0, watch.heal_ns);
+            times.insert(0, monitor.heal_ns);
             let expected_ns = last_ns.saturating_add(longest_pause_ns(&times).saturating_mul(2));
-            until_ns = until_ns.max(expected_ns.min(demand.began.time.saturating_add(watch.settle_ns)));
+            until_ns = until_ns.max(expected_ns.min(demand.began.time.saturating_add(monitor.settle_ns)));
         }
     }
     until_ns

@@ -12,7 +12,7 @@ use crate::ledger::logs::{BROADCAST, POLLING_NS};
 use crate::ledger::messages::Id;
 use crate::logs::Flushing;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -40,7 +40,7 @@ impl Sessions {
                     if session.is_confirmed {
                         add_owed(&missing, (node, session, first), &mut finding, &mut absences, end);
                     } else if missing.len() >= MISSING_MIN && !confirms {
-                        finding = finding.or_unproven(Some(late_start(missing.len(), node, first, end)));
+                        finding = finding.unproven_if_held(Some(late_start(missing.len(), node, first, end)));
                     }
                 }
             }
@@ -65,15 +65,16 @@ impl Sessions {
 /// The messages that a node lacks before its first delivery from a sender, as far as they were sent later than the
 /// session began. The earliest comes first.
 fn missing_before(first: OrderedDelivery, node: Node, is_later: impl Fn(Id) -> bool, ledger: &Ledger) -> Vec<Id> {
-    let sender = first.place.sender;
+    let sender = first.position.sender;
     if ledger.is_buffered(sender) {
         return Vec::new();
     }
 
     let stream = ledger.stream(sender);
-    let ranks = (0..first.place.after).rev().take_while(|rank| is_later(stream.at(*rank)));
-    let is_owed =
-        |rank: u32| ledger.precedes(rank, first.place) || ledger.logs.sends.acknowledgement(stream.at(rank)).is_some();
+    let ranks = (0..first.position.after).rev().take_while(|rank| is_later(stream.at(*rank)));
+    let is_owed = |rank: u32| {
+        ledger.precedes(rank, first.position) || ledger.logs.sends.acknowledgement(stream.at(rank)).is_some()
+    };
     let mut missing = Vec::from_iter(ranks.filter(|rank| is_owed(*rank)).map(|rank| stream.at(rank)));
     missing.retain(|id| !ledger.has_received(node, *id));
     missing.reverse();
@@ -104,7 +105,7 @@ fn add_owed(
         }
 
         finding.gaps.add_message(rank == Rank::First);
-        finding.tally.add(Some(first.place.sender), rank, first.at.index, || proof(id, node, session, first, end));
+        finding.tally.add(Some(first.position.sender), rank, first.at.index, || proof(id, node, session, first, end));
         rank = Rank::Consequence;
     }
 }
@@ -113,28 +114,28 @@ fn late_start(count: usize, node: Node, first: OrderedDelivery, end: &Ending<'_>
     format!(
         "a session of {} lacks the first {count} messages of {} (add a `subscribed` pattern for the server's confirmation)",
         end.name(node),
-        end.name(first.place.sender)
+        end.name(first.position.sender)
     )
 }
 
 fn proof(id: Id, node: Node, session: &Session, first: OrderedDelivery, end: &Ending<'_>) -> Proof {
     let [missing, delivered] = [id, first.id].map(|id| end.ledger.messages.get(id).number);
     let name = end.name(node);
-    let sender = first.place.sender;
+    let sender = first.position.sender;
     Proof {
         sentence: format!(
             "{name} never delivered m{missing}, which {} broadcast after the subscription was confirmed",
             end.name(sender)
         ),
-        points: vec![
-            Point::known(
+        cited_ops: vec![
+            CitedOp::known(
                 session.beginning(),
                 name,
                 "has its subscription confirmed".to_owned(),
                 "it owes all later messages",
             ),
-            Point::find(OpRef::Broadcast(missing), "so the session must get it"),
-            Point::delivery(first.at, name, delivered, format!("in the same session, without m{missing}")),
+            CitedOp::find(OpRef::Broadcast(missing), "so the session must get it"),
+            CitedOp::delivery(first.at, name, delivered, format!("in the same session, without m{missing}")),
         ],
         nodes: vec![node, sender],
         messages: vec![delivered, missing],

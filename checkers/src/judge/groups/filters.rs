@@ -143,6 +143,6 @@ impl UnusedFilter {
     /// Makes a finding about the messages that subscribers must get unknown or unproven, because of this filter.
     pub fn qualify(&self, finding: Finding) -> Finding {
         let why = Some(self.why.clone());
-        if self.is_misread { finding.or_unknown(why) } else { finding.or_unproven(why) }
+        if self.is_misread { finding.unknown_if_held(why) } else { finding.unproven_if_held(why) }
     }
 }

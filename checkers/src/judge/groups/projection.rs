@@ -69,10 +69,10 @@ impl Projection<'_> {
                     return finding;
                 }
                 // A run that monitors its logs has a demand instead.
-                if evidence.end.ledger.logs.watch.is_none() {
+                if evidence.end.ledger.logs.monitor.is_none() {
                     silences = sessions.silences(evidence.end);
                 }
-                finding.worst(sessions.missing_ends(evidence.end)).or_unknown(silences.deafness(self.names))
+                finding.worst(sessions.missing_ends(evidence.end)).unknown_if_held(silences.deafness(self.names))
             });
             findings.insert("fifo-order", finding);
         }
@@ -92,7 +92,7 @@ impl Projection<'_> {
             && let Some(finding) = findings.remove("fifo-order")
         {
             let why = "offsets alone don't tell a redelivery out of order from a return to the last commit";
-            findings.insert("fifo-order", finding.or_unproven(Some(why.to_owned())));
+            findings.insert("fifo-order", finding.unproven_if_held(Some(why.to_owned())));
         }
 
         self.drop_what_is_not_owed(&mut findings, &judge);
@@ -140,7 +140,7 @@ impl Projection<'_> {
         // A node that only gets rerouted messages, as from a dead-letter topic, owes none of the others.
         for &node in self.processes.iter().filter(|node| !self.is_subscribed(**node)) {
             if self.name.is_some_and(|group| self.rerouted_to.contains(&(group, node))) {
-                judge.ledger.nodes.get_mut(node).owes_from = OWES_NOTHING;
+                judge.ledger.nodes.get_mut(node).first_owed_id = OWES_NOTHING;
                 judge.ledger.nodes.leave(node);
             }
         }
@@ -171,7 +171,7 @@ impl Projection<'_> {
             judge.ledger.service.late.clone_from(&full_ledger.service.late);
         }
         judge.ledger.logs.summary.clone_from(&full_ledger.logs.summary);
-        judge.ledger.logs.watch.clone_from(&full_ledger.logs.watch);
+        judge.ledger.logs.monitor.clone_from(&full_ledger.logs.monitor);
 
         // This judge has not seen the faults, so it doesn't know which nodes are correct.
         for &node in self.processes {
@@ -220,14 +220,14 @@ impl Projection<'_> {
         for checker in self.checkers() {
             let is_liveness = checker.kind == PropertyKind::Liveness;
             let is_by_subscription = has_subscriptions && is_liveness && checker.feed == Feed::Deliveries;
-            let remark = if is_mixed && (checker.feed.is_of_order() || is_by_subscription) {
+            let note = if is_mixed && (checker.feed.is_of_order() || is_by_subscription) {
                 format!("messages not compared, since no line shows their group: {}", ledger.messages.len())
             } else if has_subscriptions && !has_receiver && is_liveness {
                 "no node subscribes".to_owned()
             } else {
                 continue;
             };
-            findings.insert(checker.name, Finding::of_safety(Tally::new(), 0).noting([Some(remark)]));
+            findings.insert(checker.name, Finding::of_safety(Tally::new(), 0).with_notes([Some(note)]));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::nodes::{MAX_NODES, OWES_NOTHING};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Finding;
 use crate::table::find;
 
@@ -44,7 +44,7 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
 
         let state = judge.ledger.nodes.get_mut(extra_node);
         state.unhealed = projection.main_judge.ledger.faulty(incarnation.node);
-        state.owes_from = OWES_NOTHING;
+        state.first_owed_id = OWES_NOTHING;
         for &(message, at) in &incarnation.deliveries {
             judge.last = at;
             judge.delivery(extra_node, message);
@@ -64,7 +64,10 @@ pub(super) fn judge(projection: &Projection<'_>, sessions: &Sessions) -> Finding
     for (property, finding) in all {
         if find(property).is_some_and(|checker| checker.feed.is_of_order()) {
             let tally = finding.tally.map(|proof| with_real_nodes(proof, &extra_nodes));
-            findings.insert(property, Finding::of_safety(tally, 0).or_doubt(finding.doubt).or_unknown(unchecked));
+            findings.insert(
+                property,
+                Finding::of_safety(tally, 0).unknown_if_violated(finding.doubt).unknown_if_held(unchecked),
+            );
         }
     }
     findings
@@ -88,15 +91,15 @@ fn later_incarnations(sessions: &Sessions) -> Vec<Incarnation> {
 
 /// Makes a proof refer to the real nodes and lines, in place of the extra nodes.
 fn with_real_nodes(mut proof: Proof, extra_nodes: &BTreeMap<Node, &Incarnation>) -> Proof {
-    for point in &mut proof.points {
-        let line = match point.op {
+    for cited_op in &mut proof.cited_ops {
+        let line = match cited_op.op {
             OpRef::DeliveryAt(message, node) => {
                 extra_nodes.get(&node).and_then(|incarnation| incarnation.line_of(message))
             }
-            _ => point.line(),
+            _ => cited_op.line(),
         };
         if let Some(line) = line {
-            *point = Point::find(OpRef::Line(line), point.fact.clone());
+            *cited_op = CitedOp::find(OpRef::Line(line), cited_op.fact.clone());
         }
     }
 
@@ -105,11 +108,11 @@ fn with_real_nodes(mut proof: Proof, extra_nodes: &BTreeMap<Node, &Incarnation>)
         *node = incarnation.node;
 
         let is_its_delivery =
-            |point: &Point| incarnation.deliveries.iter().any(|(_, at)| point.op == OpRef::Line(at.index));
-        let first = proof.points.iter().position(is_its_delivery).unwrap_or(0);
+            |cited_op: &CitedOp| incarnation.deliveries.iter().any(|(_, at)| cited_op.op == OpRef::Line(at.index));
+        let first = proof.cited_ops.iter().position(is_its_delivery).unwrap_or(0);
         proof
-            .points
-            .insert(first, Point::find(OpRef::Line(incarnation.line), "this incarnation has to keep the order too"));
+            .cited_ops
+            .insert(first, CitedOp::find(OpRef::Line(incarnation.line), "this incarnation has to keep the order too"));
     }
     proof
 }

@@ -4,7 +4,7 @@
 use super::recording::Rerouted;
 use crate::messaging::Messaging;
 use crate::op::Names;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Finding;
 use crate::tally::{Rank, Tally};
 use crate::text::quoted;
@@ -22,9 +22,9 @@ fn proof(&Rerouted { node, message, at, from, to, .. }: &Rerouted<'_>, names: &N
     let [from, to] = [from, to].map(quoted);
     Proof {
         sentence: format!("m{message} was sent in group {from}, but {name} delivered it in {to}"),
-        points: vec![
-            Point::find(OpRef::Broadcast(message), format!("in group {from}")),
-            Point::delivery(at, name, message, format!("in group {to}; if that is intended, declare it in `routes`")),
+        cited_ops: vec![
+            CitedOp::find(OpRef::Broadcast(message), format!("in group {from}")),
+            CitedOp::delivery(at, name, message, format!("in group {to}; if that is intended, declare it in `routes`")),
         ],
         nodes: vec![node],
         messages: vec![message],

@@ -19,7 +19,7 @@ use crate::ledger::{Ledger, StreamPosition};
 use crate::logs;
 use crate::messaging::{self, Gaps, SESSION};
 use crate::op::{Event, Kind, Message, Node, Op, Process};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -61,7 +61,7 @@ pub(super) struct Session {
 #[derive(Clone, Copy)]
 pub(super) struct OrderedDelivery {
     pub id: Id,
-    pub place: StreamPosition,
+    pub position: StreamPosition,
     pub at: Moment,
 }
 
@@ -141,7 +141,7 @@ impl Sessions {
         let is_all_missing = count > 0 && end.deliveries == 0 && !end.correct_receivers().is_empty();
         let all_missing = is_all_missing.then(|| format!("no node delivered any of the messages ({count})"));
         let finding = holes.into_finding(end);
-        if count < MISSING_MIN { finding.noting([all_missing]) } else { finding.or_unknown(all_missing) }
+        if count < MISSING_MIN { finding.with_notes([all_missing]) } else { finding.unknown_if_held(all_missing) }
     }
 
     /// The messages that are missing after the last deliveries of the sessions that are still open.
@@ -154,13 +154,13 @@ impl Sessions {
             let Some(open) = until_drain(sessions, &ledger.logs).last() else { continue };
 
             for delivered in open.by_sender(ledger) {
-                let sender = delivered[0].place.sender;
+                let sender = delivered[0].position.sender;
                 let mut missing = missing_after(&delivered, node, ledger);
                 missing.retain(|hole| !ledger.faulty(sender) || ledger.logs.sends.acknowledgement(hole.id).is_some());
-                for _ in missing.extract_if(.., |hole| ledger.is_open(hole.id)) {
+                for _ in missing.extract_if(.., |hole| ledger.may_be_unsent(hole.id)) {
                     holes.absences.add(Absence::SenderCrashed);
                 }
-                if ledger.logs.watch.is_none() {
+                if ledger.logs.monitor.is_none() {
                     silence = silence.or(backlog_of_session(delivered[0], &missing, end));
                 }
                 for hole in missing {
@@ -169,7 +169,10 @@ impl Sessions {
             }
         }
 
-        holes.into_finding(end).or_unknown(silence).or_doubt(end.finding_of_liveness(Tally::new(), 0).doubt)
+        holes
+            .into_finding(end)
+            .unknown_if_held(silence)
+            .unknown_if_violated(end.finding_of_liveness(Tally::new(), 0).doubt)
     }
 }
 
@@ -212,12 +215,12 @@ impl Session {
         let mut senders: BTreeMap<Node, Vec<OrderedDelivery>> = BTreeMap::new();
         for &(message, at) in &self.deliveries {
             let Some(id) = ledger.messages.lookup(message) else { continue };
-            let Some(place) = ledger.place(id) else { continue };
-            senders.entry(place.sender).or_default().push(OrderedDelivery { id, place, at });
+            let Some(position) = ledger.position(id) else { continue };
+            senders.entry(position.sender).or_default().push(OrderedDelivery { id, position, at });
         }
 
         for delivered in senders.values_mut() {
-            delivered.sort_by_key(|one| one.place.after);
+            delivered.sort_by_key(|one| one.position.after);
         }
         senders.into_values().collect()
     }
@@ -225,7 +228,7 @@ impl Session {
 
 /// The messages of one sender that a node lacks after these deliveries.
 fn missing_after(delivered: &[OrderedDelivery], node: Node, ledger: &Ledger) -> Vec<Hole> {
-    let last = delivered[delivered.len() - 1].place;
+    let last = delivered[delivered.len() - 1].position;
     let stream = ledger.stream(last.sender);
 
     let missing = (last.after..stream.len()).map(|rank| stream.at(rank)).filter(|id| !ledger.has_received(node, *id));
@@ -240,10 +243,10 @@ fn backlog_of_session(first: OrderedDelivery, missing: &[Hole], end: &Ending<'_>
     let ledger = end.ledger;
     let Hole { node, earlier, .. } = missing.first()?;
 
-    let stream = ledger.stream(earlier.place.sender);
+    let stream = ledger.stream(earlier.position.sender);
     let backlog = Backlog {
         missing: missing.iter().filter(|hole| hole.absence(ledger) == Absence::InFlight).count(),
-        late: (first.place.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
+        late: (first.position.after..stream.len()).filter(|rank| !ledger.logs.is_due(stream.at(*rank))).count(),
     };
     if !backlog.is_too_large() {
         return None;
@@ -253,25 +256,26 @@ fn backlog_of_session(first: OrderedDelivery, missing: &[Hole], end: &Ending<'_>
         end.name(*node),
         backlog.missing,
         backlog.late,
-        end.name(earlier.place.sender)
+        end.name(earlier.position.sender)
     ))
 }
 
 /// The last of these deliveries whose message was sent before `id`, preferably one that `id` can't have overtaken.
 fn last_sent_before(id: Id, delivered: &[OrderedDelivery], ledger: &Ledger) -> Option<OrderedDelivery> {
-    let place = ledger.place(id)?;
+    let position = ledger.position(id)?;
     let mut earlier =
-        delivered.iter().copied().filter(|one| ledger.rank(one.id).is_some_and(|rank| rank < place.after));
+        delivered.iter().copied().filter(|one| ledger.rank(one.id).is_some_and(|rank| rank < position.after));
     earlier.clone().rev().take(CANDIDATES).find(|one| arrived_first(*one, id, ledger)).or_else(|| earlier.next_back())
 }
 
 /// Whether a delivery shows that its session had begun when a later message of its sender reached the broker.
 fn arrived_first(delivery: OrderedDelivery, later: Id, ledger: &Ledger) -> bool {
-    let (Some(rank), Some(place)) = (ledger.rank(delivery.id), ledger.place(later)) else { return false };
+    let (Some(rank), Some(position)) = (ledger.rank(delivery.id), ledger.position(later)) else { return false };
 
     // A sender's last messages before a crash may be overtaken, but not by one that it sent after their delivery.
-    let is_of_last_incarnation = !ledger.stream(place.sender).has_crashed_after(place.after);
-    ledger.precedes(rank, place) || is_of_last_incarnation && delivery.at.index < ledger.nodes.get(place.sender).started
+    let is_of_last_incarnation = !ledger.stream(position.sender).has_crashed_after(position.after);
+    ledger.precedes(rank, position)
+        || is_of_last_incarnation && delivery.at.index < ledger.nodes.get(position.sender).started
 }
 
 impl Holes {
@@ -282,17 +286,17 @@ impl Holes {
     /// Adds the messages of one sender that a node lacks between these deliveries.
     fn add_among(&mut self, delivered: &[OrderedDelivery], node: Node, end: &Ending<'_>) {
         let ledger = end.ledger;
-        let stream = ledger.stream(delivered[0].place.sender);
-        let ranks = delivered[0].place.after..delivered[delivered.len() - 1].place.after;
+        let stream = ledger.stream(delivered[0].position.sender);
+        let ranks = delivered[0].position.after..delivered[delivered.len() - 1].position.after;
 
         for rank in ranks.filter(|rank| !ledger.has_received(node, stream.at(*rank))) {
             let id = stream.at(rank);
-            let (before, after) = delivered.split_at(delivered.partition_point(|one| one.place.after <= rank));
+            let (before, after) = delivered.split_at(delivered.partition_point(|one| one.position.after <= rank));
             let later = after[0];
             let Some(earlier) = last_sent_before(id, before, ledger) else { continue };
-            if ledger.precedes(rank, later.place) {
+            if ledger.precedes(rank, later.position) {
                 self.add(Hole { node, id, earlier, later: Some(later) }, end);
-            } else if ledger.is_open(id) {
+            } else if ledger.may_be_unsent(id) {
                 self.absences.add(Absence::SenderCrashed);
             } else if ledger.logs.sends.acknowledgement(id).is_some() {
                 // The sender's restart does not excuse the loss of a message that was acknowledged.
@@ -309,7 +313,7 @@ impl Holes {
                 let rank = if hole.previous(end.ledger).is_some() { Rank::Consequence } else { Rank::First };
                 let line = hole.later.map_or(end.last.index, |later| later.at.index);
                 self.gaps.add_message(rank == Rank::First);
-                self.tally.add(Some(hole.earlier.place.sender), rank, line, || hole);
+                self.tally.add(Some(hole.earlier.position.sender), rank, line, || hole);
             }
             other => self.absences.add(other),
         }
@@ -322,13 +326,13 @@ impl Holes {
                  the restart; the first is {} of {}, which {} lacks",
                 self.uncertain.len(),
                 end.message(first.id),
-                end.name(first.earlier.place.sender),
+                end.name(first.earlier.position.sender),
                 end.name(first.node)
             )
         });
         Finding { gaps: self.gaps, ..Finding::of_safety(self.tally.map(|hole| hole.into_proof(end)), 0) }
             .with_absences(&self.absences, &end.ledger.logs)
-            .or_unknown(uncertain)
+            .unknown_if_held(uncertain)
     }
 }
 
@@ -337,7 +341,7 @@ impl Hole {
     pub fn absence(&self, ledger: &Ledger) -> Absence {
         let logs = &ledger.logs;
         let until = self.later.map_or(u64::MAX, |later| later.at.index);
-        if logs.gaps.stretch(self.node, self.earlier.at.index) != logs.gaps.stretch(self.node, until) {
+        if logs.gaps.segment(self.node, self.earlier.at.index) != logs.gaps.segment(self.node, until) {
             return Absence::InGap;
         }
         if self.later.is_none() || ledger.consumers.is_member(self.node) {
@@ -355,32 +359,35 @@ impl Hole {
     /// The sender's previous message, if the hole includes that too.
     fn previous(&self, ledger: &Ledger) -> Option<Id> {
         let rank = ledger.rank(self.id)?.checked_sub(1)?;
-        let previous = ledger.stream(self.earlier.place.sender).at(rank);
+        let previous = ledger.stream(self.earlier.position.sender).at(rank);
         (!ledger.has_received(self.node, previous)).then_some(previous)
     }
 
     fn into_proof(self, end: &Ending<'_>) -> Proof {
         let number = |id: Id| end.ledger.messages.get(id).number;
-        let sender = self.earlier.place.sender;
+        let sender = self.earlier.position.sender;
         let name = end.name(self.node);
         let from = end.name(sender);
         let earlier = end.message(self.earlier.id);
         let missing = end.message(self.id);
 
         let mut messages = vec![number(self.id)];
-        let mut points = vec![
-            Point::delivery(
+        let mut cited_ops = vec![
+            CitedOp::delivery(
                 self.earlier.at,
                 name,
                 number(self.earlier.id),
                 format!("this session gets the messages of {from}"),
             ),
-            Point::find(OpRef::Broadcast(number(self.id)), format!("after {earlier}, so the session must get it too")),
+            CitedOp::find(
+                OpRef::Broadcast(number(self.id)),
+                format!("after {earlier}, so the session must get it too"),
+            ),
         ];
         let (sentence, shape) = if let Some(OrderedDelivery { id, at, .. }) = self.later {
             messages.insert(0, number(id));
-            points.push(Point::find(OpRef::Broadcast(number(id)), format!("after {missing}")));
-            points.push(Point::delivery(at, name, number(id), format!("in the same session, without {missing}")));
+            cited_ops.push(CitedOp::find(OpRef::Broadcast(number(id)), format!("after {missing}")));
+            cited_ops.push(CitedOp::delivery(at, name, number(id), format!("in the same session, without {missing}")));
             let later = end.message(id);
             (
                 format!(
@@ -389,8 +396,8 @@ impl Hole {
                 "gap",
             )
         } else {
-            points.push(
-                end.last_point(format!("the session of {name} is still open")).about(end.listed_nodes([self.node])),
+            cited_ops.push(
+                end.cite_end(format!("the session of {name} is still open")).about(end.listed_nodes([self.node])),
             );
             (
                 format!(
@@ -402,6 +409,6 @@ impl Hole {
         messages.push(number(self.earlier.id));
 
         let consequence_of = self.previous(end.ledger).map(|id| format!("{name} skipped {}", end.message(id)));
-        Proof { sentence, points, nodes: vec![self.node, sender], messages, shape, consequence_of }
+        Proof { sentence, cited_ops, nodes: vec![self.node, sender], messages, shape, consequence_of }
     }
 }

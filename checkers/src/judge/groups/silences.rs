@@ -167,9 +167,9 @@ impl Sessions {
             let activity = receiver.by_sender.entry(sender).or_default();
             let last = last_sessions(sessions, |at| !last_deliveries[at].contains_key(&sender) && follows_heal(at));
             for (broadcast, id) in self.broadcasts(last, sender, ledger) {
-                if ledger.nodes.get(node).ever(id) {
+                if ledger.nodes.get(node).has_ever_delivered(id) {
                     activity.delivered.push(broadcast.line);
-                } else if !ledger.is_open(id) {
+                } else if !ledger.may_be_unsent(id) {
                     activity.missing.push(broadcast);
                 }
             }
@@ -221,8 +221,8 @@ impl Session {
     fn last_deliveries(&self, ledger: &Ledger) -> BTreeMap<Node, u64> {
         let mut lines = BTreeMap::new();
         for (message, at) in &self.deliveries {
-            if let Some(place) = ledger.messages.lookup(*message).and_then(|id| ledger.place(id)) {
-                lines.insert(place.sender, at.index);
+            if let Some(position) = ledger.messages.lookup(*message).and_then(|id| ledger.position(id)) {
+                lines.insert(position.sender, at.index);
             }
         }
         lines

@@ -63,7 +63,7 @@ fn condition_broken(condition: Condition, end: &Ending<'_>) -> Option<String> {
 fn leaders(end: &Ending<'_>) -> (Vec<Node>, String) {
     match &end.ledger.led {
         Some((term, leaders)) => (leaders.clone(), format!("the leader of term {term}")),
-        None => (end.founders().take(1).collect(), "the leader".to_owned()),
+        None => (end.initial_replicas().take(1).collect(), "the leader".to_owned()),
     }
 }
 
@@ -94,7 +94,7 @@ pub(in crate::judge) fn outside_the_model(header: &Header, end: &Ending<'_>) -> 
 
     // A node may stop after a disk error or a damaged file. If that costs the majority, no progress can be expected,
     // even if the model's limit on faulty nodes is kept.
-    let has_disk_fault = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
+    let has_disk_fault = |node: &Node| end.ledger.nodes.get(*node).disk_fault.is_some();
     if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_disk_fault) && !role.has_majority())
     {
         let who = names(&role.faulty);

@@ -8,8 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::batches::{Batch, Batches, Entry, NodeStep};
-use super::{Content, Step, StepKind};
+use super::batches::{Batch, Batches, Entry, NodeApplyReport};
+use super::{ApplyKind, ApplyReport, Content};
 use crate::ledger::Ledger;
 use crate::op::Node;
 
@@ -41,8 +41,8 @@ pub struct Comparison {
 pub struct Anomaly {
     pub kind: AnomalyKind,
     /// The report that `wrong` contradicts.
-    pub other: NodeStep,
-    pub wrong: NodeStep,
+    pub other: NodeApplyReport,
+    pub wrong: NodeApplyReport,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ pub enum AnomalyKind {
     /// Different hashes at one index.
     State,
     /// The node of `wrong` came from this report, and skipped the index of `other`.
-    Gap(Step),
+    Gap(ApplyReport),
     /// A lower index after a higher one.
     Reordered,
     /// One index twice without a restart in between.
@@ -79,7 +79,7 @@ impl Comparison {
         {
             comparison.anomalies.extend(pairs.iter().map(|&[other, wrong]| Anomaly { kind, other, wrong }));
         }
-        comparison.anomalies.sort_by_key(|anomaly| anomaly.other.step.index.min(anomaly.wrong.step.index));
+        comparison.anomalies.sort_by_key(|anomaly| anomaly.other.report.index.min(anomaly.wrong.report.index));
         comparison.unreported = super::snapshots::unreported(&batches, ledger);
         Self { batches, ..comparison }
     }
@@ -127,8 +127,8 @@ impl Comparison {
         } else if differ_within_batch(other, batch, batches) {
             self.anomalies.push(Anomaly {
                 kind: AnomalyKind::State,
-                other: batches.step(other, LAST_ENTRY),
-                wrong: batches.step(batch, LAST_ENTRY),
+                other: batches.report(other, LAST_ENTRY),
+                wrong: batches.report(batch, LAST_ENTRY),
             });
         }
     }
@@ -137,16 +137,16 @@ impl Comparison {
     /// reported as reordered instead.
     fn find_gaps(&mut self, batches: &Batches) {
         let late: BTreeSet<(Node, u64)> =
-            batches.reordered.iter().map(|[_, late]| (late.node, late.step.index)).collect();
+            batches.reordered.iter().map(|[_, late]| (late.node, late.report.index)).collect();
         for jump in &batches.jumps {
             let first = batches.all.partition_point(|batch| batch.index <= jump.from.index);
             let mut between = batches.all[first..].iter().take_while(|batch| batch.index < jump.to.index);
             if let Some(skipped) = between.find(|batch| !late.contains(&(jump.node, batch.index))) {
                 self.skipped_by_most.entry(skipped.index).or_default().insert(jump.node);
-                let wrong = NodeStep { node: jump.node, step: jump.to };
+                let wrong = NodeApplyReport { node: jump.node, report: jump.to };
                 self.anomalies.push(Anomaly {
                     kind: AnomalyKind::Gap(jump.from),
-                    other: batches.step(skipped, 0),
+                    other: batches.report(skipped, 0),
                     wrong,
                 });
             }
@@ -165,24 +165,25 @@ impl Comparison {
         // If no batch has several entries, one entry is taken for a whole batch.
         let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_multi_entry_batch);
         let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
-        let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, LAST_ENTRY)).collect();
+        let mut states: Vec<NodeApplyReport> = with_state.map(|batch| batches.report(batch, LAST_ENTRY)).collect();
         for (&node, reports) in &ledger.applied.nodes {
-            let alone = reports.iter().filter(|step| step.state.is_some() && !matches!(step.kind, StepKind::Entry(_)));
-            states.extend(alone.map(|&step| NodeStep { node, step }));
+            let alone =
+                reports.iter().filter(|report| report.state.is_some() && !matches!(report.kind, ApplyKind::Entry(_)));
+            states.extend(alone.map(|&report| NodeApplyReport { node, report }));
         }
 
         // The first hash at an index is the reference, so correct nodes come first.
-        states.sort_by_key(|state| (state.step.index, ledger.faulty(state.node)));
+        states.sort_by_key(|state| (state.report.index, ledger.faulty(state.node)));
 
         let mut checked_lines = Vec::new();
-        for at_index in states.chunk_by(|one, other| one.step.index == other.step.index) {
+        for at_index in states.chunk_by(|one, other| one.report.index == other.report.index) {
             let first = at_index[0];
             for &state in &at_index[1..] {
                 if state.node != first.node {
                     self.compared += 1;
                 }
-                checked_lines.extend([first.step.at.index, state.step.at.index]);
-                if state.step.state != first.step.state {
+                checked_lines.extend([first.report.at.index, state.report.at.index]);
+                if state.report.state != first.report.state {
                     self.anomalies.push(Anomaly { kind: AnomalyKind::State, other: first, wrong: state });
                 }
             }
@@ -197,12 +198,12 @@ impl Comparison {
         for reports in ledger.applied.nodes.values() {
             // A later hash checks a snapshot too, unless the state was replaced in between.
             let mut is_checked = false;
-            for step in reports.iter().rev() {
-                is_checked |= step.state.is_some() && checked_lines.binary_search(&step.at.index).is_ok();
-                if step.kind == StepKind::Snapshot && !is_checked {
+            for report in reports.iter().rev() {
+                is_checked |= report.state.is_some() && checked_lines.binary_search(&report.at.index).is_ok();
+                if report.kind == ApplyKind::Snapshot && !is_checked {
                     self.unchecked_snapshots += 1;
                 }
-                if matches!(step.kind, StepKind::Snapshot | StepKind::Start) {
+                if matches!(report.kind, ApplyKind::Snapshot | ApplyKind::Start) {
                     is_checked = false;
                 }
             }
@@ -222,11 +223,11 @@ impl Comparison {
 
                 // Another report of the same index is no duplicate; a second occurrence within this very batch is.
                 if earlier.index != batch.index || earlier.entries == batch.entries {
-                    let other = batches.step(earlier, earlier_position);
+                    let other = batches.report(earlier, earlier_position);
                     self.anomalies.push(Anomaly {
                         kind: AnomalyKind::Duplicate,
                         other,
-                        wrong: batches.step(batch, position),
+                        wrong: batches.report(batch, position),
                     });
                 }
             }
@@ -243,7 +244,7 @@ fn collect_batches(ledger: &Ledger) -> Batches {
     let logs_starts = ledger.logs.declares("start") && ledger.nodes.iter().any(|(_, state)| state.program_starts > 0);
 
     for (&node, reports) in &ledger.applied.nodes {
-        if matches!(reports[0].kind, StepKind::Entry(_)) && ledger.logs.gaps.stretch(node, reports[0].at.index) == 0 {
+        if matches!(reports[0].kind, ApplyKind::Entry(_)) && ledger.logs.gaps.segment(node, reports[0].at.index) == 0 {
             first_batches.push(batches.all.len());
         }
 
@@ -251,7 +252,8 @@ fn collect_batches(ledger: &Ledger) -> Batches {
         // `program_starts` counts the starts that the node reported, and `incarnations` those that temblor made. The
         // latter don't help if a user's script reports the entries, since it does so at its own pace.
         let state = ledger.nodes.get(node);
-        let shows_restarts = logs_starts || state.program_starts > 0 || state.lives > 0 && !ledger.applied.is_scripted;
+        let shows_restarts =
+            logs_starts || state.program_starts > 0 || state.incarnations > 0 && !ledger.applied.is_scripted;
         batches.add(node, reports, shows_restarts);
         batches.has_multi_entry_batch |= has_split_batch(node, reports, ledger);
 
@@ -275,12 +277,12 @@ fn collect_batches(ledger: &Ledger) -> Batches {
 }
 
 /// Whether a node's last report ends a batch: the system had come to rest, and no later line can be missing.
-fn ends_with_whole_batch(node: Node, reports: &[Step], ledger: &Ledger) -> bool {
+fn ends_with_whole_batch(node: Node, reports: &[ApplyReport], ledger: &Ledger) -> bool {
     let logs = &ledger.logs;
     logs.summary.settled
         && logs.get(node).is_none_or(|log| !log.is_unflushed)
         && !logs.gaps.is_anywhere(node)
-        && reports.last().is_some_and(|step| matches!(step.kind, StepKind::Entry(_)))
+        && reports.last().is_some_and(|report| matches!(report.kind, ApplyKind::Entry(_)))
 }
 
 /// Whether comparing with one batch makes it needless to compare with the other. Some properties only count correct
@@ -299,11 +301,11 @@ fn is_subset(part: &Batch, whole: &Batch, batches: &Batches) -> bool {
 }
 
 /// Whether a gap in a node's output lies between two entries at one index.
-fn has_split_batch(node: Node, reports: &[Step], ledger: &Ledger) -> bool {
+fn has_split_batch(node: Node, reports: &[ApplyReport], ledger: &Ledger) -> bool {
     let gaps = &ledger.logs.gaps;
-    let entries = || reports.iter().filter(|step| matches!(step.kind, StepKind::Entry(_)));
-    let is_split = |(one, other): (&Step, &Step)| {
-        one.index == other.index && gaps.stretch(node, one.at.index) != gaps.stretch(node, other.at.index)
+    let entries = || reports.iter().filter(|report| matches!(report.kind, ApplyKind::Entry(_)));
+    let is_split = |(one, other): (&ApplyReport, &ApplyReport)| {
+        one.index == other.index && gaps.segment(node, one.at.index) != gaps.segment(node, other.at.index)
     };
     !gaps.is_empty() && entries().zip(entries().skip(1)).any(is_split)
 }
@@ -354,7 +356,7 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
     } else {
         (AnomalyKind::Fork, one, other)
     };
-    Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
+    Anomaly { kind, other: batches.report(reference, common), wrong: batches.report(wrong, common) }
 }
 
 /// Finds an entry that the longer batch has twice, while the shorter one is whole and has it once. Messages are left to
@@ -375,8 +377,8 @@ fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> 
         if counts.get(&content) == Some(&1) && !matches!(content, Content::Message(_)) {
             return Some(Anomaly {
                 kind: AnomalyKind::Repeated,
-                other: batches.step(long, earlier),
-                wrong: batches.step(long, position),
+                other: batches.report(long, earlier),
+                wrong: batches.report(long, position),
             });
         }
     }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::batches::{Batch, NodeStep};
+use super::batches::{Batch, NodeApplyReport};
 use super::comparison::{Comparison, can_be_same};
 use super::snapshots::covers;
-use super::{Content, Step, StepKind};
+use super::{ApplyKind, ApplyReport, Content};
 use crate::ledger::Ledger;
 use crate::op::{Message, Node};
 
@@ -40,19 +40,19 @@ impl<'a> Deliveries<'a> {
     }
 
     /// The messages that the node has for the first time after its next report.
-    pub fn after(&mut self, step: &Step) -> Vec<Message> {
+    pub fn after(&mut self, report: &ApplyReport) -> Vec<Message> {
         let mut messages = Vec::new();
-        match step.kind {
-            StepKind::Entry(Content::Message(message)) if self.is_member => return vec![message],
-            StepKind::Start => self.is_new_incarnation = true,
-            StepKind::State => {}
-            StepKind::Snapshot => {
+        match report.kind {
+            ApplyKind::Entry(Content::Message(message)) if self.is_member => return vec![message],
+            ApplyKind::Start => self.is_new_incarnation = true,
+            ApplyKind::State => {}
+            ApplyKind::Snapshot => {
                 self.is_new_incarnation = false;
-                messages = self.cover(step.index, None);
+                messages = self.cover(report.index, None);
             }
-            StepKind::Entry(content) => {
+            ApplyKind::Entry(content) => {
                 if std::mem::take(&mut self.is_new_incarnation) {
-                    messages = self.cover(step.index, Some(content));
+                    messages = self.cover(report.index, Some(content));
                 }
                 if let Content::Message(message) = content {
                     messages.push(message);
@@ -115,7 +115,7 @@ impl Comparison {
     }
 
     /// The first entry that a node lacks in the end, among the batches that it `owes`.
-    pub fn first_lacking(&self, node: Node, ledger: &Ledger, owes: impl Fn(&Batch) -> bool) -> Option<NodeStep> {
+    pub fn first_lacking(&self, node: Node, ledger: &Ledger, owes: impl Fn(&Batch) -> bool) -> Option<NodeApplyReport> {
         let reports = ledger.applied.nodes.get(&node).map_or(&[][..], Vec::as_slice);
         let covered = covers(reports).max();
         for at_index in self.batches.all.chunk_by(|one, other| one.index == other.index) {
@@ -131,7 +131,7 @@ impl Comparison {
                 })
             };
             if let Some(lacking) = at_index.iter().find(|batch| !has(batch) && owes(batch)) {
-                return Some(self.batches.step(lacking, usize::MAX));
+                return Some(self.batches.report(lacking, usize::MAX));
             }
         }
         None

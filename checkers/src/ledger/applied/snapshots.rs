@@ -2,15 +2,16 @@
 //! them.
 
 use super::batches::Batches;
-use super::{Step, StepKind};
+use super::{ApplyKind, ApplyReport};
 use crate::ledger::Ledger;
 use crate::op::Node;
 
 /// The indexes through which a node has got its state without applying each entry.
-pub fn covers(reports: &[Step]) -> impl Iterator<Item = u64> {
-    let incarnations = reports.split(|step| step.kind == StepKind::Start);
-    let firsts = incarnations.filter_map(|incarnation| incarnation.iter().find(|step| step.kind != StepKind::State));
-    let snapshots = reports.iter().filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index);
+pub fn covers(reports: &[ApplyReport]) -> impl Iterator<Item = u64> {
+    let incarnations = reports.split(|report| report.kind == ApplyKind::Start);
+    let firsts =
+        incarnations.filter_map(|incarnation| incarnation.iter().find(|report| report.kind != ApplyKind::State));
+    let snapshots = reports.iter().filter(|report| report.kind == ApplyKind::Snapshot).map(|report| report.index);
     firsts.filter_map(|first| first.index.checked_sub(1)).chain(snapshots)
 }
 
@@ -30,9 +31,9 @@ pub fn unreported(batches: &Batches, ledger: &Ledger) -> Option<Node> {
     known.extend(batches.jumps.iter().map(|jump| (jump.from.index + 1, jump.to.index)));
     for (node, reports) in &ledger.applied.nodes {
         if let Some(first) = reports.first()
-            && first.kind != StepKind::Snapshot
-            && !ledger.logs.is_cut_before(*node, first.at.index)
-            && ledger.logs.gaps.stretch(*node, first.at.index) == 0
+            && first.kind != ApplyKind::Snapshot
+            && !ledger.logs.may_lack_deliveries_before(*node, first.at.index)
+            && ledger.logs.gaps.segment(*node, first.at.index) == 0
         {
             known.push((0, first.index));
         }

@@ -96,7 +96,7 @@ impl Ledger {
         let Some(due) = &logs.due else { return false };
 
         // Logs that are only written at the end don't show which messages had enough time to arrive.
-        let shows_times = if logs.watch.as_ref().is_some_and(|watch| !watch.has_buffered()) {
+        let shows_times = if logs.monitor.as_ref().is_some_and(|monitor| !monitor.has_buffered()) {
             true
         } else if logs.declares(BROADCAST) {
             logs.messages_at_heal != Some(0)
@@ -109,7 +109,8 @@ impl Ledger {
     /// Whether the delivery may have been left out. That happens only to the messages of a sender that restarted.
     pub fn may_be_left_out(&self, node: Node, id: Id) -> bool {
         let message = self.messages.get(id);
-        let has_restarted = self.logs.has_cut(message.sender) || self.nodes.get(message.sender).lives > 1;
+        let has_restarted =
+            self.logs.may_have_lost_lines(message.sender) || self.nodes.get(message.sender).incarnations > 1;
         self.logs.is_ambiguous_before(node, u64::MAX) && (has_restarted || !message.is(MessageFlag::Broadcast))
     }
 }
@@ -130,7 +131,7 @@ impl Absences {
         let undecided = self.count(Absence::Undecided);
         if undecided > 0 {
             let why = "lines may be unflushed, or messages still on their way; if your senders finish before the end, set `settled = true`";
-            let key = if logs.watch.is_some() { ", and if lines are written at once, `flushed = true`" } else { "" };
+            let key = if logs.monitor.is_some() { ", and if lines are written at once, `flushed = true`" } else { "" };
             return Some(format!("the logs lack deliveries ({undecided}), but {why}{key}"));
         }
         gaps::unproven(self.count(Absence::InGap), "deliveries")

@@ -98,7 +98,7 @@ impl Logs {
 
     /// Why a property is unknown if it needs this many excuses that are not plausible.
     pub fn implausible(&self, count: u64) -> Option<String> {
-        let is_undeclared = self.watch.as_ref().is_some_and(|watch| watch.has_undeclared());
+        let is_undeclared = self.monitor.as_ref().is_some_and(|monitor| monitor.has_undeclared());
         let why = if is_undeclared {
             "the kill may have cut off their lines (if the program writes each line at once, set `flushed = true` on its \
              process; if not, `flushed = false`)"

@@ -28,13 +28,13 @@ impl Ledger {
     pub fn due_messages(&self, last: Moment) -> Option<Bits> {
         let heal = self.applied.heal.filter(|_| !self.logs.summary.settled)?;
         let owed_from = self.owed_from();
-        let due_by_ns = self.logs.watch.as_ref().map(|watch| {
-            let demand = watch.demand;
+        let due_by_ns = self.logs.monitor.as_ref().map(|monitor| {
+            let demand = monitor.demand;
             let ended = demand.and_then(|demand| demand.ended).unwrap_or(last);
-            let by_age_ns = ended.time.saturating_sub(watch.settle_ns);
+            let by_age_ns = ended.time.saturating_sub(monitor.settle_ns);
             // While the demand lasts, show what would be missing if it had had its whole time.
             let open = demand.filter(|demand| demand.ended.is_none());
-            by_age_ns.max(open.map_or(0, |demand| self.awaited_until_ns(watch, demand, &owed_from)))
+            by_age_ns.max(open.map_or(0, |demand| self.awaited_until_ns(monitor, demand, &owed_from)))
         });
 
         let mut due = Bits::default();
@@ -87,7 +87,7 @@ impl Ledger {
 
     /// The time of the latest message that a demand waits for, in ns. It waits for those of its window, and for the
     /// first fresh one of each sender.
-    pub fn awaited_until_ns(&self, watch: &LogMonitor, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
+    pub fn awaited_until_ns(&self, monitor: &LogMonitor, demand: Demand, owed_from: &[Option<Moment>]) -> u64 {
         let mut first_fresh: BTreeMap<Node, u64> = BTreeMap::new();
         for (_, sender, time_ns) in self.timed_sends(owed_from) {
             if time_ns >= demand.began.time {
@@ -95,6 +95,6 @@ impl Ledger {
                 *first = time_ns.min(*first);
             }
         }
-        first_fresh.into_values().fold(watch.window_end_ns(demand), u64::max)
+        first_fresh.into_values().fold(monitor.window_end_ns(demand), u64::max)
     }
 }

@@ -43,7 +43,7 @@ impl Gaps {
 
     /// A number for the segment that a line is in; 0 if the log is complete up to there.
     #[inline]
-    pub fn stretch(&self, node: Node, line: u64) -> u64 {
+    pub fn segment(&self, node: Node, line: u64) -> u64 {
         match self.nodes.get(&node) {
             None => 0,
             Some(gaps) if gaps.is_anywhere => line,

@@ -270,8 +270,9 @@ impl<'a> Context<'a> {
     /// Whether the lost lines of a node can matter.
     fn needs_excuses(&self, node: Node) -> bool {
         let logs = &self.ledger.logs;
-        let has_cut = logs.declares_at(DELIVER, node) && logs.is_cut_before(node, u64::MAX);
-        has_cut && (!self.ledger.faulty(node) || self.promises.needs_last_lines || logs.delivers_after_cut(node))
+        let may_have_lost_lines = logs.declares_at(DELIVER, node) && logs.may_lack_deliveries_before(node, u64::MAX);
+        may_have_lost_lines
+            && (!self.ledger.faulty(node) || self.promises.needs_last_lines || logs.delivers_after_lost_lines(node))
     }
 
     fn read_receivers(&self) -> Vec<Receiver> {
@@ -292,7 +293,7 @@ impl<'a> Context<'a> {
         let is_bound = match self.promises.total_order {
             TotalOrder::None => false,
             TotalOrder::Correct => !self.ledger.faulty(node),
-            TotalOrder::All => self.ledger.crashes == Crashes::Recover || self.ledger.nodes.get(node).lives <= 1,
+            TotalOrder::All => self.ledger.crashes == Crashes::Recover || self.ledger.nodes.get(node).incarnations <= 1,
         };
         is_bound && self.ledger.logs.are_ordered() && !self.ledger.logs.gaps.is_after(node, 0)
     }
@@ -305,7 +306,7 @@ impl<'a> Context<'a> {
     /// Whether validity asks for a delivery of this message.
     fn is_owed(&self, id: Id) -> bool {
         let logs = &self.ledger.logs;
-        self.promises.validity && !self.ledger.is_open(id) && logs.is_due(id) && !logs.sends.has_failed(id)
+        self.promises.validity && !self.ledger.may_be_unsent(id) && logs.is_due(id) && !logs.sends.has_failed(id)
     }
 
     fn is_logged(&self, id: Id) -> bool {

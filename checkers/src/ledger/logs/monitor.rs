@@ -15,7 +15,7 @@ pub struct LogMonitor {
     pub settle_ns: u64,
     pub flushing: BTreeMap<Node, Flushing>,
     /// The fault-free periods before the heal: when each began, in ns, and the line that ends it.
-    pub stretches: Vec<(u64, Moment)>,
+    pub fault_free_periods: Vec<(u64, Moment)>,
     /// The time of the latest heal, in ns.
     pub heal_ns: u64,
     /// The latest demand since then.
@@ -43,7 +43,7 @@ impl LogMonitor {
             (DEMAND, Some(demand)) => demand.ended = Some(Moment::of(op)),
             (FAULT_FREE, _) => {
                 let during_ns = value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000);
-                self.stretches.push((op.time.saturating_sub(during_ns), Moment::of(op)));
+                self.fault_free_periods.push((op.time.saturating_sub(during_ns), Moment::of(op)));
             }
             _ => return false,
         }
@@ -67,7 +67,7 @@ impl LogMonitor {
 impl Ledger {
     /// When a node writes its lines; `None` if the run did not monitor its log.
     pub fn flushing(&self, node: Node) -> Option<Flushing> {
-        self.logs.watch.as_ref()?.flushing.get(&self.members.first(node)).copied()
+        self.logs.monitor.as_ref()?.flushing.get(&self.members.first(node)).copied()
     }
 
     /// Whether the log of a node may have lost lines at some place after this one.

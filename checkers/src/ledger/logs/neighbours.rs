@@ -9,19 +9,19 @@ use crate::op::Node;
 #[derive(Default)]
 pub struct Neighbours {
     /// By message: the first pair that was seen to end with it, and the first that begins with it.
-    arriving: Vec<Option<Step>>,
-    leaving: Vec<Option<Step>>,
+    arriving: Vec<Option<Succession>>,
+    leaving: Vec<Option<Succession>>,
     /// By node: its latest delivery, with the number of its segment of the log.
     latest: BTreeMap<Node, (u64, Id)>,
     /// The first delivery after each gap.
     resumed: Vec<(Node, Id)>,
     /// The first two pairs that fit no common sequence.
-    pub fork: Option<[Step; 2]>,
+    pub fork: Option<[Succession; 2]>,
 }
 
 /// A node delivered `to` right after `from`, or as its very first message.
 #[derive(Clone, Copy)]
-pub struct Step {
+pub struct Succession {
     pub node: Node,
     pub from: Option<Id>,
     pub to: Id,
@@ -29,13 +29,13 @@ pub struct Step {
 
 impl Neighbours {
     /// Records the first delivery of a message at a node.
-    pub fn delivered(&mut self, node: Node, to: Id, stretch: u64) {
-        let from = match self.latest.insert(node, (stretch, to)) {
-            None if stretch == 0 => None,
-            Some((earlier, from)) if earlier == stretch => Some(from),
+    pub fn delivered(&mut self, node: Node, to: Id, segment: u64) {
+        let from = match self.latest.insert(node, (segment, to)) {
+            None if segment == 0 => None,
+            Some((earlier, from)) if earlier == segment => Some(from),
             _ => return self.resumed.push((node, to)),
         };
-        let succession = Step { node, from, to };
+        let succession = Succession { node, from, to };
         let others = [
             Some(first(&mut self.arriving, to, succession)),
             from.map(|from| first(&mut self.leaving, from, succession)),
@@ -51,7 +51,7 @@ impl Neighbours {
 }
 
 /// The first pair that was recorded for this message, which may be the given one.
-fn first(successions: &mut Vec<Option<Step>>, id: Id, succession: Step) -> Step {
+fn first(successions: &mut Vec<Option<Succession>>, id: Id, succession: Succession) -> Succession {
     if successions.len() <= id.at() {
         successions.resize(id.at() + 1, None);
     }

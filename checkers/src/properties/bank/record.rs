@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::ledger::reads::whole;
+use crate::ledger::reads::as_integer;
 use crate::ledger::requests::RecordedRequest;
 use crate::op::{Kind, Node};
 use crate::text::{excerpt, shortened};
@@ -76,7 +76,7 @@ impl BankHistory {
 
         let from = &value["from"];
         let to = &value["to"];
-        let Some(amount) = whole(&value["amount"]).filter(|n| *n != i64::MIN && !from.is_null() && !to.is_null())
+        let Some(amount) = as_integer(&value["amount"]).filter(|n| *n != i64::MIN && !from.is_null() && !to.is_null())
         else {
             self.lacks_transfer = true;
             return self.mark_unreadable(format!(
@@ -113,7 +113,7 @@ impl BankHistory {
     /// Parses the header's `initially` as the opening balances, or only their total.
     pub fn opening(&mut self, initially: Option<&Value>) -> InitialBalances {
         let Some(initially) = initially.filter(|value| !value.is_null()) else { return InitialBalances::default() };
-        if let Some(total) = whole(initially) {
+        if let Some(total) = as_integer(initially) {
             return InitialBalances { total: Some(total.into()), balances: None };
         }
         let require_balance = |(account, balance): (Account, Option<i64>)| Some((account, balance?));
@@ -142,7 +142,7 @@ impl BankHistory {
             }
             _ => return None,
         };
-        let balance = |value: &Value| if value.is_null() { Some(None) } else { whole(value).map(Some) };
+        let balance = |value: &Value| if value.is_null() { Some(None) } else { as_integer(value).map(Some) };
         named.into_iter().map(|(account, value)| Some((account, balance(value)?))).collect()
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::proof;
 use super::record::{Account, BankHistory, InitialBalances, Read, Transfer};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
@@ -64,7 +64,7 @@ pub(super) fn final_balances(record: &BankHistory, opening: &InitialBalances, en
     // A finding of liveness puts its violations in doubt if the history was cut short or the host was too busy.
     let finding =
         end.finding_of_liveness(tally, checks.iter().map(FinalReadCheck::tested_transfers).max().unwrap_or(0));
-    let finding = finding.or_doubt(doubt(&checks, record, end));
+    let finding = finding.unknown_if_violated(doubt(&checks, record, end));
 
     // Balances that never moved may fit by luck, but they earn no OK.
     let unchanged = checks.iter().find(|check| check.wrong_account().is_none() && check.is_unchanged(&baseline));
@@ -72,7 +72,7 @@ pub(super) fn final_balances(record: &BankHistory, opening: &InitialBalances, en
         let node = end.name(check.read.node);
         format!("the final balances of {node} are the opening ones, which only transfers without a reply explain")
     });
-    finding.or_unknown(missing_final_read(&reads, record, end)).or_unknown(unchanged)
+    finding.unknown_if_held(missing_final_read(&reads, record, end)).unknown_if_held(unchanged)
 }
 
 /// The opening balances, or else those of the first read.
@@ -102,7 +102,8 @@ fn missing_final_read(reads: &[&Read], record: &BankHistory, end: &Ending<'_>) -
 
     // If one of the initial nodes never answered a read, only a leader may be serving. One final read is then all that
     // we can expect. `members.first` maps a replacement to the first node with its name.
-    let all_nodes_serve = end.founders().all(|node| record.reads.iter().any(|read| members.first(read.node) == node));
+    let all_nodes_serve =
+        end.initial_replicas().all(|node| record.reads.iter().any(|read| members.first(read.node) == node));
     if !all_nodes_serve && !reads.is_empty() {
         return None;
     }
@@ -196,23 +197,24 @@ impl<'a> FinalReadCheck<'a> {
     }
 
     /// The acknowledgement to show for a wrong account: that of the lost transfer, or else of the account's last one.
-    fn transfer_point(&self, account: Account) -> Option<Point> {
+    fn transfer_point(&self, account: Account) -> Option<CitedOp> {
         if let Some(lost_transfer) = self.lost_transfer() {
-            return Some(Point::find(
+            return Some(CitedOp::find(
                 OpRef::Line(lost_transfer.acknowledged()?),
                 "the balances would fit without this transfer",
             ));
         }
         let last = self.certain.iter().rfind(|transfer| transfer.changes().any(|(changed, _)| changed == account))?;
-        Some(Point::find(OpRef::Line(last.acknowledged()?), "the account's last transfer"))
+        Some(CitedOp::find(OpRef::Line(last.acknowledged()?), "the account's last transfer"))
     }
 
     /// Builds the witness of a wrong balance.
     fn proof(&self, account: Account, record: &BankHistory, end: &Ending<'_>) -> Proof {
         let Expectation { balance, observed, uncertain_sums } = &self.accounts[&account];
         let name = record.name(account);
-        let mut points = Vec::from_iter(self.transfer_point(account));
-        points.push(Point::find(OpRef::Line(self.read.at), format!("account {name} is at {observed}, not {balance}")));
+        let mut cited_ops = Vec::from_iter(self.transfer_point(account));
+        cited_ops
+            .push(CitedOp::find(OpRef::Line(self.read.at), format!("account {name} is at {observed}, not {balance}")));
 
         // `ends` gives the least and the greatest sum, so two zeros mean that the balance is certain.
         let others = match uncertain_sums.ends() {
@@ -224,7 +226,7 @@ impl<'a> FinalReadCheck<'a> {
             "in the final read of {node}, account {name} is at {observed}, but the acknowledged transfers make \
              {balance}{others}"
         );
-        proof("wrong-balance", sentence, points, self.read)
+        proof("wrong-balance", sentence, cited_ops, self.read)
     }
 }
 

@@ -41,7 +41,7 @@ struct Delivered {
     id: Id,
     line: u64,
     /// Whether the node had already delivered the message.
-    again: bool,
+    is_repeat: bool,
     /// Whether a fault gave the message a chance to overtake another.
     contested: bool,
     /// Whether only the weak form applies, because the node joined late or its log lacks lines.
@@ -85,8 +85,8 @@ impl Trace {
         trace.broadcasts.push((id, trace.deliveries.len() as u32));
     }
 
-    pub fn delivered(&mut self, &Delivery { node, id, at, again, contested, is_partial, .. }: &Delivery) {
-        self.node_mut(node).deliveries.push(Delivered { id, line: at.index, again, contested, is_partial });
+    pub fn delivered(&mut self, &Delivery { node, id, at, is_repeat, contested, is_partial, .. }: &Delivery) {
+        self.node_mut(node).deliveries.push(Delivered { id, line: at.index, is_repeat, contested, is_partial });
     }
 
     fn node_mut(&mut self, node: Node) -> &mut NodeTrace {
@@ -137,7 +137,7 @@ impl<'a> Graph<'a> {
             let base = self.causes.len() as u32;
             bases.push(base);
             for rank in 0..stream.len() {
-                let first = stream.life_begins(stream.life_of(rank)).unwrap_or(rank);
+                let first = stream.incarnation_begins(stream.incarnation_of(rank)).unwrap_or(rank);
                 self.extend(
                     stream.nearest_predecessor(first..rank).map_or(NONE, |previous| base + previous),
                     stream.at(rank),
@@ -147,17 +147,19 @@ impl<'a> Graph<'a> {
 
         // Link each message to the prefix of its predecessors, the ranks `place.first..place.after`. Later incarnations
         // of a sender count only if nodes recover their state. Messages without a known sender have the highest ids.
-        let with_known_sender = ledger.messages.len() - ledger.logs.anonymous;
+        let with_known_sender = ledger.messages.len() - ledger.logs.delivery_only_messages;
         for (id, _) in ledger.messages.iter() {
-            let place = ledger.place(id).filter(|place| place.life == 0 || ledger.crashes == Crashes::Recover);
+            let position =
+                ledger.position(id).filter(|position| position.incarnation == 0 || ledger.crashes == Crashes::Recover);
             // A message without a known sender has no known causes, but can be one.
-            if place.is_some() || id.at() >= with_known_sender {
+            if position.is_some() || id.at() >= with_known_sender {
                 self.judged.insert(id.at());
             }
-            if let Some(place) = place
-                && let Some(previous) = ledger.stream(place.sender).nearest_predecessor(place.first..place.after)
+            if let Some(position) = position
+                && let Some(previous) =
+                    ledger.stream(position.sender).nearest_predecessor(position.first..position.after)
             {
-                self.causes[id.at()][0] = bases[place.sender.at()] + previous;
+                self.causes[id.at()][0] = bases[position.sender.at()] + previous;
             }
         }
     }
@@ -246,7 +248,7 @@ impl<'a> Graph<'a> {
     fn judge_node(&self, node: Node, trace: &NodeTrace, gaps: FifoGaps, outcome: &mut Outcome) {
         let first_deliveries = (1..)
             .zip(&trace.deliveries)
-            .filter(|(_, delivery)| !delivery.again && self.judged.contains(delivery.id.at()));
+            .filter(|(_, delivery)| !delivery.is_repeat && self.judged.contains(delivery.id.at()));
         let mut positions = vec![NONE; self.ledger.messages.len()];
         for (position, delivery) in first_deliveries.clone() {
             positions[delivery.id.at()] = position;
@@ -347,6 +349,6 @@ impl<'a> Graph<'a> {
 
 /// The line at which `sender` began the incarnation in which it broadcast `id`, if its log shows such a restart.
 fn restart_line(ledger: &Ledger, sender: Node, id: Id) -> Option<u64> {
-    let restart = usize::from(ledger.messages.get(id).life).checked_sub(1)?;
+    let restart = usize::from(ledger.messages.get(id).incarnation).checked_sub(1)?;
     ledger.logs.get(sender)?.sequences.get(restart).copied()
 }

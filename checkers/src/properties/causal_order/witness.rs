@@ -3,7 +3,7 @@
 //! The checker records only an [`Inversion`]. At the end, that becomes a [`Proof`] for the user.
 
 use super::Inversion;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Ending;
 
 /// Why the cause precedes the effect.
@@ -24,11 +24,11 @@ impl Inversion {
         let effect = end.ledger.messages.get(self.effect.0);
 
         // Messages without a known sender have the highest ids. The ledger files them under their first receiver.
-        let has_known_sender = self.cause.0.at() < end.ledger.messages.len() - end.ledger.logs.anonymous;
+        let has_known_sender = self.cause.0.at() < end.ledger.messages.len() - end.ledger.logs.delivery_only_messages;
         // `may_be_direct` is false if the checker has ruled out that the sender delivered the cause before sending.
         let dependency = if has_known_sender && cause.sender == effect.sender {
             Dependency::SameSender
-        } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).ever(self.cause.0) {
+        } else if self.may_be_direct && end.ledger.nodes.get(effect.sender).has_ever_delivered(self.cause.0) {
             Dependency::Delivered
         } else {
             Dependency::Transitive
@@ -36,7 +36,7 @@ impl Inversion {
 
         Proof {
             sentence: self.sentence(dependency, end),
-            points: self.points(dependency, end),
+            cited_ops: self.cited_ops(dependency, end),
             nodes: vec![self.node, effect.sender, cause.sender],
             messages: vec![cause.number, effect.number],
             shape: if self.is_swap(end) { "swap" } else { "gap" },
@@ -48,7 +48,7 @@ impl Inversion {
 
     /// Whether the node ever delivered the cause.
     fn is_swap(&self, end: &Ending<'_>) -> bool {
-        end.ledger.nodes.get(self.node).ever(self.cause.0)
+        end.ledger.nodes.get(self.node).has_ever_delivered(self.cause.0)
     }
 
     /// States the violation in one sentence.
@@ -73,7 +73,7 @@ impl Inversion {
     }
 
     /// The lines of the history that show the violation.
-    fn points(&self, dependency: Dependency, end: &Ending<'_>) -> Vec<Point> {
+    fn cited_ops(&self, dependency: Dependency, end: &Ending<'_>) -> Vec<CitedOp> {
         let (cause_id, cause_at) = self.cause;
         let (effect_id, effect_at) = self.effect;
         let cause = end.ledger.messages.get(cause_id);
@@ -82,26 +82,27 @@ impl Inversion {
         let effect_name = end.message(effect_id);
 
         // First establish that the cause precedes the effect.
-        let mut points = vec![Point::find(OpRef::Broadcast(cause.number), "this is the cause")];
+        let mut cited_ops = vec![CitedOp::find(OpRef::Broadcast(cause.number), "this is the cause")];
         if dependency == Dependency::Delivered {
             let sender = end.name(effect.sender);
             let fact = format!("everything that {sender} broadcasts after this depends on {cause_name}");
-            points.push(Point::find(OpRef::DeliveryAt(cause.number, effect.sender), fact));
+            cited_ops.push(CitedOp::find(OpRef::DeliveryAt(cause.number, effect.sender), fact));
         }
-        points.push(Point::find(OpRef::Broadcast(effect.number), format!("so {cause_name} precedes {effect_name}")));
+        cited_ops
+            .push(CitedOp::find(OpRef::Broadcast(effect.number), format!("so {cause_name} precedes {effect_name}")));
 
         // Then show the deliveries. A second pass over the history finds those whose moment was not recorded.
         let node = end.name(self.node);
         let fact = format!("{node} has not delivered {cause_name} yet");
-        points.push(match effect_at {
-            Some(at) => Point::delivery(at, node, effect.number, fact),
-            None => Point::find(OpRef::DeliveryAt(effect.number, self.node), fact),
+        cited_ops.push(match effect_at {
+            Some(at) => CitedOp::delivery(at, node, effect.number, fact),
+            None => CitedOp::find(OpRef::DeliveryAt(effect.number, self.node), fact),
         });
         if let Some(at) = cause_at {
-            points.push(Point::delivery(at, node, cause.number, "too late"));
+            cited_ops.push(CitedOp::delivery(at, node, cause.number, "too late"));
         } else if self.is_swap(end) {
-            points.push(Point::find(OpRef::DeliveryAt(cause.number, self.node), "too late"));
+            cited_ops.push(CitedOp::find(OpRef::DeliveryAt(cause.number, self.node), "too late"));
         }
-        points
+        cited_ops
     }
 }

@@ -21,10 +21,10 @@ pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
         }
     }
 
-    let unknown = (reported_after_restart > 0 && end.ledger.memories.is_none()).then(|| {
+    let unknown = (reported_after_restart > 0 && end.ledger.volatile_state.is_none()).then(|| {
         format!("nodes reported deliveries again after a restart ({reported_after_restart}), which may be duplicates")
     });
-    Finding::of_safety(tally, receiver.deliveries.len() as u64).or_unknown(unknown)
+    Finding::of_safety(tally, receiver.deliveries.len() as u64).unknown_if_held(unknown)
 }
 
 /// Whether the node of two deliveries may have restarted between them, and so may only have reported the first one
@@ -48,7 +48,7 @@ fn proof(first: MemberDelivery, second: MemberDelivery, end: &Ending<'_>) -> Pro
     };
     Proof {
         sentence,
-        points: vec![first.point("the first delivery", end), second.point("the second delivery", end)],
+        cited_ops: vec![first.cited_op("the first delivery", end), second.cited_op("the second delivery", end)],
         nodes: vec![second.node, first.node],
         messages: Vec::from_iter(second.item.number(end.ledger)),
         shape: "duplicate",

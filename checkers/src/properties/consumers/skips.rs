@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::{Item, MemberDelivery, Receiver, steps_of};
-use crate::ledger::applied::StepKind;
+use crate::ledger::applied::ApplyKind;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::ledger::messages::Id;
 use crate::ledger::{Ledger, StreamPosition};
 use crate::messaging::Gaps;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -37,24 +37,25 @@ pub(super) fn of_messages(receiver: &Receiver, end: &Ending<'_>) -> Finding {
     let mut by_sender: BTreeMap<Node, Vec<(StreamPosition, MemberDelivery)>> = BTreeMap::new();
     for &delivery in &receiver.deliveries {
         if let Item::Message(id) = delivery.item
-            && let Some(place) = ledger.place(id)
+            && let Some(position) = ledger.position(id)
         {
-            by_sender.entry(place.sender).or_default().push((place, delivery));
+            by_sender.entry(position.sender).or_default().push((position, delivery));
         }
     }
 
     let mut absences = Absences::default();
     for (sender, mut delivered) in by_sender {
-        delivered.sort_by_key(|(place, _)| place.after);
+        delivered.sort_by_key(|(position, _)| position.after);
         let stream = ledger.stream(sender);
         let mut previous = None;
         for rank in (0..stream.len()).filter(|rank| !ledger.has_received(receiver.members[0], stream.at(*rank))) {
-            let Some(&(place, later)) = delivered.get(delivered.partition_point(|(place, _)| place.after <= rank))
+            let Some(&(position, later)) =
+                delivered.get(delivered.partition_point(|(position, _)| position.after <= rank))
             else {
                 break;
             };
             let id = stream.at(rank);
-            if !ledger.precedes(rank, place) {
+            if !ledger.precedes(rank, position) {
                 continue;
             }
             match ledger.absence(later.node, id) {
@@ -109,7 +110,7 @@ pub(super) fn of_offsets(receiver: &Receiver, stride: u64, end: &Ending<'_>) -> 
     let has_only_two_offsets = stride > 1 && first_deliveries(receiver).len() == 2;
     let unproven = has_only_two_offsets
         .then(|| format!("two offsets that are {stride} apart don't show whether any were skipped"));
-    finding.with_absences(&absences, &ledger.logs).or_unproven(unproven).noting([note, spacing])
+    finding.with_absences(&absences, &ledger.logs).unproven_if_held(unproven).with_notes([note, spacing])
 }
 
 fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, MemberDelivery> {
@@ -125,7 +126,7 @@ fn first_deliveries(receiver: &Receiver) -> BTreeMap<u64, MemberDelivery> {
 /// The holes in a receiver's offsets that no snapshot covers.
 fn holes(receiver: &Receiver, stride: u64, ledger: &Ledger) -> Vec<Hole> {
     let steps = receiver.members.iter().flat_map(|node| steps_of(*node, ledger));
-    let covered = steps.filter(|step| step.kind == StepKind::Snapshot).map(|step| step.index).max();
+    let covered = steps.filter(|report| report.kind == ApplyKind::Snapshot).map(|report| report.index).max();
 
     let mut firsts = first_deliveries(receiver);
     if let Some(Item::Offset(first)) = receiver.first_offset_of_partial_log(ledger) {
@@ -147,10 +148,10 @@ impl Hole {
     fn is_within_session(&self, ledger: &Ledger) -> bool {
         let MemberDelivery { node, at, .. } = self.later;
         let steps = steps_of(node, ledger);
-        let before = &steps[..steps.partition_point(|step| step.at.index < at.index)];
-        let Some(previous) = before.iter().rfind(|step| step.kind != StepKind::State) else { return false };
+        let before = &steps[..steps.partition_point(|report| report.at.index < at.index)];
+        let Some(previous) = before.iter().rfind(|report| report.kind != ApplyKind::State) else { return false };
 
-        matches!(previous.kind, StepKind::Entry(_))
+        matches!(previous.kind, ApplyKind::Entry(_))
             && previous.index < self.missing[0]
             && !ledger.consumers.has_session_between(node, previous.at.index, at.index)
     }
@@ -167,9 +168,9 @@ impl Hole {
                 later.item.name(end),
                 receiver.never_delivered_phrase(end)
             ),
-            points: vec![
-                earlier.point(format!("offset {first} is next"), end),
-                later.point(format!("this skips {missing}"), end),
+            cited_ops: vec![
+                earlier.cited_op(format!("offset {first} is next"), end),
+                later.cited_op(format!("this skips {missing}"), end),
             ],
             nodes,
             messages: Vec::new(),
@@ -191,10 +192,10 @@ fn message_proof(receiver: &Receiver, id: Id, later: MemberDelivery, end: &Endin
             receiver.never_delivered_phrase(end),
             end.name(entry.sender)
         ),
-        points: vec![
-            Point::find(OpRef::Broadcast(entry.number), format!("{missing} comes before {early}")),
-            Point::find(OpRef::Broadcast(messages[0]), format!("after {missing}")),
-            later.point(format!("no consumer has delivered {missing}"), end),
+        cited_ops: vec![
+            CitedOp::find(OpRef::Broadcast(entry.number), format!("{missing} comes before {early}")),
+            CitedOp::find(OpRef::Broadcast(messages[0]), format!("after {missing}")),
+            later.cited_op(format!("no consumer has delivered {missing}"), end),
         ],
         nodes: vec![later.node, entry.sender],
         messages,

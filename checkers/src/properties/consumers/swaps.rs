@@ -11,7 +11,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::logs::POLLING_NS;
 use crate::ledger::logs::absence::{Absence, Absences};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -53,7 +53,7 @@ pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
             Lateness::TooClose => too_close += 1,
             Lateness::BusyHost => {
                 finding =
-                    finding.or_unknown(Some(format!("{}, but the host was busy", comparison.proof(end).sentence)));
+                    finding.unknown_if_held(Some(format!("{}, but the host was busy", comparison.proof(end).sentence)));
             }
             Lateness::Proven => match comparison.lost_delivery(receiver, &comparisons, ledger) {
                 Absence::Proven => {
@@ -66,7 +66,7 @@ pub(super) fn judge(receiver: &Receiver, end: &Ending<'_>) -> Finding {
 
     let races =
         (too_close > 0).then(|| format!("deliveries at different consumers were too close to be ordered: {too_close}"));
-    finding.with_absences(&absences, &ledger.logs).or_unproven(lacks_clock(receiver, end)).or_unproven(races)
+    finding.with_absences(&absences, &ledger.logs).unproven_if_held(lacks_clock(receiver, end)).unproven_if_held(races)
 }
 
 /// Why the order between the members is unknown, if several have deliveries.
@@ -137,7 +137,7 @@ impl Watermarks {
         let (sender, _) = position(late.item, ledger)?;
         let (_, early) = *self.0.get(&sender)?;
         let is_ahead = match (late.item, early.item) {
-            (Item::Message(late), Item::Message(early)) => ledger.precedes(ledger.rank(late)?, ledger.place(early)?),
+            (Item::Message(late), Item::Message(early)) => ledger.precedes(ledger.rank(late)?, ledger.position(early)?),
             (late, early) => late < early,
         };
         is_ahead.then_some(early)
@@ -147,7 +147,7 @@ impl Watermarks {
 /// The sender of an item, and the number of messages before it.
 fn position(item: Item, ledger: &Ledger) -> Option<(Option<Node>, u64)> {
     match item {
-        Item::Message(id) => ledger.place(id).map(|place| (Some(place.sender), place.after.into())),
+        Item::Message(id) => ledger.position(id).map(|position| (Some(position.sender), position.after.into())),
         Item::Offset(offset) => Some((None, offset)),
     }
 }
@@ -189,20 +189,20 @@ impl Comparison {
             format!("{} delivered {second} before {} delivered {first}", end.name(early.node), end.name(late.node))
         };
 
-        let mut points = Vec::new();
+        let mut cited_ops = Vec::new();
         let mut nodes = vec![late.node, early.node];
         let messages = Vec::from_iter([early, late].iter().filter_map(|delivery| delivery.item.number(end.ledger)));
         if let (Item::Message(id), &[early_number, late_number]) = (late.item, &messages[..]) {
             let sender = end.ledger.messages.get(id).sender;
             sentence += &format!(", though {} sent {first} first", end.name(sender));
-            points.push(Point::find(OpRef::Broadcast(late_number), format!("{first} comes before {second}")));
-            points.push(Point::find(OpRef::Broadcast(early_number), format!("after {first}")));
+            cited_ops.push(CitedOp::find(OpRef::Broadcast(late_number), format!("{first} comes before {second}")));
+            cited_ops.push(CitedOp::find(OpRef::Broadcast(early_number), format!("after {first}")));
             nodes.push(sender);
         }
-        points.push(early.point(format!("no consumer has delivered {first} yet"), end));
-        points.push(late.point("too late", end));
+        cited_ops.push(early.cited_op(format!("no consumer has delivered {first} yet"), end));
+        cited_ops.push(late.cited_op("too late", end));
 
         nodes.dedup();
-        Proof { sentence, points, nodes, messages, shape: "swap", consequence_of: None }
+        Proof { sentence, cited_ops, nodes, messages, shape: "swap", consequence_of: None }
     }
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ledger::transactions::micro_ops::Scalar;
 use crate::ledger::transactions::{Access, History, Transaction};
 use crate::op::Kind;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -44,7 +44,8 @@ pub(super) fn losses(end: &Ending<'_>) -> Finding {
     let mut tally = Tally::new();
     let mut exercised = 0;
     let Some(healed) = end.ledger.service.healed else {
-        return Finding::of_safety(tally, 0).or_unknown(Some("without a heal the last read may be stale".to_owned()));
+        return Finding::of_safety(tally, 0)
+            .unknown_if_held(Some("without a heal the last read may be stale".to_owned()));
     };
 
     let mut unread = None;
@@ -76,8 +77,9 @@ pub(super) fn losses(end: &Ending<'_>) -> Finding {
     let unread = unread.map(|key| format!("no transaction has read key {key} after the heal"));
     let too_many = end.has_too_many_faulty().then(|| "more nodes are down than the model allows".to_owned());
     let malformed = history.malformed.as_ref().map(|(why, _)| why.clone());
-    let finding = Finding::of_safety(tally, exercised).or_doubt(malformed.clone()).or_doubt(too_many);
-    finding.or_doubt(end.excuse()).or_unknown(malformed).or_unknown(unread)
+    let finding =
+        Finding::of_safety(tally, exercised).unknown_if_violated(malformed.clone()).unknown_if_violated(too_many);
+    finding.unknown_if_violated(end.excuse()).unknown_if_held(malformed).unknown_if_held(unread)
 }
 
 /// Groups the micro-operations by key, leaving out aborted transactions and reads of a transaction's own writes.
@@ -187,14 +189,14 @@ fn proof(write: u32, read: u32, end: &Ending<'_>) -> Proof {
 
     let writer = transaction_of(history, write);
     let reader = transaction_of(history, read);
-    let points = vec![
-        Point::find(OpRef::Line(writer.ended.index), format!("it {what}, which must survive")),
-        Point::find(OpRef::Line(reader.ended.index), found.clone()),
+    let cited_ops = vec![
+        CitedOp::find(OpRef::Line(writer.ended.index), format!("it {what}, which must survive")),
+        CitedOp::find(OpRef::Line(reader.ended.index), found.clone()),
     ];
 
     let sentence =
         format!("{} acknowledged a transaction that {what}, but after the heal {found}", end.name(writer.node));
     let mut nodes = vec![writer.node, reader.node];
     nodes.dedup();
-    Proof { sentence, points, nodes, messages: Vec::new(), shape: "lost-commit", consequence_of: None }
+    Proof { sentence, cited_ops, nodes, messages: Vec::new(), shape: "lost-commit", consequence_of: None }
 }

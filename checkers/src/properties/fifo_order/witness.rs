@@ -7,7 +7,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
 use crate::op::{Message, Node};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Ending;
 
 /// `node` delivered `early` too early: without `late`, which was broadcast before it.
@@ -34,10 +34,15 @@ impl Inversion {
         let late = end.message(self.late);
         let node = end.name(self.node);
 
-        let mut points = order_at_the_sender(early_number, late_number, end.ledger.stream(sender).reporting);
-        points.push(Point::delivery(self.early_at, node, early_number, format!("{node} has not delivered {late} yet")));
+        let mut cited_ops = order_at_the_sender(early_number, late_number, end.ledger.stream(sender).reporting);
+        cited_ops.push(CitedOp::delivery(
+            self.early_at,
+            node,
+            early_number,
+            format!("{node} has not delivered {late} yet"),
+        ));
         if let Some(at) = self.late_at {
-            points.push(Point::delivery(at, node, late_number, "too late"));
+            cited_ops.push(CitedOp::delivery(at, node, late_number, "too late"));
         }
 
         let consequence_of = match self.already_reported {
@@ -47,7 +52,7 @@ impl Inversion {
         };
         Proof {
             sentence: self.sentence(sender, end),
-            points,
+            cited_ops,
             nodes: vec![self.node, sender],
             messages: vec![early_number, late_number],
             shape: if self.late_at.is_some() { "swap" } else { "gap" },
@@ -70,7 +75,9 @@ impl Inversion {
 
         if self.late_at.is_some() {
             format!("{node} delivered {early} before {late}, {why}")
-        } else if end.ledger.logs.gaps.is_after(self.node, 0) || end.ledger.nodes.get(self.node).ever(self.late) {
+        } else if end.ledger.logs.gaps.is_after(self.node, 0)
+            || end.ledger.nodes.get(self.node).has_ever_delivered(self.late)
+        {
             // "Never" would claim too much: the node's log may lack lines (after line 0, so anywhere), or the node
             // delivered the message at some point, perhaps before a restart.
             format!("{node} skipped {late} and delivered {early}, {why}")
@@ -86,15 +93,15 @@ impl Inversion {
 
 /// The ops that prove that `late` comes before `early`: the two broadcasts if the sender reports them, or else the
 /// acknowledgement of one and the client's later request for the other.
-fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<Point> {
+fn order_at_the_sender(early: Message, late: Message, reporting: Reporting) -> Vec<CitedOp> {
     let first = format!("m{late} comes before m{early}");
     let second = format!("after m{late}, so m{late} must come first everywhere");
     match reporting {
         Reporting::Reports => {
-            vec![Point::find(OpRef::Broadcast(late), first), Point::find(OpRef::Broadcast(early), second)]
+            vec![CitedOp::find(OpRef::Broadcast(late), first), CitedOp::find(OpRef::Broadcast(early), second)]
         }
         Reporting::Silent | Reporting::Unknown => {
-            vec![Point::find(OpRef::Acknowledgement(late), first), Point::find(OpRef::Request(early), second)]
+            vec![CitedOp::find(OpRef::Acknowledgement(late), first), CitedOp::find(OpRef::Request(early), second)]
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::linearizability::brute_force::has_order;
 use crate::linearizability::core::core;
 use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::{NULL, Node};
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::Ending;
 use crate::steps;
 use crate::text::shortened;
@@ -75,17 +75,17 @@ pub fn explain_violation(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proo
             &format!("; the proof takes {} operations, and here are the last {OPERATIONS_SHOWN}", violation.core.len());
     }
 
-    let mut points: Vec<Point> = violation.shown().map(|operation| violation.point(operation, end)).collect();
+    let mut cited_ops: Vec<CitedOp> = violation.shown().map(|operation| violation.cited_op(operation, end)).collect();
     if let Some(refused) = violation.refused() {
         let by = format!("client {}", refused.client);
         let node = end.name(refused.node);
         sentence += &format!("; {node} refused {by}'s request to write it");
         let what = format!("gets a refusal from {node}");
-        points.push(Point::known(refused.answered, &by, what, "a refused write must not take effect"));
+        cited_ops.push(CitedOp::known(refused.answered, &by, what, "a refused write must not take effect"));
     }
     Ok(Proof {
         sentence,
-        points,
+        cited_ops,
         nodes: violation.nodes(),
         messages: Vec::new(),
         shape: violation.shape(),
@@ -322,7 +322,7 @@ impl Violation<'_> {
     }
 
     /// An operation as an op of the witness, with its interval (a [`Bar`]) for the diagram.
-    fn point(&self, operation: &TimedOperation, end: &Ending<'_>) -> Point {
+    fn cited_op(&self, operation: &TimedOperation, end: &Ending<'_>) -> CitedOp {
         let request = self.problem.request(operation);
         let node = end.name(request.node);
         let what = self.problem.label(operation);
@@ -344,13 +344,13 @@ impl Violation<'_> {
 
         let at = if has_answer { request.answered } else { request.asked };
         let process = format!("client {}", request.client);
-        let point = Point::known(
+        let cited_op = CitedOp::known(
             at,
             &process,
             format!("{} at {node}", self.problem.step_text(operation)),
             self.fact(operation),
         );
-        self.problem.tag_point(operation, point.with_bar(bar))
+        self.problem.tag_point(operation, cited_op.with_bar(bar))
     }
 
     /// The note beside an operation in the witness; empty if there is nothing to add.
@@ -429,12 +429,12 @@ impl Problem<'_> {
     }
 
     /// Tags an op of the witness for reports: as a read, or with the value that it writes if that is a number.
-    pub fn tag_point(&self, operation: &TimedOperation, point: Point) -> Point {
+    pub fn tag_point(&self, operation: &TimedOperation, cited_op: CitedOp) -> CitedOp {
         match self.original(operation).action {
-            Action::Read(_) => point.doing(steps::Action::Reads),
-            Action::Differs(_) => point,
+            Action::Read(_) => cited_op.doing(steps::Action::Reads),
+            Action::Differs(_) => cited_op,
             Action::Write(value) | Action::Cas(_, value) | Action::Append(value) => {
-                point.about(self.value(value).parse().map(steps::Subject::Value))
+                cited_op.about(self.value(value).parse().map(steps::Subject::Value))
             }
         }
     }

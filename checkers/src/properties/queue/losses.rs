@@ -7,8 +7,8 @@
 use super::proof;
 use super::record::{QueueHistory, Reply};
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Close, Ending, Finding, Remark, listed};
+use crate::proof::{CitedOp, OpRef, Proof};
+use crate::property::{Close, Ending, Finding, Note, listed};
 use crate::tally::{Rank, Tally};
 use crate::unknown::{Unknown, UnknownKind};
 
@@ -36,11 +36,11 @@ struct Missing {
 pub fn losses(record: &QueueHistory, end: &Ending<'_>) -> Finding {
     let (returned, missing) = missing(record);
     // An op whose element is unreadable takes precedence over all other reasons for an unknown result.
-    let mut finding = Finding::of_safety(Tally::new(), returned as u64).or_unknown(record.unreadable.clone());
+    let mut finding = Finding::of_safety(Tally::new(), returned as u64).unknown_if_held(record.unreadable.clone());
     let Some(first) = missing.first() else { return finding };
     let empties = match final_empty_replies(record, end) {
         Ok(empties) => empties,
-        Err(why) => return finding.or_unknown(Some(first.unknown_because(&why))),
+        Err(why) => return finding.unknown_if_held(Some(first.unknown_because(&why))),
     };
 
     // An element that was acknowledged after one of these dequeues began may still be waiting in the queue.
@@ -77,7 +77,7 @@ pub fn losses(record: &QueueHistory, end: &Ending<'_>) -> Finding {
         "{} of {total} acknowledged elements never came out, and only dequeues without a reply excuse them",
         gone.len()
     );
-    Finding { remark: Some(Remark::Excused(excused)), ..finding.or_unknown(unknown) }
+    Finding { note: Some(Note::Excused(excused)), ..finding.unknown_if_held(unknown) }
 }
 
 /// Whether so many elements need an excuse that the run earns no OK.
@@ -152,9 +152,9 @@ impl Missing {
 
         let mut shown: Vec<&Reply> = empties.iter().take(WITNESS_DEQUEUES_MAX).collect();
         shown.sort_by_key(|reply| reply.at);
-        let mut points = vec![Point::find(OpRef::Line(self.acknowledged), format!("{name} must survive"))];
-        points.extend(
-            shown.iter().map(|reply| Point::find(OpRef::Line(reply.at), format!("no client got {name}{again}"))),
+        let mut cited_ops = vec![CitedOp::find(OpRef::Line(self.acknowledged), format!("{name} must survive"))];
+        cited_ops.extend(
+            shown.iter().map(|reply| CitedOp::find(OpRef::Line(reply.at), format!("no client got {name}{again}"))),
         );
 
         let nodes = listed(empties.iter().map(|reply| end.name(reply.node).to_owned()).collect());
@@ -168,6 +168,6 @@ impl Missing {
         }
 
         let nodes = std::iter::once(self.acknowledged_by).chain(shown.iter().map(|reply| reply.node)).collect();
-        proof("lost-element", sentence, points, nodes)
+        proof("lost-element", sentence, cited_ops, nodes)
     }
 }

@@ -7,7 +7,7 @@
 
 use super::proof;
 use super::record::{Element, QueueHistory, Reply};
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::{Rank, Tally};
 
@@ -68,7 +68,7 @@ pub(super) fn check_order(record: &QueueHistory, end: &Ending<'_>) -> Finding {
             tally.add(None, Rank::First, early.first_asked.at, || overtaking_proof(early, late, end));
         }
     }
-    Finding::of_safety(tally, exercised).or_unknown(unknown.or_else(|| repeated_enqueue(record)))
+    Finding::of_safety(tally, exercised).unknown_if_held(unknown.or_else(|| repeated_enqueue(record)))
 }
 
 /// Why the order is unknown, if a value was enqueued more than once.
@@ -86,10 +86,10 @@ fn overtaking_proof(early: &ElementTimes, late: &ElementTimes, end: &Ending<'_>)
         (late.first_returned.at, format!("{b} leaves first")),
         (early.first_asked.at, format!("{a} was still in the queue")),
     ]);
-    let points = facts.map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let cited_ops = facts.map(|(line, fact)| CitedOp::find(OpRef::Line(line), fact)).collect();
     let node = late.first_returned.node;
     let sentence = format!("{} returned {b} while {a}, which was enqueued earlier, was still waiting", end.name(node));
-    proof("overtaken", sentence, points, vec![node, early.first_asked.node])
+    proof("overtaken", sentence, cited_ops, vec![node, early.first_asked.node])
 }
 
 impl ElementTimes {

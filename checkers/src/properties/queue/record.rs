@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::ledger::messages::Id;
-use crate::ledger::reads::whole;
+use crate::ledger::reads::as_integer;
 use crate::ledger::requests::RecordedRequest;
 use crate::ledger::values::Values;
 use crate::op::{Kind, Node};
@@ -125,9 +125,9 @@ impl QueueHistory {
 
     /// Interns a value in a canonical form: some languages write 17 as 17.0, and most keep no order in a map.
     fn id(&mut self, value: &Value) -> Id {
-        let mut value = whole(value).map_or_else(|| value.clone(), Value::from);
+        let mut value = as_integer(value).map_or_else(|| value.clone(), Value::from);
         value.sort_all_objects();
-        self.values.place(&value)
+        self.values.intern(&value)
     }
 }
 

@@ -7,7 +7,7 @@ use super::{heal_point, unavailable_node};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
-use crate::proof::{Point, Proof};
+use crate::proof::{CitedOp, Proof};
 use crate::property::{Ending, NodeReport, ReportContent};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
@@ -65,13 +65,13 @@ impl Exit {
         let name = end.name(node);
         let after = seconds(at.time - healed.time);
         let error = error.as_ref().map(|error| format!(": {error}"));
-        let exit = Point::known(*at, name, format!("loses {daemon} ({status})"), "the time to settle is over");
+        let exit = CitedOp::known(*at, name, format!("loses {daemon} ({status})"), "the time to settle is over");
         Proof {
             sentence: format!(
                 "{daemon} on {name} still exited ({status}) {after} after the heal{}",
                 error.unwrap_or_default()
             ),
-            points: vec![heal_point(healed, end), exit],
+            cited_ops: vec![heal_point(healed, end), exit],
             nodes: vec![node],
             messages: Vec::new(),
             shape: "keeps-exiting",

@@ -1,17 +1,17 @@
 //! Finds the keys, locks and logs that stay without service after the heal, while the rest of the system is back.
 
-use crate::ledger::attempts::{Access, Part};
+use crate::ledger::attempts::{Access, DataItem};
 use crate::ledger::faults::Moment;
-use crate::ledger::parts::{Failures, PartState};
+use crate::ledger::parts::{DataItemState, Failures};
 use crate::ledger::service::Period;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::Ending;
 use crate::text::seconds;
 
 /// A key, lock or log for which every request of one kind (read or write) failed after the heal.
 pub(super) struct Unserved<'a> {
-    part: &'a Part,
-    state: &'a PartState,
+    part: &'a DataItem,
+    state: &'a DataItemState,
     access: Access,
 }
 
@@ -39,13 +39,13 @@ impl Unserved<'_> {
         let last = failures.last.0;
         let since_ns = failures.since_ns.max(end.ledger.parts.back_ns?);
         let is_long = last.time >= failures.owed_ns.saturating_add(settle_ns) && last.time >= since_ns + settle_ns / 2;
-        let before = end.ledger.service.of(Period::Calm).and(&end.ledger.service.of(Period::Faulty));
+        let before = end.ledger.service.of(Period::FaultFree).and(&end.ledger.service.of(Period::Faulty));
         // A system that never took a write, or never served a read, was probably set up wrongly.
         let was_read =
-            |state: &PartState| state.of(Access::Read).last_success.is_some() || state.of(Access::Read).is_back;
+            |state: &DataItemState| state.of(Access::Read).last_success.is_some() || state.of(Access::Read).is_back;
         let must_be_served = match self.access {
             Access::Read => end.ledger.parts.all.values().any(was_read),
-            Access::Write => matches!(self.part, Part::Requests(_)) || before.writes().succeeded > 0,
+            Access::Write => matches!(self.part, DataItem::Requests(_)) || before.writes().succeeded > 0,
         };
         if !is_long || !must_be_served || !end.correct().iter().all(|node| failures.nodes.contains(node)) {
             return None;
@@ -53,13 +53,13 @@ impl Unserved<'_> {
 
         let attempt_point = |(at, error): &(Moment, Option<String>), which: &str| {
             let error = error.as_ref().map_or(String::new(), |error| format!(": {error}"));
-            Point::find(OpRef::Line(at.index), format!("the {which} attempt{error}"))
+            CitedOp::find(OpRef::Line(at.index), format!("the {which} attempt{error}"))
         };
-        let mut points =
-            vec![Point::find(OpRef::Line(served.index), "the last success"), super::heal_point(healed, end)];
-        points.push(attempt_point(&failures.first, "first"));
+        let mut cited_ops =
+            vec![CitedOp::find(OpRef::Line(served.index), "the last success"), super::heal_point(healed, end)];
+        cited_ops.push(attempt_point(&failures.first, "first"));
         if first != last {
-            points.push(attempt_point(&failures.last, "last"));
+            cited_ops.push(attempt_point(&failures.last, "last"));
         }
 
         let sentence = format!(
@@ -70,13 +70,13 @@ impl Unserved<'_> {
             self.errors(),
         );
         let shape = match (self.part, self.access) {
-            (Part::Requests(_), _) => "unserved",
+            (DataItem::Requests(_), _) => "unserved",
             (_, Access::Read) => "unreadable",
             (_, Access::Write) => "unwritable",
         };
         Some(Proof {
             sentence,
-            points,
+            cited_ops,
             nodes: end.processes.to_vec(),
             messages: Vec::new(),
             shape,
@@ -93,7 +93,7 @@ impl Unserved<'_> {
             self.state.last_success(self.access).is_some() || end.ledger.parts.rewrite.is_some_and(is_rewritten);
         // Without the final rewrite of all keys, nobody has waited for a lease or repeated a write.
         let was_retried = self.access == Access::Read || end.ledger.parts.rewrite.is_some();
-        (must_be_served && was_retried && !matches!(self.part, Part::Requests(_)))
+        (must_be_served && was_retried && !matches!(self.part, DataItem::Requests(_)))
             .then(|| format!("{} after the heal{}", self.describe(), self.errors()))
     }
 
@@ -109,8 +109,8 @@ impl Unserved<'_> {
     fn describe(&self) -> String {
         let part = self.part;
         match (part, self.access) {
-            (Part::Requests(_), _) => format!("no {part} request succeeded"),
-            (Part::Lock(_), _) => format!("nobody got {part}"),
+            (DataItem::Requests(_), _) => format!("no {part} request succeeded"),
+            (DataItem::Lock(_), _) => format!("nobody got {part}"),
             (_, Access::Read) => format!("no read of {part} succeeded"),
             (_, Access::Write) => format!("no write of {part} succeeded"),
         }

@@ -12,7 +12,7 @@ use crate::ledger::logs::estimates::send_times::Certainty;
 use crate::ledger::logs::lost_lines::Excuse;
 use crate::ledger::messages::Id;
 use crate::op::Node;
-use crate::proof::{OpRef, Point, Proof};
+use crate::proof::{CitedOp, OpRef, Proof};
 use crate::property::{Ending, Finding};
 use crate::tally::Rank;
 
@@ -30,7 +30,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
     // `processes` lists all nodes, including those that have left the cluster.
     let nodes = Vec::from_iter(end.processes.iter().copied().filter(|node| is_comparable(*node, ledger)));
     // This check needs a log that has deliveries after a kill may have lost lines.
-    if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_cut(*node)) {
+    if finding.tally.count(|_| true) > 0 || !nodes.iter().any(|node| ledger.logs.delivers_after_lost_lines(*node)) {
         return finding;
     }
 
@@ -45,7 +45,7 @@ pub(super) fn check_skips_after_kills(mut finding: Finding, end: &Ending<'_>) ->
         }
         likely_skips += 1;
     }
-    finding.or_unknown(ledger.logs.implausible(likely_skips))
+    finding.unknown_if_held(ledger.logs.implausible(likely_skips))
 }
 
 /// Whether only kills have taken lines from the log of a node.
@@ -54,7 +54,7 @@ fn is_comparable(node: Node, ledger: &Ledger) -> bool {
     // Lines are missing somewhere (after line 0), or a delivery was left out as ambiguous at any time.
     let has_other_holes = ledger.logs.gaps.is_after(node, 0) || ledger.logs.is_ambiguous_before(node, u64::MAX);
     // Deliveries are also unknown if the node lost its memory or installed an unknown snapshot, or joined late.
-    let has_full_past = !state.gone && state.owes_from.is_none();
+    let has_full_past = !state.gone && state.first_owed_id.is_none();
     has_full_past && !has_other_holes
 }
 
@@ -76,18 +76,19 @@ fn find_skip(node: Node, other: Node, certainty: Certainty, end: &Ending<'_>) ->
     let mut earlier = Bits::default();
     let (position, skipped) = logs.events.deliveries(other).find(|(_, id)| {
         earlier.insert(id.at());
-        !ledger.nodes.get(node).ever(*id) && !logs.lost.excuse(node, *id).is_some_and(is_accepted)
+        !ledger.nodes.get(node).has_ever_delivered(*id) && !logs.lost.excuse(node, *id).is_some_and(is_accepted)
     })?;
     let line = logs.events.of_node(other)[position].at.index;
 
     // Find a message of `node` that `other` can't have delivered by then: not in its log, not in a lost line, and not
     // in a lost line that a later redelivery repeats. `lost.may_repeat` says that the system may redeliver, and
     // `excuse.line` is the first kill that can hide the delivery.
-    let may_repeat = certainty == Certainty::Proven && logs.lost.may_repeat && logs.is_cut_before(other, line);
+    let may_repeat =
+        certainty == Certainty::Proven && logs.lost.may_repeat && logs.may_lack_deliveries_before(other, line);
     let (_, later) = logs.events.deliveries(node).find(|(_, id)| {
         let may_be_lost = logs.lost.excuse(other, *id).is_some_and(|excuse| is_accepted(excuse) && excuse.line < line);
         let may_be_earlier =
-            earlier.contains(id.at()) || may_be_lost || (may_repeat && ledger.nodes.get(other).ever(*id));
+            earlier.contains(id.at()) || may_be_lost || (may_repeat && ledger.nodes.get(other).has_ever_delivered(*id));
         !may_be_earlier
     })?;
     Some(Skip { node, other, skipped, later })
@@ -99,9 +100,12 @@ impl Skip {
         let [skipped, later] = [self.skipped, self.later].map(|id| end.ledger.messages.get(id).number);
         Proof {
             sentence: format!("{node} delivered m{later} but never m{skipped}, which {other} delivered first"),
-            points: vec![
-                Point::find(OpRef::DeliveryAt(skipped, self.other), format!("{other} has not delivered m{later} yet")),
-                Point::find(OpRef::DeliveryAt(later, self.node), format!("{node} has skipped m{skipped}")),
+            cited_ops: vec![
+                CitedOp::find(
+                    OpRef::DeliveryAt(skipped, self.other),
+                    format!("{other} has not delivered m{later} yet"),
+                ),
+                CitedOp::find(OpRef::DeliveryAt(later, self.node), format!("{node} has skipped m{skipped}")),
             ],
             nodes: vec![self.node, self.other],
             messages: vec![skipped, later],

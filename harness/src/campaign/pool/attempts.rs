@@ -97,10 +97,10 @@ impl WorkerPool<'_> {
                     let why = format!("{}, perhaps for lack of {limit}, and was not repeated in time", draft.class.why);
                     result
                         .earlier_without_verdict
-                        .get_or_insert(Class::new(RunOutcome::Undecided(Doubt::Unchecked), why));
+                        .get_or_insert(Class::new(RunOutcome::NoVerdict(Doubt::Unchecked), why));
                 }
                 draft.class =
-                    Class::new(RunOutcome::Undecided(Doubt::Harness), "it was too close to a limit of the host");
+                    Class::new(RunOutcome::NoVerdict(Doubt::Harness), "it was too close to a limit of the host");
             } else if attempt.is_crowded_start {
                 draft.class.why += &format!("; {BUSY_HOST}");
             } else if draft.class.undecided().is_some() {
@@ -138,7 +138,7 @@ impl WorkerPool<'_> {
         attempt.is_final = match attempt.outcome {
             // In virtual time, a plan always gives the same history.
             RunOutcome::Untested { gap: Gap::PlantedBug, .. } => cell.executor != Executor::Processes,
-            RunOutcome::Undecided(_) => attempt.is_final || cell.executor != Executor::Processes,
+            RunOutcome::NoVerdict(_) => attempt.is_final || cell.executor != Executor::Processes,
             // Reports list the exits that a fault has excused, and the worklist the items that were tried.
             _ => {
                 result.draft.line.excused_exits().next().is_some()
@@ -160,7 +160,7 @@ impl WorkerPool<'_> {
 
         let mut draft = Draft::in_memory(k, cell, plan, &judged, &facts, self.context.folder.path());
         let is_plain =
-            cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Held | RunOutcome::Untested { .. });
+            cell.planted.is_none() && matches!(draft.class.outcome, RunOutcome::Ok | RunOutcome::Untested { .. });
         if !is_plain && !self.skip_repeat(cell, &mut draft.line, slot) {
             return Ok(None);
         }
@@ -190,11 +190,11 @@ impl WorkerPool<'_> {
         }
 
         let mut attempt = attempt_with(draft.class.outcome.clone(), &run, &cell.system, plan);
-        let lacks_verdict = matches!(attempt.outcome, RunOutcome::Undecided(_));
+        let lacks_verdict = matches!(attempt.outcome, RunOutcome::NoVerdict(_));
         // A search fills the host on purpose. That is only too much if it costs verdicts.
         attempt.is_late &= planned.is_none() || lacks_verdict;
-        let may_lack_cpu = attempt.outcome == RunOutcome::Undecided(Doubt::NeverStarted) && !attempt.is_final;
-        if may_lack_cpu && load.since_last_look() >= FULL_PERCENT {
+        let may_lack_cpu = attempt.outcome == RunOutcome::NoVerdict(Doubt::NeverStarted) && !attempt.is_final;
+        if may_lack_cpu && load.since_last_sample() >= FULL_PERCENT {
             attempt.was_host_busy = true;
             draft.line.reached.get_or_insert_default().was_host_busy = true;
         }
@@ -223,10 +223,10 @@ fn class_in_search(
     // system can serve.
     let is_unfair = observed.as_ref().is_some_and(|observed| observed.is_unstarted || planned.saturates && !is_final);
     match draft.class.outcome {
-        RunOutcome::Undecided(_) if is_unfair && awaited.is_none() => {
+        RunOutcome::NoVerdict(_) if is_unfair && awaited.is_none() => {
             Class::new(RunOutcome::untested(Gap::Everything), &draft.class.why)
         }
-        RunOutcome::Held if planned.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
+        RunOutcome::Ok if planned.items.is_some() && draft.line.bites.values().all(|count| *count == 0) => {
             Class::new(RunOutcome::untested(Gap::Recording), "a recording without faults")
         }
         _ => draft.class.clone(),

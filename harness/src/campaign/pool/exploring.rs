@@ -120,7 +120,7 @@ fn batch_line(
     let class = match kept {
         Some(KeptRun { verdict, reason: KeptFor::NoVerdict { doubt, why }, .. }) => {
             line.ops = verdict.counts.ops;
-            Class::new(RunOutcome::Undecided(if doubt == Doubt::NeverStarted { doubt } else { Doubt::Unchecked }), why)
+            Class::new(RunOutcome::NoVerdict(if doubt == Doubt::NeverStarted { doubt } else { Doubt::Unchecked }), why)
         }
         Some(KeptRun { verdict, reason: KeptFor::Failure(group), .. }) => {
             line.ops = verdict.counts.ops;
@@ -130,7 +130,7 @@ fn batch_line(
         }
         _ if states == 0 => untested("no crash state was tried"),
         _ if !has_checked_data => untested("no crash state had acknowledged data to check"),
-        _ => Class::new(RunOutcome::Held, format!("{states} crash states")),
+        _ => Class::new(RunOutcome::Ok, format!("{states} crash states")),
     };
     Draft::of_line(line, class).into_line()
 }

@@ -29,7 +29,7 @@ impl OrderedStarts {
             let (k, outcome) = entry.remove_entry();
             // A run of an earlier invocation in between counts as a successful start, which ends a streak of failures.
             if earlier.within(self.counted.min(k)..k, 1).next().is_some() {
-                self.starts.add(&RunOutcome::Held);
+                self.starts.add(&RunOutcome::Ok);
             }
             self.starts.add(&outcome);
             self.counted = k + 1;

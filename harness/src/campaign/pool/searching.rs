@@ -203,7 +203,7 @@ impl WorkerPool<'_> {
             return Ok(Some(result));
         }
         if let Some(awaited) = result.awaited.take() {
-            let unchecked = |why| Class::new(RunOutcome::Undecided(Doubt::Unchecked), why);
+            let unchecked = |why| Class::new(RunOutcome::NoVerdict(Doubt::Unchecked), why);
             if planned.was_cut {
                 // The run has had all its time. Without a result, every later search would begin with it.
                 result.draft.class =
@@ -226,7 +226,7 @@ impl WorkerPool<'_> {
 
         let has_failed_start = result.observed.as_ref().is_none_or(|observed| observed.has_mistake);
         if has_failed_start
-            && result.draft.class.outcome != RunOutcome::Undecided(Doubt::CrashedAtStart)
+            && result.draft.class.outcome != RunOutcome::NoVerdict(Doubt::CrashedAtStart)
             && let Some(draw) = self.invalid_draw(cell, plan, slot)?
         {
             result.draft.class = Class::new(RunOutcome::untested(Gap::Everything), draw.in_words());

@@ -47,7 +47,7 @@ impl Draft {
 
     /// A run that temblor could not make.
     pub fn broken(k: u64, cell: &Cell, plan: &Plan, why: String) -> Self {
-        Self::new(k, cell, plan, Class::new(RunOutcome::Undecided(Doubt::Harness), why))
+        Self::new(k, cell, plan, Class::new(RunOutcome::NoVerdict(Doubt::Harness), why))
     }
 
     /// A judged run, with all that it reached.
@@ -84,7 +84,7 @@ impl Draft {
     pub(super) fn of_verdict(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, class: Class) -> Self {
         let class = match cell.planted {
             Some(bug) if violates(verdict, bug.property) => {
-                Class::new(RunOutcome::Held, format!("{} violated {}", bug.name, bug.property))
+                Class::new(RunOutcome::Ok, format!("{} violated {}", bug.name, bug.property))
             }
             Some(bug) => Class::new(
                 RunOutcome::untested(Gap::PlantedBug),
@@ -117,11 +117,11 @@ impl Draft {
     pub fn into_line(self) -> RunLine {
         let Self { mut line, class: Class { outcome, why, declared_by }, has_planted_bug } = self;
         let reason = match outcome {
-            RunOutcome::Undecided(Doubt::Harness) | RunOutcome::Untested { gap: Gap::PlantedBug, .. } => None,
-            RunOutcome::Undecided(doubt) => Some(MarkReason::of(doubt)),
+            RunOutcome::NoVerdict(Doubt::Harness) | RunOutcome::Untested { gap: Gap::PlantedBug, .. } => None,
+            RunOutcome::NoVerdict(doubt) => Some(MarkReason::of(doubt)),
             RunOutcome::Untested { gap: Gap::Recording, .. } => Some(MarkReason::Recording),
             RunOutcome::Untested { .. } => Some(MarkReason::Other),
-            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => None,
+            RunOutcome::Ok | RunOutcome::Failed | RunOutcome::Expected => None,
         };
         if reason.is_some() {
             let reached = line.reached.get_or_insert_default();
@@ -130,7 +130,7 @@ impl Draft {
             reached.expected.extend(declared_by.map(|label| (label, 1)));
         }
 
-        let is_found = has_planted_bug && outcome == RunOutcome::Held;
+        let is_found = has_planted_bug && outcome == RunOutcome::Ok;
         RunLine { mark: if is_found { RunMark::Found } else { RunMark::of_outcome(&outcome) }, why, ..line }
     }
 

@@ -10,7 +10,7 @@ use super::expected_causes::ExpectedCauses;
 use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::undecided::UndecidedRuns;
+use crate::runner::engine::undecided::NoVerdictRuns;
 use crate::runner::sources::explore::{ExplorationCounts, add_all};
 use crate::store::excused_exits::ExcusedExits;
 use crate::store::load_failures::LoadFailures;
@@ -116,8 +116,8 @@ pub struct Reached {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_host_busy: bool,
     /// Of a cell of the summary, or of a series: the runs without a verdict.
-    #[serde(skip_serializing_if = "UndecidedRuns::is_empty")]
-    pub(crate) undecided: UndecidedRuns,
+    #[serde(skip_serializing_if = "NoVerdictRuns::is_empty")]
+    pub(crate) undecided: NoVerdictRuns,
     /// Of one run, or of a cell of the summary: why it proves nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<MarkReason>,

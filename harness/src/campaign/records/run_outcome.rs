@@ -4,15 +4,15 @@ use super::line_state::MarkReason;
 use super::record::RunLine;
 use super::status::RunMark;
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::engine::undecided::Undecided;
+use crate::runner::engine::undecided::NoVerdict;
 
 impl RunLine {
     /// Why the run has no verdict, if it has none.
-    pub(crate) fn undecided(&self) -> Option<Undecided> {
+    pub(crate) fn undecided(&self) -> Option<NoVerdict> {
         let was_host_busy = self.reached.as_ref().is_some_and(|reached| reached.was_host_busy);
         match self.outcome() {
-            RunOutcome::Undecided(doubt) if self.mark == RunMark::NoVerdict => {
-                Some(Undecided { was_host_busy, ..Undecided::new(doubt, &self.why) })
+            RunOutcome::NoVerdict(doubt) if self.mark == RunMark::NoVerdict => {
+                Some(NoVerdict { was_host_busy, ..NoVerdict::new(doubt, &self.why) })
             }
             _ => None,
         }
@@ -26,8 +26,8 @@ impl RunLine {
         let reasons = earlier.reached.iter().flat_map(|replaced| replaced.repeated_because.clone());
         reached.repeated_because.splice(..0, reasons.chain([earlier.why.clone()]));
         earlier.reached.iter().for_each(|replaced| reached.undecided.add_all(&replaced.undecided));
-        if let Some(Undecided { doubt: doubt @ (Doubt::Host | Doubt::Unchecked), why, .. }) = earlier.undecided() {
-            reached.undecided.add(Undecided::new(doubt, &format!("repeated, because {why}")), None);
+        if let Some(NoVerdict { doubt: doubt @ (Doubt::Host | Doubt::Unchecked), why, .. }) = earlier.undecided() {
+            reached.undecided.add(NoVerdict::new(doubt, &format!("repeated, because {why}")), None);
         }
     }
 
@@ -57,14 +57,14 @@ impl RunLine {
         match self.mark {
             RunMark::Violation if self.is_expected() => RunOutcome::Expected,
             RunMark::Violation => RunOutcome::Failed,
-            RunMark::Ok | RunMark::Found | RunMark::Missed => RunOutcome::Held,
+            RunMark::Ok | RunMark::Found | RunMark::Missed => RunOutcome::Ok,
             RunMark::HardlyTested => RunOutcome::untested(Gap::Everything),
             // A batch of an exploration stands for many states, and none of them may lack a verdict.
             RunMark::NoVerdict if self.reached.as_ref().is_some_and(|reached| reached.explored.is_some()) => {
-                RunOutcome::Undecided(Doubt::Unchecked)
+                RunOutcome::NoVerdict(Doubt::Unchecked)
             }
-            RunMark::NoVerdict => RunOutcome::Undecided(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),
-            RunMark::DidNotRun => RunOutcome::Undecided(Doubt::Harness),
+            RunMark::NoVerdict => RunOutcome::NoVerdict(self.reason().map_or(Doubt::Unchecked, MarkReason::doubt)),
+            RunMark::DidNotRun => RunOutcome::NoVerdict(Doubt::Harness),
         }
     }
 
@@ -78,12 +78,12 @@ impl RunMark {
     /// The mark that the journal stores for a run with this outcome.
     pub(super) fn of_outcome(outcome: &RunOutcome) -> Self {
         match outcome {
-            RunOutcome::Held => Self::Ok,
+            RunOutcome::Ok => Self::Ok,
             RunOutcome::Failed | RunOutcome::Expected => Self::Violation,
             RunOutcome::Untested { gap: Gap::PlantedBug, .. } => Self::Missed,
             RunOutcome::Untested { .. } => Self::HardlyTested,
-            RunOutcome::Undecided(Doubt::Harness) => Self::DidNotRun,
-            RunOutcome::Undecided(_) => Self::NoVerdict,
+            RunOutcome::NoVerdict(Doubt::Harness) => Self::DidNotRun,
+            RunOutcome::NoVerdict(_) => Self::NoVerdict,
         }
     }
 }

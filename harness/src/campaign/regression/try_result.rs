@@ -162,7 +162,7 @@ impl TryJudge<'_> {
         let outcome = Tolerance::RUNS.apply(RunOutcome::with_exit(&run.record.judged, run.exit()));
         let is_virtual = self.settings.executor != Executor::Processes;
         let is_excused = is_virtual && judged.judgement == Judgement::Valid && !outcome.never_started();
-        if run.is_aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_excused {
+        if run.is_aborted || matches!(outcome, RunOutcome::NoVerdict(_)) && !is_excused {
             return Ok(TryResult::NoVerdict(reason(verdict)));
         }
 
@@ -292,7 +292,7 @@ impl TryJudge<'_> {
 fn why_not_served(run: &ExecutedRun, outcome: &RunOutcome) -> Option<String> {
     let verdict = run.record.verdict();
     match outcome {
-        RunOutcome::Held => None,
+        RunOutcome::Ok => None,
         RunOutcome::Failed if verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0 => None,
         RunOutcome::Failed => Some("no request succeeded".to_owned()),
         // All that the run lacks is faults with an effect.

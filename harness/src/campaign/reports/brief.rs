@@ -12,7 +12,7 @@ use super::{coverage, explored, other_wordings};
 use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::Today;
 use crate::campaign::regression::earlier;
-use crate::campaign::search::report::Exploration;
+use crate::campaign::search::report::SearchReport;
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, clipped, counted, harmless, verdict_first, wrap};
@@ -26,7 +26,7 @@ const LABEL_WIDTH: usize = 12;
 
 /// The summary of the campaign in this folder; `None` if it is no search.
 pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
-    let search = Exploration::read(folder).filter(|_| explored::of_all(summary).is_none())?;
+    let search = SearchReport::read(folder).filter(|_| explored::of_all(summary).is_none())?;
     let mut text = failures(summary, folder) + &regressions(summary);
 
     let mut tested = Vec::from_iter(coverage::version_names(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
@@ -136,7 +136,7 @@ fn regressions(summary: &Summary) -> String {
 }
 
 /// All that was expected, excused, skipped or never hit.
-fn caveats(summary: &Summary, search: &Exploration, folder: &Path) -> String {
+fn caveats(summary: &Summary, search: &SearchReport, folder: &Path) -> String {
     let mut lines = coverage::caveats(summary);
     lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(search.warnings());
@@ -144,7 +144,7 @@ fn caveats(summary: &Summary, search: &Exploration, folder: &Path) -> String {
     paragraphs(&lines) + &coverage::unjudged_errors(summary) + &coverage::kept_runs_in_brief(summary, folder)
 }
 
-fn advice(summary: &Summary, search: &Exploration) -> &'static str {
+fn advice(summary: &Summary, search: &SearchReport) -> &'static str {
     let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
     match Exit::of_code(summary.exit) {
         Exit::Violation => "run `temblor explain` as above, to see what happened",

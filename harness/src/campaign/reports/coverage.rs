@@ -13,7 +13,7 @@ use crate::campaign::records::status::RunMark;
 use crate::host::text::counted;
 use crate::report::excused_losses;
 use crate::report::unexercised::Promises;
-use crate::runner::engine::undecided::UndecidedRuns;
+use crate::runner::engine::undecided::NoVerdictRuns;
 use crate::store::excused_exits::{ExcusedExits, list_with_runs};
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
@@ -38,7 +38,7 @@ pub(super) fn excused_exits(summary: &Summary) -> ExcusedExits {
 }
 
 /// The runs of a campaign that have no verdict.
-pub(super) fn undecided(summary: &Summary) -> UndecidedRuns {
+pub(super) fn undecided(summary: &Summary) -> NoVerdictRuns {
     Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).unwrap_or_default().undecided
 }
 

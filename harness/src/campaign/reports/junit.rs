@@ -12,7 +12,7 @@ use super::summary::{CellSummary, Summary};
 use crate::campaign::records::record::{Today, in_scenario};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::in_words;
-use crate::campaign::search::report::Exploration;
+use crate::campaign::search::report::SearchReport;
 use crate::host::text::harmless;
 
 /// The whole file; `folder` is that of the campaign.
@@ -47,7 +47,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
     }
     let mut other_cases = other_cases(summary);
-    for (what, number) in Exploration::read(folder).unwrap_or_default().cut().iter().zip(1..) {
+    for (what, number) in SearchReport::read(folder).unwrap_or_default().cut().iter().zip(1..) {
         other_cases.push((
             format!("cut short {number}"),
             Some(("skipped", format!("cut short when the search ended: {what}"))),

@@ -18,7 +18,7 @@ use crate::campaign::pool::disk_quota;
 use crate::campaign::records::folder::{before, name};
 use crate::campaign::records::reached;
 use crate::campaign::records::status::RunMark;
-use crate::campaign::search::report::Exploration;
+use crate::campaign::search::report::SearchReport;
 use crate::host::text::capitalised;
 use crate::report::html::{self, document, safe_text, word};
 
@@ -70,7 +70,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             }
             @for table in explored::tables(summary) { section { (table.markup()) } }
             (coverage(summary))
-            @if let Some(search) = Exploration::of(folder) { (search.section()) }
+            @if let Some(search) = SearchReport::of(folder) { (search.section()) }
             @if !campaigns.is_empty() { (trends(&campaigns)) }
             (where_and_when(summary, folder))
         }

@@ -26,10 +26,10 @@ use crate::campaign::records::{journal, migration, reached};
 use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::reports::summary::UNSTARTED;
-use crate::campaign::search::report::Exploration;
+use crate::campaign::search::report::SearchReport;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, verdict_first, wrap};
 use crate::report::violations;
-use crate::runner::sources::explore::{ACCOUNT, DATA};
+use crate::runner::sources::explore::{CRASH_REPORT, DATA};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -53,7 +53,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     // The coverage: which versions were tested, what the runs reached, and what a pass does not prove.
     text.extend(coverage::versions(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     text.push_str(&coverage(summary));
-    text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
+    text.extend(SearchReport::of(folder).map(|exploration| exploration.text()));
     text.push_str(&explored::text(summary));
     let lists = [coverage::unjudged_errors(summary), coverage::kept_runs(summary, folder)];
     text.extend(lists.iter().filter(|lines| !lines.is_empty()).map(|lines| format!("\n{lines}")));
@@ -101,7 +101,7 @@ fn failure_text(summary: &Summary, at: usize, folder: &Path) -> String {
 pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<String> {
     let run = folder.join(failure.folder.as_ref()?);
     // An exploration leaves its report, `crash.txt`, in the run's folder.
-    let is_explored = run.join(ACCOUNT).exists();
+    let is_explored = run.join(CRASH_REPORT).exists();
     if !is_explored {
         return None;
     }
@@ -142,7 +142,7 @@ pub fn closing(summary: &Summary) -> String {
 
 /// The closing line of the campaign in this folder. That of a search also counts the runs that were cut short.
 pub(super) fn closing_line(summary: &Summary, folder: &Path) -> String {
-    match Exploration::read(folder).map_or(0, |search| search.cut().len()) {
+    match SearchReport::read(folder).map_or(0, |search| search.cut().len()) {
         0 => closing(summary),
         cut => {
             format!("{}; {} cut short. Seed {}.", verdict(summary), counted(cut, "run was", "runs were"), summary.seed)

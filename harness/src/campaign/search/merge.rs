@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
-use super::report::{Exploration, FILE, ITEMS};
+use super::report::{FILE, ITEMS, SearchReport};
 use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::host::files::{read_text, read_within};
@@ -38,8 +38,8 @@ pub(crate) fn shards(shards: &[ShardFolder<'_>], merged: &CampaignFolder, name: 
         return result;
     }
 
-    let reports = shards.iter().filter_map(|shard| Exploration::read(shard.path)).collect();
-    Exploration::of_shards(reports, &learned, &rows).write(merged, entries, &learned, rows)?;
+    let reports = shards.iter().filter_map(|shard| SearchReport::read(shard.path)).collect();
+    SearchReport::of_shards(reports, &learned, &rows).write(merged, entries, &learned, rows)?;
     learned.save(&learned::path_for(merged.path(), name)?)?;
     result
 }

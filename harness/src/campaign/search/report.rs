@@ -47,7 +47,7 @@ const CHART: (u64, u64) = (600, 140);
 /// The content of `search.json`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Exploration {
+pub(crate) struct SearchReport {
     runs: u64,
     took_ms: u64,
     /// The behaviours that are known, those of earlier searches included.
@@ -87,7 +87,7 @@ impl Searcher {
     /// Writes `search.json`. `entries` is the content of the campaign's journal.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, entries: &Entries) -> Result<()> {
         let (mut report, learned, rows) = self.explored(definition)?;
-        if let Some(earlier) = Exploration::read(folder.path()) {
+        if let Some(earlier) = SearchReport::read(folder.path()) {
             report.merge_ineffective_faults(&earlier);
             report.invalid_draws.extend(earlier.invalid_draws);
         }
@@ -100,10 +100,10 @@ impl Searcher {
     }
 
     /// The report of this invocation, what is known about its systems, and the items.
-    pub(super) fn explored(&self, definition: &Definition) -> Result<(Exploration, Learned, Vec<Row>)> {
+    pub(super) fn explored(&self, definition: &Definition) -> Result<(SearchReport, Learned, Vec<Row>)> {
         // `planned` has each (system, fault) that was in a plan, and `effective` each that had an effect.
         let State { knowledge, sources, effective, planned, cut, .. } = &mut *self.state();
-        let mut report = Exploration { cut: cut.clone(), ..Exploration::default() };
+        let mut report = SearchReport { cut: cut.clone(), ..SearchReport::default() };
         report.invalid_draws.extend(knowledge.invalid_draws.iter().cloned());
 
         // Each cell has its sources of plans, which list their items as rows.
@@ -153,8 +153,8 @@ fn labelled(text: &str, system: &str, cells: &[&Cell]) -> String {
     if cells.iter().all(|cell| cell.system.name() == system) { text.to_owned() } else { format!("{system}: {text}") }
 }
 
-impl Exploration {
-    /// The report on all shards, without what [`Exploration::write`] adds.
+impl SearchReport {
+    /// The report on all shards, without what [`SearchReport::write`] adds.
     pub(super) fn of_shards(shards: Vec<Self>, learned: &Learned, rows: &[Row]) -> Self {
         let mut all = Self::default();
         // These lists only shrink as shards are added, so they begin as those of the first.

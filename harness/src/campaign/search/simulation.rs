@@ -99,7 +99,7 @@ impl Simulation<'_> {
             work.runs += 1;
             work.running += took;
 
-            let mut line = Draft::new(k, cell, planned.plan(), Class::new(RunOutcome::Held, "")).into_line();
+            let mut line = Draft::new(k, cell, planned.plan(), Class::new(RunOutcome::Ok, "")).into_line();
             line.took_ms = took.as_millis() as u64;
             self.searcher.learn(&request, &planned, Some(observed(&planned)), &mut line);
             self.searcher.save_if_due(self.definition, self.folder)?;

@@ -243,7 +243,7 @@ impl Project {
         let judged = History::open(folder.path()).unwrap().judge_typed(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
         let execution = Ok(ExecutedRun::new(folder, judged, Ending { is_aborted: is_stopped, ..Ending::default() }));
-        Finished { execution, took: Duration::ZERO, is_stopped, attempt: Attempt::new(RunOutcome::Held) }
+        Finished { execution, took: Duration::ZERO, is_stopped, attempt: Attempt::new(RunOutcome::Ok) }
     }
 }
 

@@ -74,7 +74,8 @@ impl Cell {
         let old = self.launch.real.as_ref()?.build_in_words();
         let new = self.launch.upgrade.as_ref().and_then(|new| Some(new.real.as_ref()?.build_in_words()));
         let upgrade = new.map_or(String::new(), |new| format!(", upgraded to {new}"));
-        let weakness = self.launch.real.as_ref()?.missing_weakness().map_or(String::new(), |text| format!("; {text}"));
+        let weakness =
+            self.launch.real.as_ref()?.already_fixed_note().map_or(String::new(), |text| format!("; {text}"));
         Some(format!("{}: {old}{upgrade}{weakness}", self.system.algorithm()))
     }
 

@@ -9,7 +9,7 @@ use temblor_checkers::options::Options;
 
 use crate::host::exit::usage;
 use crate::store::event_logs::files::{Cut, Settings, are_of_course};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 use crate::store::history::History;
 use crate::systems::daemons::RealSystem;
 
@@ -27,7 +27,7 @@ pub(crate) struct LogArgs {
     /// 'deliver=applied <id> at <pos>' (repeatable). If nodes share a file, add one like
     /// 'node=<node> |'. 'run=PATTERN' separates test runs
     #[arg(long, value_name = "EVENT=PATTERN", value_parser = text)]
-    text: Vec<(Key, String)>,
+    text: Vec<(PatternKey, String)>,
     /// Use the log patterns and promises from this description
     #[arg(long, value_name = "SYSTEM")]
     texts_from: Option<String>,
@@ -204,13 +204,14 @@ fn listed(names: &str) -> Vec<String> {
     names.split(',').map(|name| name.trim().to_owned()).collect()
 }
 
-fn text(argument: &str) -> Result<(Key, String), String> {
+fn text(argument: &str) -> Result<(PatternKey, String), String> {
     let (name, text) = argument.split_once('=').unwrap_or_default();
-    let keys = || Key::ALL.into_iter().chain(Key::OF_FILES);
+    let keys = || PatternKey::ALL.into_iter().chain(PatternKey::OF_FILES);
     match keys().find(|key| key.name() == name) {
         Some(key) if !text.is_empty() => Ok((key, key.with_owner(text))),
-        _ => {
-            Err(format!("write EVENT=PATTERN; the events are {}", keys().map(Key::name).collect::<Vec<_>>().join(", ")))
-        }
+        _ => Err(format!(
+            "write EVENT=PATTERN; the events are {}",
+            keys().map(PatternKey::name).collect::<Vec<_>>().join(", ")
+        )),
     }
 }

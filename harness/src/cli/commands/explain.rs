@@ -16,7 +16,7 @@ use crate::report::roster;
 use crate::report::violations::{Violation, in_full, is_broken, limit_of, notes_of, violations};
 use crate::report::{explanation, reading, summary};
 use crate::runner::engine::outcome::RunOutcome;
-use crate::runner::sources::explore::ACCOUNT;
+use crate::runner::sources::explore::CRASH_REPORT;
 use crate::store::history::History;
 use crate::systems::trust::{Consent, admit_checker};
 
@@ -53,7 +53,7 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         return Ok(Exit::Clean);
     }
     show(&in_words(&args.path, &history, &verdict, args.all, style)?, style)?;
-    if let Ok(account) = read_within(history.folder().unwrap_or(&args.path), ACCOUNT) {
+    if let Ok(account) = read_within(history.folder().unwrap_or(&args.path), CRASH_REPORT) {
         answer(&format!("\n{account}"))?;
     }
     Ok(Exit::Clean)

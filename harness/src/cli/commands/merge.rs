@@ -323,7 +323,7 @@ impl Failure {
         match line {
             Line::Run(run) => match run.outcome() {
                 RunOutcome::Failed => Some(Self::Violation),
-                RunOutcome::Undecided(Doubt::CrashedAtStart) => Some(Self::CrashAtStart),
+                RunOutcome::NoVerdict(Doubt::CrashedAtStart) => Some(Self::CrashAtStart),
                 _ => None,
             },
             Line::Regression(saved) if matches!(saved.today, Today::Fails | Today::FailsOtherwise) => {

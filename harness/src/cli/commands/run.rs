@@ -19,7 +19,7 @@ use crate::cli::{RunArgs, SearchArgs};
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
-use crate::host::terminal::follow_runs;
+use crate::host::terminal::show_run_events;
 use crate::host::text::counted;
 use crate::report::summary;
 use crate::runner::engine::settings::{RunSettings, Runner};
@@ -69,7 +69,7 @@ pub fn run(args: &RunArgs, search_args: &SearchArgs) -> Result<Exit> {
     let plans = Plans::new(args, &system)?;
     die_of_panics();
     if args.runs == 1 {
-        follow_runs();
+        show_run_events();
     }
     series::run_all(args, &runner(args, system, launch)?, &plans, search_args)
 }
@@ -285,7 +285,7 @@ fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execut
 
 /// The note for an OK run of a system that is meant to fail.
 fn unbroken_promises_note(real: &RealSystem) -> Option<String> {
-    if let Some(text) = real.missing_weakness() {
+    if let Some(text) = real.already_fixed_note() {
         return Some(text);
     }
     let names = real.broken_by_variant();

@@ -16,28 +16,28 @@ use crate::store::logs::last_lines;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::test_commands::{Execution, Test, When, junit};
 use crate::systems::daemons::{AdminCommand, Extent, Membership};
-use crate::testbed::machines::control::{DaemonOrder, JobId, Request, Response};
+use crate::testbed::machines::control::{CommandId, DaemonOrder, Request, Response};
 
 /// How many lines of a script's output the history gets.
 const LINES: usize = 20;
 
 impl ProcessExecutor<'_> {
     /// Sends a command to a node's machine. If that is impossible, the command ends as refused.
-    pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
+    pub(super) fn administer(&mut self, job: CommandId, node: usize, admin: Admin) {
         // A killed daemon may lose log lines. `confirm_kill` records that gap once the machine has responded.
-        if let (Admin::Daemon(daemon, DaemonOrder::Kill), JobId::Fault(fault)) = (&admin, job) {
+        if let (Admin::Daemon(daemon, DaemonOrder::Kill), CommandId::Fault(fault)) = (&admin, job) {
             self.expect_kill(fault, daemon);
         }
         self.node_handles[node].is_terminating |= admin == Admin::Terminate;
 
         // The servers are up by the first test. See whether tests can reach them without the network.
-        if job == JobId::Test(1) {
+        if job == CommandId::Test(1) {
             self.detect_shared_socket();
         }
 
         let is_test = matches!(admin, Admin::Test { .. });
         let request = self.request_for(job, node, admin).and_then(|mut request| {
-            if let Request::Test { job: JobId::Test(id), program, .. } = &mut request
+            if let Request::Test { job: CommandId::Test(id), program, .. } = &mut request
                 && is_test
             {
                 program.command = self.begin_suite(*id, node, std::mem::take(&mut program.command))?;
@@ -55,7 +55,7 @@ impl ProcessExecutor<'_> {
     }
 
     /// Translates a command into a request for the control channel.
-    fn request_for(&self, job: JobId, node: usize, admin: Admin) -> io::Result<Request> {
+    fn request_for(&self, job: CommandId, node: usize, admin: Admin) -> io::Result<Request> {
         let run = |which, peer| self.admin_command(job, &which, node, peer);
         match (admin, job) {
             (Admin::Run { action, peer }, _) => run(AdminCommand::Action(action), peer),
@@ -69,33 +69,33 @@ impl ProcessExecutor<'_> {
             (Admin::CheckReady, _) => run(AdminCommand::Ready, node),
             // Prints the node's own copy of the data, for comparing replicas.
             (Admin::PrintCopy, _) => run(AdminCommand::PrintCopy, node),
-            (Admin::Test { test, server, seed }, JobId::Test(id)) => {
+            (Admin::Test { test, server, seed }, CommandId::Test(id)) => {
                 self.test_command(job, Execution { id, test: &self.tests[test], server, seed, kinds: &[] }, node)
             }
             // A command that sends background requests of these `kinds`.
-            (Admin::Test { test, server, seed }, JobId::Background(id)) => {
+            (Admin::Test { test, server, seed }, CommandId::Background(id)) => {
                 let real = self.setup.launch.real.as_ref().expect("only real systems have tests");
                 let (test, kinds) = &real.description.selected_background(self.setup.plan.seed)[test];
                 self.test_command(job, Execution { id, test, server, seed, kinds }, node)
             }
             // `temblor ctl exec` runs as an ad hoc test.
-            (Admin::Execute(command), JobId::Test(id)) => {
+            (Admin::Execute(command), CommandId::Test(id)) => {
                 let test = &Test::new("exec", command, When::Script);
                 self.test_command(job, Execution { id, test, server: node, seed: 0, kinds: &[] }, node)
             }
             (Admin::Cancel, _) => Ok(Request::Cancel { job }),
             // `close_by` is set for an embedded library, which is closed through the process that hosts it.
-            (Admin::Terminate, JobId::Fault(fault)) => Ok(match self.setup.plan.surroundings.close_by {
+            (Admin::Terminate, CommandId::Fault(fault)) => Ok(match self.setup.plan.surroundings.close_by {
                 Some(by) => Request::Close { fault, by_signal: by == CloseBy::Sigterm },
                 None => Request::Terminate { fault },
             }),
-            (Admin::Daemon(daemon, order), JobId::Fault(fault)) => Ok(Request::Order { fault, daemon, order }),
+            (Admin::Daemon(daemon, order), CommandId::Fault(fault)) => Ok(Request::Order { fault, daemon, order }),
             (admin, _) => unreachable!("{job:?} never asks for {admin:?}"),
         }
     }
 
     /// The request that runs a command of the description on `node`. The command may refer to the node `peer`.
-    fn admin_command(&self, job: JobId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
+    fn admin_command(&self, job: CommandId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         // `is_new` is only for a node's first start. The `view` has the membership changes so far.
@@ -106,7 +106,7 @@ impl ProcessExecutor<'_> {
     }
 
     /// The request that executes a test once on `node`.
-    fn test_command(&self, job: JobId, execution: Execution<'_>, node: usize) -> io::Result<Request> {
+    fn test_command(&self, job: CommandId, execution: Execution<'_>, node: usize) -> io::Result<Request> {
         let Setup { folder, plan, .. } = *self.setup;
         let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
@@ -115,8 +115,8 @@ impl ProcessExecutor<'_> {
     }
 
     /// If a finished command was a test, reports its assertions and JUnit results. Returns the end of its output.
-    fn collect_test_results(&mut self, job: JobId, node: usize, output: String) -> String {
-        let JobId::Test(id) = job else { return output };
+    fn collect_test_results(&mut self, job: CommandId, node: usize, output: String) -> String {
+        let CommandId::Test(id) = job else { return output };
         self.end_suite(Some(id));
         let Some(test) = self.conductor.test_of(id) else { return output };
 
@@ -165,7 +165,7 @@ impl ProcessExecutor<'_> {
                 return;
             }
             Response::Interrupted { busy_threads } => return self.node_handles[node].note_busy_threads(busy_threads),
-            Response::Ran { job: JobId::Probe(id), status, output } => {
+            Response::Ran { job: CommandId::Probe(id), status, output } => {
                 return self.probe_ended(node, id, status.as_deref(), &output);
             }
             Response::Restarted { daemon } => return self.report(Input::DaemonRestarted { node, daemon }),
@@ -187,17 +187,17 @@ impl ProcessExecutor<'_> {
                 if effect.is_ok() {
                     self.confirm_kill(node, fault);
                 }
-                (JobId::Fault(fault), effect.map_or_else(Outcome::Refused, Outcome::Done))
+                (CommandId::Fault(fault), effect.map_or_else(Outcome::Refused, Outcome::Done))
             }
             Response::Terminated { fault, statuses, is_complete } => {
-                (JobId::Fault(fault), Outcome::Terminated { statuses, is_complete })
+                (CommandId::Fault(fault), Outcome::Terminated { statuses, is_complete })
             }
         };
-        self.report(Input::JobEnded { job, outcome });
+        self.report(Input::CommandEnded { job, outcome });
         self.share_control();
     }
 
-    fn refuse(&mut self, job: JobId, why: String) {
-        self.report(Input::JobEnded { job, outcome: Outcome::Refused(why) });
+    fn refuse(&mut self, job: CommandId, why: String) {
+        self.report(Input::CommandEnded { job, outcome: Outcome::Refused(why) });
     }
 }

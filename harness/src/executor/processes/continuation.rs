@@ -25,7 +25,7 @@ pub(crate) struct Continuation<'a> {
     pub past: Option<Past<'a>>,
     /// A short time limit for a node to get ready, in us. If it is set, the run also ends as early as it can, so a
     /// missing reply proves nothing. `None` keeps the ordinary timeouts.
-    pub hasty_ready_us: Option<u64>,
+    pub short_ready_timeout_us: Option<u64>,
     /// Whether the run records its inputs and crash points.
     pub records: bool,
     /// The recording, once the run is over.
@@ -70,7 +70,7 @@ pub(super) struct ContinuationState {
 impl Continuation<'_> {
     /// Replays the past into a new conductor. The returned clock continues from the time of the crash.
     pub(super) fn prepare(&self, conductor: &mut Conductor<'_>, setup: &Setup<'_>) -> (RunClock, ContinuationState) {
-        let has_short_timeouts = self.hasty_ready_us.is_some();
+        let has_short_timeouts = self.short_ready_timeout_us.is_some();
         let mut state = ContinuationState {
             node: self.node,
             records: self.records,
@@ -93,7 +93,7 @@ impl Continuation<'_> {
         }
 
         // Set the timeouts for the rest of the run.
-        match self.hasty_ready_us {
+        match self.short_ready_timeout_us {
             Some(ready_us) => conductor.use_short_timeouts(ready_us),
             None => conductor.restore_timeouts(setup.bound_ms, setup.init_timeout_us),
         }

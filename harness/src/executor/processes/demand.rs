@@ -15,7 +15,7 @@ use crate::host::text::clipped;
 use crate::run::inputs::Input;
 use crate::store::event_logs::{EventLogs, Step};
 use crate::systems::daemons::{Extent, Membership, Process};
-use crate::testbed::machines::control::{JobId, Request};
+use crate::testbed::machines::control::{CommandId, Request};
 
 /// The most events of a preview. More would hold the run up for too long, so its demand then takes its whole time.
 const PREVIEW_EVENTS_MAX: usize = 500_000;
@@ -68,7 +68,7 @@ impl ProcessExecutor<'_> {
         let data = self.setup.folder.data(&plan.nodes[node]);
         match real.probe_command(daemon, (&id.to_string(), group), cluster, &data) {
             Ok(program) => {
-                if !self.node_handles[node].request(&Request::Run { job: JobId::Probe(id), program }) {
+                if !self.node_handles[node].request(&Request::Run { job: CommandId::Probe(id), program }) {
                     self.probe_ended(node, id, None, "the machine does not take requests");
                 }
             }

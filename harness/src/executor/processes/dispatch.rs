@@ -109,7 +109,7 @@ impl ProcessExecutor<'_> {
         self.finish_logs(node);
 
         if let Some(disk) = self.disks.of(node) {
-            disk.end_life();
+            disk.end_incarnation();
         }
         // Requests that the node never read have definitely failed.
         if let Some(process) = self.node_handles[node].process.take() {

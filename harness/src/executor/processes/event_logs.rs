@@ -1,7 +1,7 @@
 //! Collects events from the logs of a real system's daemons, and merges them into the history after the run.
 //!
-//! The description gives each daemon patterns. A pattern's [`Key`] is the event that it stands for, such as a delivery
-//! or a claim to lead, and a [`Fact`] is a parsed matching line. The line itself is kept in [`Quotes`], for reports.
+//! The description gives each daemon patterns. A pattern's [`PatternKey`] is the event that it stands for, such as a delivery
+//! or a claim to lead, and a [`LineMatch`] is a parsed matching line. The line itself is kept in [`Quotes`], for reports.
 //!
 //! A killed program loses its buffered lines. So this file also records the gaps where lines may be missing, and how
 //! each log ended. The checker then does not mistake a lost line for a lost message.
@@ -25,9 +25,9 @@ use crate::run::order::Event;
 use crate::store::event_logs::flushes::{Batch, Flushes};
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 use crate::store::event_logs::{Arrival, Ending, EventLogs, Intact};
-use crate::systems::daemons::{Extent, Match, Process};
+use crate::systems::daemons::{Extent, MatchedLine, Process};
 
 /// Collects the events in the logs of a run.
 #[derive(Default)]
@@ -40,7 +40,7 @@ pub(super) struct LogCollector {
     /// The number of the quoted log line for each event that is already in the history, by the index of its op.
     recorded: BTreeMap<u64, u32>,
     /// For each key: why a matching line was not used.
-    unused_reasons: BTreeMap<Key, String>,
+    unused_reasons: BTreeMap<PatternKey, String>,
     /// Each node and log index that has logged a start since temblor started its program.
     started: BTreeSet<(usize, usize)>,
     /// The highest index of a replicated log that each node has logged.
@@ -124,8 +124,8 @@ impl ProcessExecutor<'_> {
     }
 
     /// Records a line that matches a pattern of this daemon.
-    pub(super) fn record_match(&mut self, node: usize, daemon: usize, log_index: usize, matched: Match) {
-        let Match { mut fact, line, text, batch } = matched;
+    pub(super) fn record_match(&mut self, node: usize, daemon: usize, log_index: usize, matched: MatchedLine) {
+        let MatchedLine { mut fact, line, text, batch } = matched;
         self.matches_of(daemon).count(node, fact.pattern);
         // The statistics also look at the lines' texts. The caller passes those on, except for lines about messages.
         if fact.key.is_of_messages() {
@@ -156,7 +156,7 @@ impl ProcessExecutor<'_> {
             return;
         }
 
-        if fact.key == Key::Start {
+        if fact.key == PatternKey::Start {
             // The first start line belongs to temblor's own start. Any other means that something restarted the
             // program.
             if self.log_collector.started.insert((node, log_index)) {
@@ -167,7 +167,10 @@ impl ProcessExecutor<'_> {
             self.log_collector.started.insert((node, log_index));
         }
         // Each role holds its own elections, so the conductor adds the node's role to the election's group.
-        if matches!(fact.key, Key::Leader | Key::Vote | Key::Follows | Key::StepsDown | Key::Works) {
+        if matches!(
+            fact.key,
+            PatternKey::Leader | PatternKey::Vote | PatternKey::Follows | PatternKey::StepsDown | PatternKey::Works
+        ) {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
         let at = Arrival { quote, ..self.arrival() };
@@ -178,8 +181,10 @@ impl ProcessExecutor<'_> {
 
     /// Counts how lines of a daemon have arrived. If it logs deliveries, only those matter. Otherwise any line does,
     /// except the one in which it gives its identity.
-    fn record_batch(&mut self, node: usize, daemon: usize, key: Key, batch: Batch) {
-        if key == Key::Identity || key != Key::Deliver && self.has_pattern(node, daemon, Key::Deliver) {
+    fn record_batch(&mut self, node: usize, daemon: usize, key: PatternKey, batch: Batch) {
+        if key == PatternKey::Identity
+            || key != PatternKey::Deliver && self.has_pattern(node, daemon, PatternKey::Deliver)
+        {
             return;
         }
         // A program that buffers its lines may flush them when it is asked to stop.
@@ -188,7 +193,7 @@ impl ProcessExecutor<'_> {
     }
 
     /// Reports at once the events that can trigger a fault: a claim to lead, or a snapshot that advances its node.
-    fn report_trigger(&mut self, node: usize, fact: &Fact, quote: u32) {
+    fn report_trigger(&mut self, node: usize, fact: &LineMatch, quote: u32) {
         let mut is_ahead = false;
         if let Some(index) = fact.index {
             let highest = self.log_collector.indexes.entry(node).or_default();
@@ -197,9 +202,11 @@ impl ProcessExecutor<'_> {
         }
 
         let indication = match (fact.key, fact.number) {
-            (Key::Leader, Some(term)) if fact.group.is_none() => Indication::Leader(term),
-            (Key::Leader, _) => Indication::Other("leader".to_owned(), fact.claim()),
-            (Key::Installed, _) if is_ahead => Indication::Other("event".to_owned(), json!({ "name": INSTALLED })),
+            (PatternKey::Leader, Some(term)) if fact.group.is_none() => Indication::Leader(term),
+            (PatternKey::Leader, _) => Indication::Other("leader".to_owned(), fact.claim()),
+            (PatternKey::Installed, _) if is_ahead => {
+                Indication::Other("event".to_owned(), json!({ "name": INSTALLED }))
+            }
             _ => return,
         };
         self.log_collector.recorded.insert(self.conductor.ops(), quote);
@@ -247,9 +254,10 @@ impl ProcessExecutor<'_> {
         self.log_collector.started.retain(|(other, log_index)| *other != node || logs[*log_index].0 != Some(daemon));
 
         // A kind of event stays intact if only other daemons of the node log it.
-        let [broadcasts, deliveries, claims] = [Key::Broadcast, Key::Deliver, Key::Leader].map(|key| {
-            !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
-        });
+        let [broadcasts, deliveries, claims] =
+            [PatternKey::Broadcast, PatternKey::Deliver, PatternKey::Leader].map(|key| {
+                !self.has_pattern(node, daemon, key) && daemons.iter().any(|at| self.has_pattern(node, *at, key))
+            });
         let at = self.arrival();
         if let Some(events) = &mut self.log_collector.events {
             events.set_busy_threads(node, busy_threads);
@@ -257,9 +265,9 @@ impl ProcessExecutor<'_> {
         }
     }
 
-    fn has_pattern(&self, node: usize, daemon: usize, key: Key) -> bool {
+    fn has_pattern(&self, node: usize, daemon: usize, key: PatternKey) -> bool {
         let real = self.launch_of(node).real.as_ref().expect("only real systems have daemons");
-        real.description.process[daemon].has_text(key)
+        real.description.process[daemon].has_pattern(key)
     }
 
     /// Records that a fault is about to kill the daemon with this name.
@@ -309,14 +317,14 @@ impl ProcessExecutor<'_> {
 
     /// Whether the deliveries of a node come from its logs.
     pub(super) fn logs_deliveries(&self, node: usize) -> bool {
-        self.logging_daemons(node).iter().any(|daemon| daemon.process.has_text(Key::Deliver))
+        self.logging_daemons(node).iter().any(|daemon| daemon.process.has_pattern(PatternKey::Deliver))
     }
 
     /// How many threads may have held a message that they had not logged, when a node ended.
     fn busy_threads_at_exit(&self, node: usize) -> Option<u64> {
         let handle = &self.node_handles[node];
         let daemons = self.logging_daemons(node);
-        let mut receivers = daemons.iter().filter(|daemon| daemon.process.has_text(Key::Deliver));
+        let mut receivers = daemons.iter().filter(|daemon| daemon.process.has_pattern(PatternKey::Deliver));
         let has_ended_by_itself = |daemon: &LoggingDaemon<'_>| {
             handle.ended_daemon.as_ref().is_some_and(|(name, _)| *name == daemon.process.name)
         };

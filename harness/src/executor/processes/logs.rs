@@ -1,7 +1,7 @@
 //! Polls the logs of a real system while it runs, and reports their content to the conductor, which triggers faults on
 //! log lines and records crashes.
 //!
-//! Each daemon has its own logs, and the adapter's stderr counts as one too. A [`Log`] turns new lines into [`Sign`]s,
+//! Each daemon has its own logs, and the adapter's stderr counts as one too. A [`Log`] turns new lines into [`LogEvent`]s,
 //! and an [`Extent`] limits how far it reads. Reading needs the node's served disk, if it has one, because the log may
 //! be on it.
 
@@ -16,13 +16,13 @@ use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
 use crate::store::logs::last_error;
-use crate::systems::daemons::{Claims, Extent, Membership, Sign};
+use crate::systems::daemons::{Extent, LogEvent, LogReader, Membership};
 
 /// How often the logs are polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The position of a daemon in the system's description (`None` for the adapter), and the reader of its log.
-pub(super) type Log = (Option<usize>, Claims);
+pub(super) type Log = (Option<usize>, LogReader);
 
 /// The present lengths of these logs, in bytes.
 pub(super) fn lengths(logs: &[Log]) -> BTreeMap<OsString, u64> {
@@ -40,7 +40,7 @@ impl ProcessExecutor<'_> {
 
         // The node's place in the cluster fills in the placeholders in the description's log settings.
         let cluster = (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.view());
-        let mut logs = real.logs_of(cluster, &folder.data(name), folder.stderr(name));
+        let mut logs = real.log_readers(cluster, &folder.data(name), folder.stderr(name));
         for (_, log) in &mut logs {
             log.skip(self.disks.of(node));
         }
@@ -72,35 +72,35 @@ impl ProcessExecutor<'_> {
     pub(super) fn read_log(&mut self, node: usize, log_index: usize, extent: Extent) {
         let (daemon, log) = &mut self.node_handles[node].logs[log_index];
         let daemon = *daemon;
-        for sign in log.signs(extent, self.disks.of(node)) {
+        for log_event in log.read_events(extent, self.disks.of(node)) {
             // These statistics explain to the user why a pattern never matched.
-            if let (Sign::Line(line), Some(daemon)) = (&sign, daemon) {
+            if let (LogEvent::Line(line), Some(daemon)) = (&log_event, daemon) {
                 self.matches_of(daemon).take_line(Some(node), line);
             }
 
-            match sign {
+            match log_event {
                 // The line matches one of a daemon's `texts`: the patterns for events such as a delivery.
-                Sign::Fact(matched) => {
+                LogEvent::LineMatch(matched) => {
                     self.record_match(node, daemon.expect("only daemons have texts"), log_index, *matched)
                 }
                 // The file was replaced, so lines may be missing.
-                Sign::Rotated => {
+                LogEvent::Rotated => {
                     if let Some(daemon) = daemon {
                         self.record_log_gap(node, daemon, None);
                     }
                 }
                 // Once the run is over, the conductor takes no more inputs.
                 _ if self.log_collector.is_stopping => {}
-                Sign::Event(event) => {
+                LogEvent::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
                     self.report_event(Event::Said { node, said: NodeOutput::Indication(indication) });
                 }
-                Sign::Line(line) => self.report_unless_short_timeouts(Input::LogLine { node, line }),
+                LogEvent::Line(line) => self.report_unless_short_timeouts(Input::LogLine { node, line }),
                 // A forbidden line, or one that looks like a crash, is ignored during a kill, because a process may
                 // have seen another one die first.
-                Sign::Hit(_) | Sign::Error(_) if self.node_handles[node].is_dying => {}
-                Sign::Error(error) => self.report(Input::LoggedError { node, error }),
-                Sign::Hit(hit) => {
+                LogEvent::ForbiddenMatch(_) | LogEvent::Error(_) if self.node_handles[node].is_dying => {}
+                LogEvent::Error(error) => self.report(Input::LoggedError { node, error }),
+                LogEvent::ForbiddenMatch(hit) => {
                     // An error of its disk may be the cause.
                     self.report_disk_notices();
                     self.report(Input::ForbiddenLine { node, hit });

@@ -326,7 +326,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
     // The layout has the role of each node. Only the nodes of a real system can differ.
     let layout = launch.real.as_ref().map(|real| Layout {
         // The description may allow a downgrade only between patch releases of one series.
-        refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
+        refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.refuses_downgrade_from(new)),
         replicas: real.replica_layout(plan, bound_ms * 1_000),
         ..real.description.layout(plan, &header.spares, tests)
     });

@@ -23,7 +23,7 @@ use super::signals::{self, ExpectedState};
 use super::writes::Watch;
 use super::{Launch, Network, ProcessExecutor, Setup, layers};
 use crate::executor::inflict;
-use crate::host::terminal::news;
+use crate::host::terminal::print_run_event;
 use crate::run::commands::Command;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 use crate::run::inputs::Input;
@@ -31,7 +31,7 @@ use crate::run::order::{self, Life, Order, OutgoingRequest, Signalled};
 use crate::run::requests::large_values::wire_body;
 use crate::run::schedule::FrameAnchor;
 use crate::testbed::disk::directory::Directory;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 use crate::testbed::proxy::Awaited;
 
 impl<'a> ProcessExecutor<'a> {
@@ -40,7 +40,7 @@ impl<'a> ProcessExecutor<'a> {
         match command {
             Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
             // Start or cancel a command, such as a test, on a node's machine.
-            Command::Job { job, node, admin } => self.administer(job, node, admin),
+            Command::OnMachine { job, node, admin } => self.administer(job, node, admin),
             // Answer the user's script, once all orders are carried out.
             Command::Reply { connection, line } => self.replies.push((connection, line)),
             // An order for a fault that hits a remote call.
@@ -48,7 +48,7 @@ impl<'a> ProcessExecutor<'a> {
             Command::Reread(node) => self.reread(node),
             Command::Probe(nodes) => self.send_probes(&nodes),
             Command::Preview => self.report_owed(),
-            Command::News(text) => news(&text),
+            Command::News(text) => print_run_event(&text),
         }
     }
 
@@ -109,7 +109,7 @@ impl<'a> ProcessExecutor<'a> {
             Order::Forget(fault) => self.stop_waiting(fault),
 
             // Operator commands and observation.
-            Order::Administer { fault, node, admin } => self.administer(JobId::Fault(fault), node, admin),
+            Order::Administer { fault, node, admin } => self.administer(CommandId::Fault(fault), node, admin),
             Order::LookOut(anchors) => self.watch_frames(&anchors),
             Order::Explain { node, what } => self.note_misbehaviour(node, what),
             Order::Watch => self.begin_lag_measurement(),
@@ -190,7 +190,7 @@ impl<'a> ProcessExecutor<'a> {
                 Input::ExitCause { .. }
                 | Input::DaemonExited { .. }
                 | Input::ForbiddenLine { .. }
-                | Input::JobEnded { .. },
+                | Input::CommandEnded { .. },
             ) => {
                 self.free_space.check();
                 // Look for "no space" errors in the logs too. On a served disk, such an error is an injected fault.

@@ -27,7 +27,7 @@ use crate::host::pattern::{is_stack_frame, template};
 use crate::run::envelope;
 use crate::run::order::Life;
 use crate::store::logs::last_error;
-use crate::systems::daemons::{Extent, Membership, Sign};
+use crate::systems::daemons::{Extent, LogEvent, Membership};
 use crate::testbed::disk::served::{DiskState, ServedDisk, pattern_of_file};
 use crate::testbed::images::WritableLayers;
 use crate::testbed::launcher::Workspace;
@@ -165,7 +165,7 @@ impl<'a> Solo<'a> {
         }
 
         // End the dead node's mount, so that its late disk calls are rejected.
-        self.disk().end_life();
+        self.disk().end_incarnation();
         // Remove the logs and the containers' files. The next start must not be blamed for these errors.
         for (_, log) in &monitor.logs {
             let _ = std::fs::remove_file(log.path());
@@ -187,7 +187,7 @@ impl<'a> Solo<'a> {
 
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, members);
         let real = launch.real.as_ref().context("it is not a real system")?;
-        let mut logs = real.logs_of(cluster, &paths.data, paths.stderr.clone());
+        let mut logs = real.log_readers(cluster, &paths.data, paths.stderr.clone());
         // Ignore what the logs contain before this start. They may be on the restored disk.
         for (_, log) in &mut logs {
             log.skip(Some(disk));
@@ -276,12 +276,12 @@ impl RecoveryMonitor {
         let calls = calls.into_keys().map(|(call, path)| format!("{} {}", call.name(), pattern_of_file(&path)));
         let mut steps = Vec::from_iter(calls);
         // `signs` reads and classifies all new complete lines.
-        for sign in self.logs.iter_mut().flat_map(|(_, log)| log.signs(Extent::Lines, Some(disk))) {
-            match sign {
-                Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
+        for log_event in self.logs.iter_mut().flat_map(|(_, log)| log.read_events(Extent::Lines, Some(disk))) {
+            match log_event {
+                LogEvent::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
                 // A text that the system's description forbids in logs is a failure, unless it is about a connection:
                 // the peers are down.
-                Sign::Hit(hit) if hit.is_forbidden && hit.excuse.is_none() => {
+                LogEvent::ForbiddenMatch(hit) if hit.is_forbidden && hit.excuse.is_none() => {
                     let line = hit.lines.first().unwrap_or(&hit.text);
                     let text = format!("logs \"{}\"", template(line));
                     self.recovery.failure.get_or_insert(RecoveryFailure::new(FailureKind::Crash, text));

@@ -19,7 +19,7 @@ use temblor_workloads::plan::PartitionMode;
 use super::cluster::PeerFrame;
 use crate::testbed::proxy::framing::FrameFormat;
 use crate::testbed::proxy::policy::{FaultEffects, Policy};
-use crate::testbed::proxy::queue::{After, Gate};
+use crate::testbed::proxy::queue::{Disposition, Gate};
 use crate::testbed::proxy::trace::{FrameOutcome, Trace, TraceEntry, ends};
 
 /// The shortest latency of a frame, in ns.
@@ -207,11 +207,11 @@ impl<B: Clone> VirtualNetwork<B> {
         for held in std::mem::take(&mut link.held) {
             let transit =
                 Transit { in_ns: held.in_ns, what: FrameOutcome::Held, fault: Some(held.fault), resets: link.resets };
-            match link.policy.after(Gate::Lift(held.fault)) {
-                After::Stay => link.held.push(held),
-                After::Held(fault) => link.held.push(HeldFrame { fault, ..held }),
-                After::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
-                After::Lost => lost.push((held.frame, Transit { what: FrameOutcome::Dropped, ..transit })),
+            match link.policy.after(Gate::UntilHeal(held.fault)) {
+                Disposition::Stay => link.held.push(held),
+                Disposition::Held(fault) => link.held.push(HeldFrame { fault, ..held }),
+                Disposition::Go => left.push(link.depart(seed, now_ns, held.frame, transit)),
+                Disposition::Lost => lost.push((held.frame, Transit { what: FrameOutcome::Dropped, ..transit })),
             }
         }
 

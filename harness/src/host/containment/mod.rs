@@ -62,9 +62,7 @@ pub(crate) use namespace::has_own_mounts;
 pub use pids::outer_pid;
 pub(crate) use pids::{ProcEntry, outer_proc};
 pub use probe::{Probe, probe};
-pub(crate) use process::{
-    ANY, Wait, begin_session, end_as, fork, heed_broken_pipes, is_ignored, open_pid, pass_on, reap,
-};
+pub(crate) use process::{ANY, Wait, begin_session, end_as, fork, ignore_sigpipe, is_ignored, open_pid, pass_on, reap};
 pub use process::{begin_in_network, end_with_parent, status_text, waiting};
 #[cfg_attr(not(target_arch = "x86_64"), allow(unused_imports, reason = "only clocks read a limit"))]
 pub(crate) use process::{set_soft_limit, soft_limit};

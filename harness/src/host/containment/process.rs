@@ -237,7 +237,7 @@ pub fn reset_sigchld() -> nix::Result<()> {
 
 /// Ignores SIGPIPE, so that a write to a pipe without a reader fails instead of killing this process. The standard
 /// library does the same right before `main`.
-pub fn heed_broken_pipes() -> nix::Result<()> {
+pub fn ignore_sigpipe() -> nix::Result<()> {
     // SAFETY: ignoring a signal runs no code of ours.
     unsafe { signal(Signal::SIGPIPE, SigHandler::SigIgn) }.map(drop)
 }

@@ -37,7 +37,7 @@ const KIND_MAX: usize = 40;
 /// What a run has shown to a search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Observed {
-    pub sightings: Vec<Sighting>,
+    pub sightings: Vec<FirstOccurrence>,
     /// The ids of the faults that had an effect.
     pub effective: Vec<u32>,
     /// How long the first start took, in us, if no fault disturbed it.
@@ -103,7 +103,7 @@ pub(crate) struct SeenStep {
 
 /// The first occurrence of a behaviour in a run. `spot` has where and when that was.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Sighting {
+pub(crate) struct FirstOccurrence {
     pub spot: Spot,
     /// The beginning of its scene in the plan, in us; `None` outside all scenes.
     pub scene_us: Option<u64>,
@@ -121,7 +121,7 @@ struct StepCount {
 #[derive(Debug, Default)]
 pub(in crate::run) struct Coverage {
     /// The first occurrence of each behaviour in each stage of a node: first start, service or recovery.
-    first: BTreeMap<(Stage, String), Sighting>,
+    first: BTreeMap<(Stage, String), FirstOccurrence>,
     /// The steps by scene, node and event.
     steps: BTreeMap<(usize, usize, String), StepCount>,
     /// The time of each node's latest packet, in ns.
@@ -267,7 +267,7 @@ impl Conductor<'_> {
             spot.after_us = scene.map_or(0, |(_, after_us)| after_us);
             spot.times = times;
             spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
-            self.coverage.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+            self.coverage.first.insert(key, FirstOccurrence { spot, scene_us: scene.map(|(at_us, _)| at_us) });
         }
     }
 
@@ -325,8 +325,8 @@ impl Conductor<'_> {
     }
 
     /// The first occurrences under their folded names. Those that share a name are merged, and their counts added.
-    fn merged_first_occurrences(&self, names: &BTreeMap<&str, String>) -> Vec<Sighting> {
-        let mut merged: BTreeMap<(Stage, String), Sighting> = BTreeMap::new();
+    fn merged_first_occurrences(&self, names: &BTreeMap<&str, String>) -> Vec<FirstOccurrence> {
+        let mut merged: BTreeMap<(Stage, String), FirstOccurrence> = BTreeMap::new();
         for ((stage, behaviour), occurrence) in &self.coverage.first {
             let name = names.get(behaviour.as_str()).unwrap_or(behaviour);
             let existing = merged
@@ -430,7 +430,7 @@ impl Sequences {
             spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
             spot.after_us = at_ns.saturating_sub(main_phase_ns) / 1_000;
             spot.times = *times;
-            sightings.push(Sighting { spot, scene_us: None });
+            sightings.push(FirstOccurrence { spot, scene_us: None });
         }
         Observed { sightings, ..Observed::default() }
     }

@@ -22,7 +22,7 @@ use crate::run::order::{Admin, Outcome};
 use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::recorder::Type;
 use crate::systems::daemons::Upgrade;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 
 /// A command that has not succeeded yet.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Nemesis {
         } else if cx.now_ns >= command.retry_ns && !self.running.reboots().any(Reboot::changes_version) {
             command.run_on_next_member(cx);
         }
-        cx.command_timers.set(JobId::Upgrade, cx.now_ns + POLL_NS);
+        cx.command_timers.set(CommandId::Upgrade, cx.now_ns + POLL_NS);
     }
 
     /// Handles the end of an attempt.
@@ -134,7 +134,7 @@ impl Rollout {
             retry_ns: cx.now_ns,
             fault_free_since_ns: cx.now_ns,
         });
-        cx.command_timers.set(JobId::Upgrade, cx.now_ns);
+        cx.command_timers.set(CommandId::Upgrade, cx.now_ns);
         true
     }
 
@@ -197,5 +197,5 @@ fn keys(fault: &Fault) -> [&'static str; 2] {
 }
 
 fn order(node: usize, admin: Admin, cx: &mut Context<'_>) {
-    cx.orders.push(Command::Job { job: JobId::Upgrade, node, admin });
+    cx.orders.push(Command::OnMachine { job: CommandId::Upgrade, node, admin });
 }

@@ -8,7 +8,7 @@ use super::state::{MemberState, Stage};
 use crate::run::conductor::Conductor;
 use crate::store::backtrace::bare_exception;
 use crate::store::crash_texts::Meaning;
-use crate::systems::daemons::{Excuse, Hit, MemoryReport};
+use crate::systems::daemons::{Excuse, ForbiddenMatch, MemoryReport};
 
 /// How many forbidden lines of one incarnation are recorded whatever they say, and how many different ones at most.
 const LINES_MAX: usize = 10;
@@ -37,7 +37,7 @@ impl Conductor<'_> {
     }
 
     /// Handles a log line that is forbidden, or that would be if the description forbade crashes.
-    pub(in crate::run) fn handle_forbidden_line(&mut self, now_ns: u64, node: usize, mut hit: Hit) {
+    pub(in crate::run) fn handle_forbidden_line(&mut self, now_ns: u64, node: usize, mut hit: ForbiddenMatch) {
         self.set_time(now_ns);
         let is_memory_error = self.check_memory_error(node, &hit);
         let is_crash = hit.is_crash();
@@ -57,13 +57,13 @@ impl Conductor<'_> {
         if !is_crash && !hit.is_forbidden {
             return self.handle_uncertain_line(node, hit);
         }
-        if hit.excuse.is_some() || hit.is_of_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
+        if hit.excuse.is_some() || hit.is_dead_thread() && (!hit.is_forbidden || self.nemesis.is_shutting_down(node)) {
             return self.note_dead_thread(node, &hit);
         }
 
         let message = hit.message();
         let name = self.name(node);
-        let Hit { process, text, lines, is_forbidden, .. } = hit;
+        let ForbiddenMatch { process, text, lines, is_forbidden, .. } = hit;
         let is_member = self.cluster().is_member(node);
         let may_exit = self.nodes[node].impaired_by.is_some()
             || !is_member
@@ -100,7 +100,7 @@ impl Conductor<'_> {
     }
 
     /// Handles a line that proves no crash by itself.
-    fn handle_uncertain_line(&mut self, node: usize, hit: Hit) {
+    fn handle_uncertain_line(&mut self, node: usize, hit: ForbiddenMatch) {
         match hit.meaning {
             Some(Meaning::Exception) => {
                 let is_promised = if hit.memory.is_some() { self.guarantees.memory_safe } else { hit.forbids_crashes };
@@ -109,7 +109,7 @@ impl Conductor<'_> {
                     daemon.exception = Some((line.to_owned(), self.now_ns));
                 }
             }
-            Some(Meaning::Remark) if hit.forbids_crashes => {
+            Some(Meaning::Note) if hit.forbids_crashes => {
                 let note = format!(
                     "the log of {} has crash reports of Erlang processes; <crashes> has nothing for Erlang, because healthy \
                      systems log them too",
@@ -124,7 +124,7 @@ impl Conductor<'_> {
     }
 
     /// Adds a note about the first thread of a program whose death is no violation.
-    fn note_dead_thread(&mut self, node: usize, hit: &Hit) {
+    fn note_dead_thread(&mut self, node: usize, hit: &ForbiddenMatch) {
         let beginning = format!("a thread of {} died on ", hit.process);
         let advice = match hit.excuse {
             Some(Excuse::LostConnection) => "a connection error is no violation",
@@ -155,7 +155,8 @@ impl Conductor<'_> {
     /// crash.
     pub(super) fn note_crash(&mut self, node: usize, daemon: Option<&str>, status: &str) {
         let state = &mut self.nodes[node];
-        let is_logged = state.daemons.get(daemon.unwrap_or(Hit::ADAPTER)).is_some_and(|state| state.crash.is_some());
+        let is_logged =
+            state.daemons.get(daemon.unwrap_or(ForbiddenMatch::ADAPTER)).is_some_and(|state| state.crash.is_some());
         state.has_crashed |= is_logged || crash_signal(status).is_some();
     }
 

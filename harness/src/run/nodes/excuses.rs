@@ -8,8 +8,8 @@ use temblor_workloads::faults::name_of;
 
 use crate::run::conductor::Conductor;
 use crate::run::recorder::Type;
-use crate::store::excused_exits::Stop;
-use crate::systems::daemons::{Hit, MemoryReport};
+use crate::store::excused_exits::ObservedExit;
+use crate::systems::daemons::{ForbiddenMatch, MemoryReport};
 
 /// The most excused exits and crashes that a run lists. A daemon under a restart policy may exit for ever.
 const STOPS_MAX: usize = 1_000;
@@ -27,7 +27,7 @@ pub(in crate::run) struct Dereference {
 
 impl Conductor<'_> {
     /// Checks a log line for a memory error. Returns whether it shows one that even an I/O error does not excuse.
-    pub(super) fn check_memory_error(&mut self, node: usize, hit: &Hit) -> bool {
+    pub(super) fn check_memory_error(&mut self, node: usize, hit: &ForbiddenMatch) -> bool {
         let state = &mut self.nodes[node];
         match hit.memory {
             Some(MemoryReport::Error) => return self.note_memory_error(node),
@@ -53,7 +53,7 @@ impl Conductor<'_> {
     /// value.
     pub(super) fn note_unforced_exit(&mut self, node: usize, daemon: Option<&str>, status: &str, value: &mut Value) {
         let is_cause = |logged: &mut Dereference| {
-            logged.process == daemon.unwrap_or(Hit::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
+            logged.process == daemon.unwrap_or(ForbiddenMatch::ADAPTER) && self.now_ns - logged.at_ns <= FATAL_WITHIN_NS
         };
         let logged =
             self.nodes[node].dereference.take_if(is_cause).filter(|_| !ProcessStatus::parse(status).is_success());
@@ -101,7 +101,7 @@ impl Conductor<'_> {
         let crash_lines = logged.map(|at| std::mem::take(&mut self.excused_exits[at].crash_lines)).unwrap_or_default();
         if !self.nodes[node].has_memory_error {
             let stop = self.excused_exit_now(node, fault, daemon);
-            self.list_excused(Stop { status: Some(status.to_owned()), crash_lines, ..stop });
+            self.list_excused(ObservedExit { status: Some(status.to_owned()), crash_lines, ..stop });
         }
     }
 
@@ -109,12 +109,12 @@ impl Conductor<'_> {
     pub(super) fn list_crash(&mut self, node: usize, fault: &'static str, lines: &[String]) {
         if self.nodes[node].logged_crash.is_none() {
             let stop = self.excused_exit_now(node, fault, None);
-            self.nodes[node].logged_crash = self.list_excused(Stop { crash_lines: lines.to_vec(), ..stop });
+            self.nodes[node].logged_crash = self.list_excused(ObservedExit { crash_lines: lines.to_vec(), ..stop });
         }
     }
 
     /// The excused exits and crashes. A crash that has been merged into its exit is left out.
-    pub(in crate::run) fn excused_stops(&self) -> Vec<Stop> {
+    pub(in crate::run) fn excused_stops(&self) -> Vec<ObservedExit> {
         self.excused_exits
             .iter()
             .filter(|stop| stop.status.is_some() || !stop.crash_lines.is_empty())
@@ -122,21 +122,21 @@ impl Conductor<'_> {
             .collect()
     }
 
-    fn excused_exit_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> Stop {
+    fn excused_exit_now(&self, node: usize, fault: &'static str, daemon: Option<&str>) -> ObservedExit {
         let state = &self.nodes[node];
         let restarted_ns = daemon.and_then(|daemon| state.daemons.get(daemon)).map_or(0, |state| state.started_ns);
-        Stop {
+        ObservedExit {
             node: self.name(node).to_owned(),
             daemon: daemon.map(str::to_owned),
             fault,
-            life_ns: state.started_ns.max(restarted_ns)..self.now_ns,
+            incarnation_ns: state.started_ns.max(restarted_ns)..self.now_ns,
             status: None,
             crash_lines: Vec::new(),
         }
     }
 
     /// Lists an excused exit or crash. Returns its position in the list, unless that is full.
-    fn list_excused(&mut self, stop: Stop) -> Option<usize> {
+    fn list_excused(&mut self, stop: ObservedExit) -> Option<usize> {
         let position = Some(self.excused_exits.len()).filter(|count| *count < STOPS_MAX)?;
         self.excused_exits.push(stop);
         Some(position)

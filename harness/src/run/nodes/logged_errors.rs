@@ -3,7 +3,7 @@
 use super::excuses::FATAL_WITHIN_NS;
 use crate::run::conductor::Conductor;
 use crate::store::logged_errors::{LoggedError, LoggedErrors};
-use crate::systems::daemons::Hit;
+use crate::systems::daemons::ForbiddenMatch;
 
 impl Conductor<'_> {
     pub(in crate::run) fn handle_logged_error(&mut self, now_ns: u64, node: usize, error: LoggedError) {
@@ -18,7 +18,8 @@ impl Conductor<'_> {
     pub(super) fn drop_fatal_error(&mut self, node: usize, daemon: Option<&str>) {
         let now_ns = self.now_ns;
         self.nodes[node].last_logged_error.take_if(|(error, logged_ns)| {
-            error.process == daemon.unwrap_or(Hit::ADAPTER) && now_ns.saturating_sub(*logged_ns) <= FATAL_WITHIN_NS
+            error.process == daemon.unwrap_or(ForbiddenMatch::ADAPTER)
+                && now_ns.saturating_sub(*logged_ns) <= FATAL_WITHIN_NS
         });
     }
 

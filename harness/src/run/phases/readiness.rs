@@ -16,7 +16,7 @@ use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Outcome};
 use crate::store::event_logs::judges;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 
 /// How long the commands get after the heal if the drain must not be extended, in ns.
 const SHORT_WAIT_NS: u64 = 2_000_000_000;
@@ -59,7 +59,7 @@ impl Conductor<'_> {
                 self.phases.readiness.count += 1;
                 let id = self.phases.readiness.count;
                 *check = ReadyCheck::Running(id);
-                self.order_machine_command(JobId::Readiness(id), node, Admin::CheckReady);
+                self.order_machine_command(CommandId::Readiness(id), node, Admin::CheckReady);
             }
         }
         asked.iter().all(|node| self.phases.readiness.nodes[node] == ReadyCheck::Passed)
@@ -133,7 +133,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn reset_readiness_checks(&mut self) {
         for (node, check) in std::mem::take(&mut self.phases.readiness.nodes) {
             if let ReadyCheck::Running(id) = check {
-                self.order_machine_command(JobId::Readiness(id), node, Admin::Cancel);
+                self.order_machine_command(CommandId::Readiness(id), node, Admin::Cancel);
             }
         }
     }

@@ -37,7 +37,7 @@ use crate::run::recorder::Type;
 use crate::store::event_logs::judges;
 use crate::store::record::facts::Blame;
 use crate::store::record::facts::CopyFacts;
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 
 /// The shortest pause between two rounds, in ns.
 const PAUSE_MIN_NS: u64 = 50_000_000;
@@ -329,7 +329,7 @@ impl Conductor<'_> {
             let replicas = &mut self.phases.replicas;
             replicas.command_count += 1;
             replicas.running_commands.insert(replicas.command_count, (node, self.now_ns + limit_ns.min(longest_ns)));
-            let job = JobId::Copy(replicas.command_count);
+            let job = CommandId::Copy(replicas.command_count);
             self.order_machine_command(job, node, Admin::PrintCopy);
         }
         self.phases.replicas.round = Some(round);
@@ -428,7 +428,7 @@ impl Conductor<'_> {
 
         for (id, node) in Vec::from_iter(overdue.map(|(id, (node, _))| (*id, *node))) {
             self.phases.replicas.running_commands.remove(&id);
-            self.order_machine_command(JobId::Copy(id), node, Admin::Cancel);
+            self.order_machine_command(CommandId::Copy(id), node, Admin::Cancel);
 
             let group = self.layout.replicas.groups.iter().find(|group| group.nodes.contains(&node));
             let mut limit_us = group.map_or(0, |group| group.limit_us);

@@ -18,7 +18,7 @@ use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Outcome};
-use crate::testbed::machines::control::JobId;
+use crate::testbed::machines::control::CommandId;
 
 /// The pause between two attempts at a command, in ns.
 pub(in crate::run) const RETRY_NS: u64 = 200_000_000;
@@ -104,7 +104,7 @@ impl Conductor<'_> {
             // No event marks the end of a head start, so it needs a timer.
             let role = self.layout.role_of(node);
             if self.layout.roles.iter().any(|later| later.after_start.contains(&role)) {
-                self.command_timers.set(JobId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
+                self.command_timers.set(CommandId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
             }
         }
     }
@@ -164,7 +164,7 @@ impl Conductor<'_> {
         }
 
         pending.retry_ns = Some(self.now_ns + RETRY_NS);
-        self.command_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
+        self.command_timers.set(CommandId::SetUp(step), self.now_ns + RETRY_NS);
     }
 
     /// Retries the pending steps of a node whose machine has exited.
@@ -249,7 +249,7 @@ impl Conductor<'_> {
             is_reported: false,
         });
         if pending.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
-            self.order_machine_command(JobId::SetUp(at), step.node, Admin::SetUp(step.step));
+            self.order_machine_command(CommandId::SetUp(at), step.node, Admin::SetUp(step.step));
         }
     }
 

@@ -33,8 +33,8 @@ use super::user_tests::execution::Origin;
 use super::user_tests::suite::REFUSAL;
 use crate::host::text::suggested;
 use crate::store::record::facts::ScriptedFaults;
-use crate::systems::daemons::Which;
-use crate::systems::daemons::test_commands::{self, Manner, TestLayout};
+use crate::systems::daemons::NodeSubset;
+use crate::systems::daemons::test_commands::{self, Overlap, TestLayout};
 use recording::{Completion, Invocation, Recording};
 use reports::{Messages, Report};
 use shorthand::Injection;
@@ -437,9 +437,9 @@ impl Conductor<'_> {
             kinds: Vec::new(),
             name: "exec".to_owned(),
             when: test_commands::When::Script,
-            manner: Manner::Free,
+            overlap: Overlap::Free,
             role: 0,
-            which: Which::First,
+            which: NodeSubset::First,
             copies: 1,
             judges: false,
             limit_us,

@@ -13,7 +13,7 @@ use crate::run::conductor::Conductor;
 use crate::run::order::{Admin, Outcome};
 use crate::run::recorder::Type;
 use crate::systems::daemons::Layout;
-use crate::testbed::machines::control::{JobId, Successes};
+use crate::testbed::machines::control::{CommandId, Successes};
 
 /// The pause before a command runs again after it has ended with code 0, and after anything else, in ns.
 const PAUSES_NS: [u64; 2] = [10_000_000, 200_000_000];
@@ -132,7 +132,7 @@ impl Conductor<'_> {
         let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
         let seed = (mix(seed, &[PURPOSE, id.into()]) >> 33) as u32;
         let admin = Admin::Test { test: instance.test, server: self.server_of(instance), seed };
-        self.order_machine_command(JobId::Background(id), instance.node, admin);
+        self.order_machine_command(CommandId::Background(id), instance.node, admin);
     }
 
     /// Ends the background requests for good.
@@ -154,7 +154,7 @@ impl Conductor<'_> {
             }
         }
         for (id, node) in cancelled {
-            self.order_machine_command(JobId::Background(id), node, Admin::Cancel);
+            self.order_machine_command(CommandId::Background(id), node, Admin::Cancel);
         }
     }
 

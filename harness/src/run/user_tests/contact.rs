@@ -9,7 +9,7 @@ use super::UserTests;
 use super::execution::Execution;
 use crate::run::conductor::Conductor;
 use crate::run::recorder::Type;
-use crate::systems::daemons::test_commands::{Manner, When};
+use crate::systems::daemons::test_commands::{Overlap, When};
 use crate::testbed::machines::traffic::Exchange;
 
 /// Load counts as in contact for this long after its last packet, in ns.
@@ -101,7 +101,7 @@ impl Conductor<'_> {
 
         let mut pending_tests = self.layout.tests.iter().filter(|test| {
             let role = &self.layout.roles[test.role];
-            let is_due = test.manner == Manner::Free
+            let is_due = test.overlap == Overlap::Free
                 && role.nodes.iter().all(|node| self.nodes[*node].is_up())
                 && !role.has_daemons;
             test.when == When::During

@@ -24,9 +24,9 @@ use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Order, Outcome};
 use crate::run::recorder::Type;
 use crate::store::test_cases::Junit;
-use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
+use crate::systems::daemons::test_commands::{Overlap, TestLayout, When};
 use crate::systems::daemons::{SHARED_LOCALHOST_HINT, names_localhost};
-use crate::testbed::machines::control::{FLOODED, JobId};
+use crate::testbed::machines::control::{CommandId, FLOODED};
 
 /// How long a machine may take to confirm that it has cancelled an execution, in ns.
 const CANCEL_NS: u64 = 2_000_000_000;
@@ -71,7 +71,7 @@ impl UserTests {
         execution.is_cancelled = true;
         execution.until_ns = cx.now_ns + CANCEL_NS;
         let node = execution.node;
-        cx.orders.push(Command::Job { job: JobId::Test(id), node, admin: Admin::Cancel });
+        cx.orders.push(Command::OnMachine { job: CommandId::Test(id), node, admin: Admin::Cancel });
     }
 
     /// Excuses the executions whose machines the next orders hit.
@@ -141,7 +141,7 @@ impl Conductor<'_> {
             }
         };
         self.recorder.any_client(client, Type::Invoke, "test", &value, None);
-        self.order_machine_command(JobId::Test(id), node, admin);
+        self.order_machine_command(CommandId::Test(id), node, admin);
 
         let begun_ns = self.now_ns;
         let until_ns = if test.until_end { u64::MAX } else { begun_ns + test.limit_us * 1_000 };
@@ -374,7 +374,7 @@ impl Conductor<'_> {
         }
 
         // `Free` excludes the Antithesis test commands that take turns with others.
-        if status == "timeout" && test.when == When::During && test.manner == Manner::Free {
+        if status == "timeout" && test.when == When::During && test.overlap == Overlap::Free {
             let hint = format!(
                 "{} never finished; if it is meant to run until it finds something, set `until-end = true`",
                 test.name

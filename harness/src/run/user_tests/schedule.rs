@@ -3,7 +3,7 @@
 //! - Before the faults and after the heal, tests run one at a time from a queue. `Cleanup` (after failed load) and
 //!   `Settled` (which shows that the system has recovered) are retried until they succeed.
 //! - In the main phase, the `During` tests run repeatedly. `Free` ones run side by side. The others are Antithesis's
-//!   drivers, which are drawn at random, and whose [`Manner`] limits what may run with them.
+//!   drivers, which are drawn at random, and whose [`Overlap`] limits what may run with them.
 //!
 //! A test with `until_end` is not meant to finish. A `Script` test runs once in place of a plan, and requests its own
 //! faults. `Eventually` and `Finally` are Antithesis's kinds of final test.
@@ -25,7 +25,7 @@ use crate::run::nodes::state::Stage;
 use crate::run::phases::Phase;
 use crate::run::phases::closing::DrainResult;
 use crate::run::recorder::Type;
-use crate::systems::daemons::test_commands::{Manner, TestLayout, When};
+use crate::systems::daemons::test_commands::{Overlap, TestLayout, When};
 
 /// The interval at which a phase of tests checks its condition, in ns.
 const POLL_NS: u64 = 10_000_000;
@@ -199,7 +199,7 @@ impl Conductor<'_> {
         }
 
         for instance in
-            self.instances(|test| matches!(test.when, When::During | When::Script) && test.manner == Manner::Free)
+            self.instances(|test| matches!(test.when, When::During | When::Script) && test.overlap == Overlap::Free)
         {
             if self.may_run(instance)
                 && self.user_tests.schedule.next_ns.get(&instance).is_none_or(|next_ns| *next_ns <= self.now_ns)
@@ -254,7 +254,7 @@ impl Conductor<'_> {
             || self.overdue_test().is_some()
             || load.all(|(at, test)| {
                 self.user_tests.schedule.ended_once.contains(&at)
-                    || is_late && (test.until_end || test.manner != Manner::Free)
+                    || is_late && (test.until_end || test.overlap != Overlap::Free)
             })
     }
 
@@ -322,18 +322,18 @@ impl Conductor<'_> {
 
     /// The next driver, if those that are running leave room for it.
     fn next_driver(&self) -> Option<TestInstance> {
-        let drivers = self.instances(|test| test.when == When::During && test.manner != Manner::Free);
+        let drivers = self.instances(|test| test.when == When::During && test.overlap != Overlap::Free);
         let drivers = Vec::from_iter(drivers.into_iter().filter(|instance| instance.copy == 0));
         let drawn = mix(self.task.plan.seed, &[self.user_tests.schedule.drivers]).checked_rem(drivers.len() as u64)?;
         let instance = drivers[drawn as usize];
         let test = &self.layout.tests[instance.test];
 
         let running = &self.user_tests.executions.running;
-        let serial = running.values().filter(|execution| execution.test.manner == Manner::Serial).count();
-        let parallel = running.values().filter(|execution| execution.test.manner == Manner::Parallel).count();
-        let has_room = match test.manner {
-            Manner::Parallel => serial == 0 && parallel < test.copies,
-            Manner::Serial => serial + parallel == 0,
+        let serial = running.values().filter(|execution| execution.test.overlap == Overlap::Serial).count();
+        let parallel = running.values().filter(|execution| execution.test.overlap == Overlap::Parallel).count();
+        let has_room = match test.overlap {
+            Overlap::Parallel => serial == 0 && parallel < test.copies,
+            Overlap::Serial => serial + parallel == 0,
             // A singleton runs once, as the only driver.
             _ => self.user_tests.schedule.drivers == 0,
         };
@@ -354,8 +354,8 @@ impl Conductor<'_> {
         }
 
         let next_ns = self.now_ns + if kind == Type::Ok { PAUSE_AFTER_SUCCESS_NS } else { PAUSE_AFTER_FAILURE_NS };
-        match (test.when, test.manner) {
-            (When::During, Manner::Free) => _ = self.user_tests.schedule.next_ns.insert(instance, next_ns),
+        match (test.when, test.overlap) {
+            (When::During, Overlap::Free) => _ = self.user_tests.schedule.next_ns.insert(instance, next_ns),
             (When::During, _) => self.user_tests.schedule.driver_ns = next_ns,
             (When::Script, _) => self.end_script(),
             (When::Cleanup | When::Settled, _) if kind != Type::Ok && !self.user_tests.schedule.is_last_attempt => {
@@ -398,7 +398,7 @@ impl Conductor<'_> {
         self.user_tests.schedule.healed_ns = self.now_ns;
 
         // An `Eventually` test ends all others, unless a `Finally` test needs them to end by themselves.
-        let ends_all = (self.has_test_with(Manner::Eventually) && !self.has_test_with(Manner::Finally))
+        let ends_all = (self.has_test_with(Overlap::Eventually) && !self.has_test_with(Overlap::Finally))
             || self.phases.is_plan_abandoned()
             // The rest of a suite would start fresh servers, so only its first execution is worth the wait.
             || self.layout.has_suite && !self.user_tests.schedule.ended_once.is_empty();
@@ -410,8 +410,8 @@ impl Conductor<'_> {
         }
     }
 
-    fn has_test_with(&self, manner: Manner) -> bool {
-        self.layout.tests.iter().any(|test| test.manner == manner)
+    fn has_test_with(&self, overlap: Overlap) -> bool {
+        self.layout.tests.iter().any(|test| test.overlap == overlap)
     }
 
     pub(in crate::run) fn has_final_tests(&self) -> bool {
@@ -458,11 +458,11 @@ impl Conductor<'_> {
         }
 
         // `Finally` tests take the place of `Eventually` tests if all load has ended by itself.
-        let runs_finally = self.has_test_with(Manner::Finally) && !self.user_tests.schedule.was_interrupted;
-        let left_out = if runs_finally { Manner::Eventually } else { Manner::Finally };
+        let runs_finally = self.has_test_with(Overlap::Finally) && !self.user_tests.schedule.was_interrupted;
+        let left_out = if runs_finally { Overlap::Eventually } else { Overlap::Finally };
         for when in [When::Cleanup, When::Settled, When::After] {
             if when != When::Cleanup || needs_cleanup {
-                let instances = self.instances(|test| test.when == when && test.manner != left_out);
+                let instances = self.instances(|test| test.when == when && test.overlap != left_out);
                 self.user_tests.schedule.queue.extend(instances);
             }
         }

@@ -307,7 +307,9 @@ pub(crate) fn causes(violations: &[Violation<'_>], run: &RunRecord) -> Vec<Cause
 /// Whether a crash is a failure of its own, given the `earlier` crashes of the same node.
 fn is_separate_crash<'a>(property: &str, crash: &Crash, mut earlier: impl Iterator<Item = &'a Crash>) -> bool {
     if property == "survives" {
-        return !earlier.any(|known| known.life == crash.life && known.time_ns.abs_diff(crash.time_ns) < SAME_CRASH_NS);
+        return !earlier.any(|known| {
+            known.start_index == crash.start_index && known.time_ns.abs_diff(crash.time_ns) < SAME_CRASH_NS
+        });
     }
 
     // The node must have exited with an error. One that only hangs may be waiting for another that has crashed.

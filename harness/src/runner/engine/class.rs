@@ -4,7 +4,7 @@ use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 
 use super::outcome::{Doubt, Gap, RunOutcome, checks, reason};
-use super::undecided::Undecided;
+use super::undecided::NoVerdict;
 use crate::host::text::counted;
 use crate::runner::expected::Sorted;
 use crate::store::ranking::names;
@@ -31,11 +31,11 @@ impl Class {
         if sorted.are_all_expected() {
             // The run is still no pass if a test or a checker has left something open.
             return match sorted.undecided {
-                Some(why) => Undecided::beside_violations(why, system).into(),
+                Some(why) => NoVerdict::beside_violations(why, system).into(),
                 None => Self::of_outcome(RunOutcome::Expected, &judged.verdict),
             };
         }
-        match files.and_then(|run| Undecided::of(run, system)) {
+        match files.and_then(|run| NoVerdict::of(run, system)) {
             Some(undecided) => undecided.into(),
             None => Self::of_outcome(RunOutcome::of(judged), &judged.verdict),
         }
@@ -48,10 +48,10 @@ impl Class {
             RunOutcome::Untested { gap: Gap::Promises | Gap::AllButSurvival, .. } => {
                 "nothing happened that could violate a property".to_owned()
             }
-            RunOutcome::Held | RunOutcome::Untested { gap: Gap::LeaderUnderFaults, .. } => {
+            RunOutcome::Ok | RunOutcome::Untested { gap: Gap::LeaderUnderFaults, .. } => {
                 counted(checks(verdict), "check", "checks")
             }
-            RunOutcome::Untested { .. } | RunOutcome::Undecided(_) => reason(verdict),
+            RunOutcome::Untested { .. } | RunOutcome::NoVerdict(_) => reason(verdict),
         };
         Self::new(outcome, why)
     }
@@ -60,7 +60,7 @@ impl Class {
     pub fn under_faults(self, classes: &[&str], verdict: &Verdict) -> Self {
         let has_no_effect = |class: &&&str| verdict.counts.bites.get(**class).is_none_or(|bites| *bites == 0);
         match (&self.outcome, classes.iter().find(has_no_effect)) {
-            (RunOutcome::Held | RunOutcome::Untested { .. }, Some(class)) => {
+            (RunOutcome::Ok | RunOutcome::Untested { .. }, Some(class)) => {
                 Self::new(RunOutcome::untested(Gap::AllFaults), format!("{class} had no effect"))
             }
             _ => self,
@@ -68,18 +68,18 @@ impl Class {
     }
 
     /// Why the run has no verdict, if it has none although temblor made it.
-    pub fn undecided(&self) -> Option<Undecided> {
+    pub fn undecided(&self) -> Option<NoVerdict> {
         match self.outcome {
-            RunOutcome::Undecided(doubt) if doubt != Doubt::Harness => {
-                Some(Undecided { expected: self.declared_by.clone(), ..Undecided::new(doubt, &self.why) })
+            RunOutcome::NoVerdict(doubt) if doubt != Doubt::Harness => {
+                Some(NoVerdict { expected: self.declared_by.clone(), ..NoVerdict::new(doubt, &self.why) })
             }
             _ => None,
         }
     }
 }
 
-impl From<Undecided> for Class {
-    fn from(Undecided { doubt, why, expected, .. }: Undecided) -> Self {
-        Self { outcome: RunOutcome::Undecided(doubt), why, declared_by: expected }
+impl From<NoVerdict> for Class {
+    fn from(NoVerdict { doubt, why, expected, .. }: NoVerdict) -> Self {
+        Self { outcome: RunOutcome::NoVerdict(doubt), why, declared_by: expected }
     }
 }

@@ -14,7 +14,7 @@ use crate::report::unexercised::IMPLIED;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RunOutcome {
     /// OK: every promise held, and some could have been broken.
-    Held,
+    Ok,
     /// The run has a violation.
     Failed,
     /// The run has violations, and the user expects all of them.
@@ -26,7 +26,7 @@ pub(crate) enum RunOutcome {
         missed: Vec<String>,
     },
     /// The run has no verdict, and may hide a violation. No other plan makes up for that.
-    Undecided(Doubt),
+    NoVerdict(Doubt),
 }
 
 /// What a run did not test, the largest gap last.
@@ -57,7 +57,7 @@ pub(crate) enum Gap {
 }
 
 /// Why a run has no verdict, the gravest first. A verdict alone gives `NeverStarted` or `Unchecked`, which
-/// [`super::undecided::Undecided`] refines.
+/// [`super::undecided::NoVerdict`] refines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Doubt {
@@ -84,14 +84,14 @@ impl RunOutcome {
     pub fn new(verdict: &Verdict, reasons: &[Reason]) -> Self {
         match &verdict.outcome {
             Outcome::Clean => match (is_tested(verdict), checks(verdict)) {
-                (true, 1..) => Self::Held,
+                (true, 1..) => Self::Ok,
                 (true, 0) => Self::untested(Gap::AllButSurvival),
                 (false, 1..) => Self::untested(Gap::LeaderUnderFaults),
                 (false, 0) => Self::untested(Gap::Promises),
             },
             Outcome::Violation => Self::Failed,
             Outcome::Nothing(_) if matches!(reasons, [Reason::NeverStarted { .. }]) => {
-                Self::Undecided(Doubt::NeverStarted)
+                Self::NoVerdict(Doubt::NeverStarted)
             }
             Outcome::Nothing(_) if has_recovered(verdict) => Self::untested(Gap::AllButRecovery),
             Outcome::Nothing(_) => Self::untested(Gap::Everything),
@@ -104,7 +104,7 @@ impl RunOutcome {
         let mut largest = Gap::SomeFaults;
         let mut missed = Vec::new();
         for reason in reasons {
-            let Some(gap) = Self::gap_of(reason, verdict) else { return Self::Undecided(Doubt::Unchecked) };
+            let Some(gap) = Self::gap_of(reason, verdict) else { return Self::NoVerdict(Doubt::Unchecked) };
             if let Reason::NoEffect { fault, .. } = reason {
                 missed.push(fault.clone());
             }
@@ -135,8 +135,8 @@ impl RunOutcome {
     /// The outcome of a run with this exit code, which also says whether it was aborted or lost files.
     pub fn with_exit(judged: &TypedVerdict, exit: Exit) -> Self {
         match (Self::of(judged), exit) {
-            (_, Exit::Failed) => Self::Undecided(Doubt::Harness),
-            (_, Exit::Inconclusive) if judged.verdict.outcome == Outcome::Clean => Self::Undecided(Doubt::Unchecked),
+            (_, Exit::Failed) => Self::NoVerdict(Doubt::Harness),
+            (_, Exit::Inconclusive) if judged.verdict.outcome == Outcome::Clean => Self::NoVerdict(Doubt::Unchecked),
             (outcome, _) => outcome,
         }
     }
@@ -150,7 +150,7 @@ impl RunOutcome {
     }
 
     pub fn never_started(&self) -> bool {
-        matches!(self, Self::Undecided(Doubt::NeverStarted | Doubt::CrashedAtStart))
+        matches!(self, Self::NoVerdict(Doubt::NeverStarted | Doubt::CrashedAtStart))
     }
 }
 

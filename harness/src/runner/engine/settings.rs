@@ -177,7 +177,7 @@ pub(crate) fn attempt_with(outcome: RunOutcome, run: &ExecutedRun, system: &Syst
 
 /// Like [`attempt`], for a run that ended with an error.
 pub(crate) fn broken_attempt(error: &anyhow::Error) -> Attempt {
-    let outcome = RunOutcome::Undecided(Doubt::Harness);
+    let outcome = RunOutcome::NoVerdict(Doubt::Harness);
     Attempt { is_aborted: true, limit: limit_behind_error(error), ..Attempt::new(outcome) }
 }
 

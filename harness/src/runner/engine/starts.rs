@@ -44,7 +44,7 @@ impl Starts {
             return self.end_streak();
         }
         self.failed = self.failed.saturating_add(count);
-        if *outcome == RunOutcome::Undecided(Doubt::CrashedAtStart) {
+        if *outcome == RunOutcome::NoVerdict(Doubt::CrashedAtStart) {
             self.crashed = self.crashed.saturating_add(count);
         }
         self.in_a_row = self.in_a_row.saturating_add(count);
@@ -112,9 +112,9 @@ mod tests {
         let mut starts = Starts::default();
         for run in runs.chars() {
             starts.add(&match run {
-                'f' => RunOutcome::Undecided(Doubt::NeverStarted),
-                'c' => RunOutcome::Undecided(Doubt::CrashedAtStart),
-                _ => RunOutcome::Held,
+                'f' => RunOutcome::NoVerdict(Doubt::NeverStarted),
+                'c' => RunOutcome::NoVerdict(Doubt::CrashedAtStart),
+                _ => RunOutcome::Ok,
             });
         }
         starts

@@ -49,10 +49,10 @@ impl Tolerance {
     pub fn apply(self, outcome: RunOutcome) -> RunOutcome {
         // A gap names what the run did not test.
         match outcome.gap() {
-            Some(gap) if self.accepted_gaps.contains(&gap) => RunOutcome::Held,
+            Some(gap) if self.accepted_gaps.contains(&gap) => RunOutcome::Ok,
             _ if !self.needs_only_recovery => outcome,
-            Some(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Held,
-            Some(Gap::Everything) => RunOutcome::Undecided(Doubt::Unchecked),
+            Some(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Ok,
+            Some(Gap::Everything) => RunOutcome::NoVerdict(Doubt::Unchecked),
             // A property that lacks the requests which it is about has not held in this state.
             _ => outcome,
         }
@@ -93,7 +93,7 @@ pub(crate) enum Objection {
     NoRun,
     Starts(StartProblem),
     NothingTested,
-    Undecided(u64),
+    NoVerdict(u64),
     TooManyLate(u64),
     TooManyLateAttempts(u64),
     NoEffect { fault: String },
@@ -134,15 +134,15 @@ impl Tally {
             self.unexercised += count;
         }
         match &self.tolerance.apply(outcome.clone()) {
-            RunOutcome::Held => {}
+            RunOutcome::Ok => {}
             RunOutcome::Failed => self.failed += count,
             RunOutcome::Expected => self.expected += count,
             RunOutcome::Untested { gap, missed } => self.add_gap(*gap, missed, count),
-            RunOutcome::Undecided(Doubt::Harness) => self.not_executed += count,
-            RunOutcome::Undecided(Doubt::Host) => self.late += count,
-            RunOutcome::Undecided(Doubt::Expected) => self.declared += count,
+            RunOutcome::NoVerdict(Doubt::Harness) => self.not_executed += count,
+            RunOutcome::NoVerdict(Doubt::Host) => self.late += count,
+            RunOutcome::NoVerdict(Doubt::Expected) => self.declared += count,
             _ if outcome.never_started() && self.tolerance.excuses_failed_starts => {}
-            RunOutcome::Undecided(_) => self.undecided += count,
+            RunOutcome::NoVerdict(_) => self.undecided += count,
         }
     }
 
@@ -181,7 +181,7 @@ impl Tally {
             all.push(Objection::NothingTested);
         }
         if self.undecided > 0 {
-            all.push(Objection::Undecided(self.undecided));
+            all.push(Objection::NoVerdict(self.undecided));
         }
         if self.late * LATE_ONE_IN > self.runs {
             all.push(Objection::TooManyLate(self.late));
@@ -216,7 +216,7 @@ impl Objection {
             Self::NotExecuted(_) => Exit::Failed,
             Self::Starts(problem) => problem.exit(),
             Self::NoRun | Self::NothingTested => Exit::Nothing,
-            Self::Undecided(_)
+            Self::NoVerdict(_)
             | Self::TooManyLate(_)
             | Self::TooManyLateAttempts(_)
             | Self::NoEffect { .. }
@@ -240,7 +240,7 @@ impl fmt::Display for Objection {
                 write!(f, "{count} late attempts had to be repeated, so the host is too busy or the system livelocks")
             }
             Self::NothingTested => write!(f, "no run tested enough for a verdict"),
-            Self::Undecided(count) => write!(f, "{} could not be checked", runs(count)),
+            Self::NoVerdict(count) => write!(f, "{} could not be checked", runs(count)),
             Self::NoEffect { fault } => write!(f, "`{fault}` never had an effect"),
             Self::TooManyUntested { one_in } => write!(f, "more than 1 in {one_in} were hardly tested"),
         }
@@ -251,8 +251,8 @@ impl fmt::Display for Objection {
 mod tests {
     use super::{Doubt, Exit, Gap, Objection, RunOutcome, Tally, Tolerance};
 
-    const HELD: RunOutcome = RunOutcome::Held;
-    const UNSTARTED: RunOutcome = RunOutcome::Undecided(Doubt::NeverStarted);
+    const HELD: RunOutcome = RunOutcome::Ok;
+    const UNSTARTED: RunOutcome = RunOutcome::NoVerdict(Doubt::NeverStarted);
 
     /// The tally of this many runs with each outcome, in this order.
     fn tally(tolerance: Tolerance, runs: &[(u64, RunOutcome)]) -> Tally {
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn no_number_of_clean_runs_makes_up_for_an_undecided_one() {
         for (doubt, exit) in [(Doubt::Unchecked, Exit::Inconclusive), (Doubt::Harness, Exit::Failed)] {
-            assert_eq!(tally(Tolerance::SEARCH, &[(999, HELD), (1, RunOutcome::Undecided(doubt))]).exit(), exit);
+            assert_eq!(tally(Tolerance::SEARCH, &[(999, HELD), (1, RunOutcome::NoVerdict(doubt))]).exit(), exit);
         }
     }
 
@@ -310,7 +310,7 @@ mod tests {
     fn a_late_host_may_cost_one_verdict_in_a_hundred_and_a_declared_reason_all_but_one() {
         for tolerance in [Tolerance::RUNS, Tolerance::SEARCH] {
             let exit =
-                |held, others, doubt| tally(tolerance, &[(held, HELD), (others, RunOutcome::Undecided(doubt))]).exit();
+                |held, others, doubt| tally(tolerance, &[(held, HELD), (others, RunOutcome::NoVerdict(doubt))]).exit();
             assert_eq!(
                 [99, 98, 0].map(|held| exit(held, 1, Doubt::Host)),
                 [Exit::Clean, Exit::Inconclusive, Exit::Inconclusive]
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn a_violation_is_never_masked_unless_it_is_expected() {
-        let with = |outcome| tally(Tolerance::RUNS, &[(1, outcome), (1, RunOutcome::Undecided(Doubt::Harness))]).exit();
+        let with = |outcome| tally(Tolerance::RUNS, &[(1, outcome), (1, RunOutcome::NoVerdict(Doubt::Harness))]).exit();
         assert_eq!([with(RunOutcome::Failed), with(RunOutcome::Expected)], [Exit::Violation, Exit::Failed]);
     }
 }

@@ -35,7 +35,7 @@ const REWORDED: [(&str, &str); 4] = [
 
 /// Why one run has no verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Undecided {
+pub(crate) struct NoVerdict {
     #[serde(rename = "kind")]
     pub doubt: Doubt,
     pub why: String,
@@ -50,14 +50,14 @@ pub(crate) struct Undecided {
 
 /// The counts of runs without a verdict by their reasons, the gravest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UndecidedRuns(Vec<Group>);
+pub(crate) struct NoVerdictRuns(Vec<Group>);
 
 /// The runs that lack a verdict for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
     /// The reason of the group's first run. It is empty in the group that counts all runs for which there is no room.
     #[serde(flatten)]
-    reason: Undecided,
+    reason: NoVerdict,
     count: u64,
     /// How many of them failed to start while the host was busy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,14 +67,14 @@ struct Group {
     run: Option<String>,
 }
 
-impl Undecided {
+impl NoVerdict {
     pub fn new(doubt: Doubt, why: &str) -> Self {
         Self { doubt, why: why.to_owned(), expected: None, was_host_busy: false }
     }
 
     /// Finds out why a run of this system has no verdict; `None` if it has one, or only tested too little.
     pub(super) fn of(run: &RunRecord, system: &System) -> Option<Self> {
-        let RunOutcome::Undecided(doubt) = RunOutcome::of(&run.judged) else { return None };
+        let RunOutcome::NoVerdict(doubt) = RunOutcome::of(&run.judged) else { return None };
         let errors = || errors_at_exits(run.path(), run.events().unwrap_or_default());
         let mut missing_verdict = Self::new(doubt, &reason(run.verdict()));
         if doubt == Doubt::NeverStarted {
@@ -108,7 +108,7 @@ impl Undecided {
     /// Marks the lack of a verdict as expected if each of its reasons is. So one entry can't hide a new reason beside
     /// the known one.
     fn expect(&mut self, reasons: &[String], system: &System) {
-        let entries = system.expected_undecided();
+        let entries = system.expected_without_verdict();
         let entry_for = |why: &String| {
             entries.iter().find(|entry| entry.undecided.as_ref().is_some_and(|text| is_declared_by(why, text)))
         };
@@ -171,7 +171,7 @@ impl Group {
     }
 }
 
-impl UndecidedRuns {
+impl NoVerdictRuns {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -182,7 +182,7 @@ impl UndecidedRuns {
     }
 
     /// Counts a run, whose files may be in a folder.
-    pub fn add(&mut self, reason: Undecided, run: Option<String>) {
+    pub fn add(&mut self, reason: NoVerdict, run: Option<String>) {
         let on_busy_host = reason.was_host_busy.then_some(1);
         self.add_group(Group { reason, count: 1, on_busy_host, run });
     }
@@ -204,7 +204,7 @@ impl UndecidedRuns {
                 self.0.push(new);
                 self.0.sort_cold_by_key(|group| (group.reason.doubt, group.reason.why.is_empty()));
             }
-            None => self.add_group(Group { reason: Undecided::new(new.reason.doubt, ""), ..new }),
+            None => self.add_group(Group { reason: NoVerdict::new(new.reason.doubt, ""), ..new }),
         }
     }
 
@@ -224,7 +224,7 @@ impl UndecidedRuns {
 mod tests {
     use std::path::Path;
 
-    use super::{Doubt, LISTED, Undecided, UndecidedRuns, is_declared_by};
+    use super::{Doubt, LISTED, NoVerdict, NoVerdictRuns, is_declared_by};
 
     #[test]
     fn an_entry_that_quotes_an_earlier_release_still_matches() {
@@ -239,11 +239,11 @@ mod tests {
 
     #[test]
     fn runs_are_counted_by_their_reason_with_crashes_first() {
-        let mut all = UndecidedRuns::default();
-        all.add(Undecided::new(Doubt::Host, "n1 waited 300 ms"), None);
-        all.add(Undecided::new(Doubt::NeverStarted, "port 7001 is in use"), Some("runs/2".to_owned()));
-        all.add(Undecided::new(Doubt::NeverStarted, "port 7002 is in use"), Some("runs/3".to_owned()));
-        all.add(Undecided::new(Doubt::CrashedAtStart, "assertion failed"), Some("runs/4".to_owned()));
+        let mut all = NoVerdictRuns::default();
+        all.add(NoVerdict::new(Doubt::Host, "n1 waited 300 ms"), None);
+        all.add(NoVerdict::new(Doubt::NeverStarted, "port 7001 is in use"), Some("runs/2".to_owned()));
+        all.add(NoVerdict::new(Doubt::NeverStarted, "port 7002 is in use"), Some("runs/3".to_owned()));
+        all.add(NoVerdict::new(Doubt::CrashedAtStart, "assertion failed"), Some("runs/4".to_owned()));
         expect_test::expect![[r#"
             Runs without a verdict:
               1 crash at the start: assertion failed
@@ -257,11 +257,11 @@ mod tests {
 
     #[test]
     fn a_busy_host_does_not_split_the_starts_with_one_error() {
-        let mut all = UndecidedRuns::default();
+        let mut all = NoVerdictRuns::default();
         for (why, was_host_busy) in [("in use", false), ("in use", true), ("in use", true), ("not ready", true)] {
-            all.add(Undecided { was_host_busy, ..Undecided::new(Doubt::NeverStarted, why) }, None);
+            all.add(NoVerdict { was_host_busy, ..NoVerdict::new(Doubt::NeverStarted, why) }, None);
         }
-        let stored: UndecidedRuns = serde_json::from_str(&serde_json::to_string(&all).unwrap()).unwrap();
+        let stored: NoVerdictRuns = serde_json::from_str(&serde_json::to_string(&all).unwrap()).unwrap();
         expect_test::expect![[r#"
             Runs without a verdict:
               3 failed starts: in use; the host was busy during 2 of them
@@ -272,9 +272,9 @@ mod tests {
 
     #[test]
     fn many_different_reasons_leave_room_for_a_crash() {
-        let mut all = UndecidedRuns::default();
-        (0..LISTED + 5).for_each(|length| all.add(Undecided::new(Doubt::NeverStarted, &"z ".repeat(length + 1)), None));
-        all.add(Undecided::new(Doubt::CrashedAtStart, "panic"), None);
+        let mut all = NoVerdictRuns::default();
+        (0..LISTED + 5).for_each(|length| all.add(NoVerdict::new(Doubt::NeverStarted, &"z ".repeat(length + 1)), None));
+        all.add(NoVerdict::new(Doubt::CrashedAtStart, "panic"), None);
         let listed = all.listed(Path::new(""));
         assert_eq!(
             (&*listed[0].0, &*listed[LISTED + 1].0),

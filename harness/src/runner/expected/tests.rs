@@ -7,7 +7,7 @@ use serde_json::json;
 use super::sort;
 use crate::config::search::ExpectedFailure;
 use crate::store::record::examples::{Example, Op, nemesis, request};
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 
 const BROADCAST: [&str; 3] = ["validity", "agreement", "uniform-agreement"];
 const NONE: [&str; 0] = [];
@@ -197,7 +197,7 @@ fn it_explains_an_outage_only_until_its_node_has_restarted_and_served() {
 
 #[test]
 fn debians_zookeeper_is_excused_for_its_known_bug_and_for_nothing_else() {
-    let zookeeper = Real::find("zookeeper", None).unwrap().unwrap();
+    let zookeeper = RealSystem::find("zookeeper", None).unwrap().unwrap();
     let entries = Vec::from_iter(zookeeper.description.expected.iter().map(toml::Spanned::get_ref));
     let died = |thread: &str, exception: &str| {
         let heading = "ERROR org.apache.zookeeper.server.ZooKeeperCriticalThread - Severe unrecoverable error";

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::PastRun;
 use crate::config::node_command::NodeCommand;
 use crate::host::exit::usage;
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit};
 use crate::systems::upgrade::upgrades;
@@ -31,7 +31,7 @@ impl PastRun {
         let original = self.foreign.clone().unwrap_or_default();
         let was_trusted = self.launch(&system, consent).is_ok();
         let is_bare_program =
-            original.args.is_empty() && original.env.is_empty() && !system.real().is_some_and(Real::is_own);
+            original.args.is_empty() && original.env.is_empty() && !system.real().is_some_and(RealSystem::is_own);
         let are_typed = [typed.named_bin().is_some() || original.named_bin().is_none(), typed.upgrade_to.is_some()];
 
         let bin = typed.named_bin().unwrap_or(original.bin);

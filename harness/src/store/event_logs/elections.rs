@@ -2,13 +2,13 @@
 
 use serde_json::{Map, Value};
 
-use super::texts::{Fact, Key};
+use super::texts::{LineMatch, PatternKey};
 use super::{EventLogs, Op};
 
 /// What programs log in place of a name while there is no leader or no vote.
 const NOBODY: [&str; 4] = ["null", "nil", "none", "undefined"];
 
-impl Fact {
+impl LineMatch {
     /// The line's term and group, as the value of an op.
     pub fn claim(&self) -> Value {
         let fields = [("term", self.number.map(Value::from)), ("group", self.group.clone().map(Value::from))];
@@ -18,7 +18,7 @@ impl Fact {
 
 impl EventLogs {
     /// The op for a node's line about a vote or a leader; `None` if the line says nothing usable.
-    pub(super) fn election_op(&mut self, node: usize, matched: &Fact) -> Option<Op> {
+    pub(super) fn election_op(&mut self, node: usize, matched: &LineMatch) -> Option<Op> {
         let mut value = matched.claim();
         let Some(name) = &matched.node else { return Some(Op::other(matched.key.name(), value)) };
         let other = self.node_called(name);
@@ -28,17 +28,17 @@ impl EventLogs {
         }
         match (matched.key, matched.number.and(other)) {
             (key, Some(other)) => {
-                value[if key == Key::Vote { "for" } else { "leader" }] = self.nodes[other].name.clone().into();
+                value[if key == PatternKey::Vote { "for" } else { "leader" }] = self.nodes[other].name.clone().into();
                 Some(Op::other(key.name(), value))
             }
             // A `follows` op needs a term and a leader. Without those, this node steps down, in favour of that leader.
-            (Key::Follows, None) if other != Some(node) => {
+            (PatternKey::Follows, None) if other != Some(node) => {
                 value["leader"] = other.map(|other| self.nodes[other].name.clone()).into();
-                Some(Op::other(Key::StepsDown.name(), value))
+                Some(Op::other(PatternKey::StepsDown.name(), value))
             }
-            (Key::Follows, None) => {
+            (PatternKey::Follows, None) => {
                 value["leader"] = self.nodes[node].name.clone().into();
-                Some(Op::other(Key::Follows.name(), value))
+                Some(Op::other(PatternKey::Follows.name(), value))
             }
             _ => None,
         }

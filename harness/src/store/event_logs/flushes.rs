@@ -5,7 +5,7 @@
 
 use temblor_checkers::logs::Flushing;
 
-use super::texts::Key;
+use super::texts::PatternKey;
 
 /// No runtime has an output buffer this small, in bytes. So a shorter piece of a log was flushed on purpose.
 const BUFFER_MIN: usize = 1_000;
@@ -52,7 +52,7 @@ pub(crate) struct Flushes {
 
 impl Piece {
     /// Classifies how `lines` lines with this key arrived in the piece.
-    pub fn batch(self, key: Key, lines: usize) -> Batch {
+    pub fn batch(self, key: PatternKey, lines: usize) -> Batch {
         let Self { bytes, writes, is_last, is_of_stderr, continues_stream } = self;
         // The lines of an election come in groups by nature.
         let is_single = bytes < BUFFER_MIN && (lines == 1 || !key.is_of_messages());
@@ -109,7 +109,7 @@ impl Flushes {
 mod tests {
     use temblor_checkers::logs::Flushing::{Buffered, Declared, Undeclared};
 
-    use super::{Batch, Flushes, Key, Piece};
+    use super::{Batch, Flushes, PatternKey, Piece};
 
     const BURST: Batch = Batch::Burst { is_of_stderr: false };
     const BLOCK: Batch = Batch::Block { is_of_stderr: false };
@@ -148,14 +148,14 @@ mod tests {
     #[test]
     fn a_batch_with_a_write_for_each_line_is_no_burst() {
         let piece = |writes| Piece { bytes: 500, writes, is_last: false, is_of_stderr: false, continues_stream: false };
-        let batches = [0, 1, 10, 11, 20].map(|writes| piece(writes).batch(Key::Deliver, 20));
+        let batches = [0, 1, 10, 11, 20].map(|writes| piece(writes).batch(PatternKey::Deliver, 20));
         assert_eq!(batches, [BURST, BURST, BURST, Batch::Alone, Batch::Alone]);
     }
 
     #[test]
     fn lines_that_come_faster_than_the_polls_are_no_burst() {
         let piece = Piece { bytes: 5_000, writes: 0, is_last: false, is_of_stderr: false, continues_stream: true };
-        assert_eq!(piece.batch(Key::Deliver, 200), Batch::Alone);
-        assert_eq!(Piece { continues_stream: false, ..piece }.batch(Key::Deliver, 200), BLOCK);
+        assert_eq!(piece.batch(PatternKey::Deliver, 200), Batch::Alone);
+        assert_eq!(Piece { continues_stream: false, ..piece }.batch(PatternKey::Deliver, 200), BLOCK);
     }
 }

@@ -1,6 +1,6 @@
 //! Handles logs in which each group has its own ids or numbers, such as message 1 of topic a and message 1 of topic b.
 
-use super::texts::Key;
+use super::texts::PatternKey;
 use super::{Event, EventKind, EventLogs, HashMap, HashSet};
 
 impl EventLogs {
@@ -19,7 +19,8 @@ impl EventLogs {
                 Some(_) => "add <group> to the `deliver` pattern",
                 None => "log the number from each request",
             };
-            return self.skip(Key::Broadcast, format!("two groups have a message with the same name ({advice})"));
+            return self
+                .skip(PatternKey::Broadcast, format!("two groups have a message with the same name ({advice})"));
         }
 
         let segments = self.nodes.iter_mut().flat_map(|node| &mut node.segments);

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use serde_json::{Deserializer, Value};
 
 use super::pattern::Pattern;
-use super::texts::{Fact, Key};
+use super::texts::{LineMatch, PatternKey};
 
 /// The fields of a line. They stay as they are written, so that no long number is rounded.
 pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -25,7 +25,7 @@ enum FieldPattern {
 
 impl ObjectPattern {
     /// The pattern in a text that is a JSON object, with or without its braces.
-    pub fn new(key: Key, text: &str) -> Option<Self> {
+    pub fn new(key: PatternKey, text: &str) -> Option<Self> {
         static TOKEN: LazyLock<Regex> =
             LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|<[a-z:*]+>"#).expect("it is valid"));
         if !text.starts_with(['{', '"']) {
@@ -38,7 +38,7 @@ impl ObjectPattern {
         Self::of(key, &serde_json::from_str(&object).ok()?)
     }
 
-    fn of(key: Key, object: &Value) -> Option<Self> {
+    fn of(key: PatternKey, object: &Value) -> Option<Self> {
         let field = |value: &Value| match (Self::of(key, value), value) {
             (Some(object), _) => FieldPattern::Object(object),
             (None, Value::String(text)) => FieldPattern::Text(Box::new(Pattern::new(key, "", text))),
@@ -59,7 +59,7 @@ impl ObjectPattern {
         })
     }
 
-    pub fn matches(&self, fields: &Fields<'_>, matched: &mut Fact) -> bool {
+    pub fn matches(&self, fields: &Fields<'_>, matched: &mut LineMatch) -> bool {
         self.0.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
             (None, _) => false,
             (Some(value), FieldPattern::Text(pattern)) => {

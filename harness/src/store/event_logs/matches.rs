@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::texts::{ANY, Key};
+use super::texts::{ANY, PatternKey};
 use crate::host::text::{clipped, counted};
 
 /// The most lines to search for the closest one.
@@ -21,7 +21,7 @@ pub(crate) struct Matches {
 /// The counts of one pattern.
 #[derive(Debug)]
 struct PatternMatches {
-    key: Key,
+    key: PatternKey,
     text: String,
     by_node: BTreeMap<usize, u64>,
     /// The pattern's plain words, in lower case.
@@ -31,8 +31,8 @@ struct PatternMatches {
 }
 
 impl Matches {
-    pub fn new(texts: &[(Key, &str)]) -> Self {
-        let pattern = |&(key, text): &(Key, &str)| {
+    pub fn new(texts: &[(PatternKey, &str)]) -> Self {
+        let pattern = |&(key, text): &(PatternKey, &str)| {
             let plain = tags(text).fold(text.to_owned(), |plain, tag| plain.replace(tag, " ")).to_lowercase();
             let words = plain
                 .split(|c: char| !c.is_alphanumeric())
@@ -69,19 +69,19 @@ impl Matches {
         }
     }
 
-    pub fn has(&self, key: Key) -> bool {
+    pub fn has(&self, key: PatternKey) -> bool {
         self.patterns.iter().any(|pattern| pattern.key == key && !pattern.by_node.is_empty())
     }
 
     /// Whether a pattern with this key has matched a line of this node.
-    pub fn has_at(&self, node: usize, key: Key) -> bool {
+    pub fn has_at(&self, node: usize, key: PatternKey) -> bool {
         self.patterns.iter().any(|pattern| pattern.key == key && pattern.by_node.contains_key(&node))
     }
 
     /// `120 lines; matches: leader 2, deliver 40+3`, where `deliver` has two patterns.
     pub fn of_node(&self, node: usize) -> String {
         let mut each = Vec::new();
-        for key in Key::ALL {
+        for key in PatternKey::ALL {
             let patterns = self.patterns.iter().filter(|pattern| pattern.key == key);
             let counts: Vec<String> =
                 patterns.map(|pattern| pattern.by_node.get(&node).unwrap_or(&0).to_string()).collect();
@@ -94,8 +94,9 @@ impl Matches {
     }
 
     /// A sentence for each pattern that has matched no line, with its key. No send need fail, so those keys get none.
-    pub fn unmatched(&self) -> impl Iterator<Item = (Key, String)> {
-        let expected = self.patterns.iter().filter(|pattern| !matches!(pattern.key, Key::Refused | Key::Abandoned));
+    pub fn unmatched(&self) -> impl Iterator<Item = (PatternKey, String)> {
+        let expected =
+            self.patterns.iter().filter(|pattern| !matches!(pattern.key, PatternKey::Refused | PatternKey::Abandoned));
         expected.filter(|pattern| pattern.by_node.is_empty()).map(|pattern| (pattern.key, pattern.hint()))
     }
 }

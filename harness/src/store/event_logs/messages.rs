@@ -22,7 +22,7 @@ use temblor_checkers::options::FifoGaps;
 
 use super::senders::Sender;
 use super::sends::mark_retries;
-use super::texts::Key;
+use super::texts::PatternKey;
 use super::{Arrival, Ending, Event, EventKind, EventLogs, HashMap, HashSet, LogSegment, Op, OrderPromises};
 
 /// What identifies a message: its key, and the scope in which that is unique.
@@ -165,7 +165,7 @@ impl EventLogs {
                 if records_leaders {
                     segment.events.retain(|event| {
                         let is_claim =
-                            matches!(&event.kind, EventKind::Election(matched) if matched.key == Key::Leader);
+                            matches!(&event.kind, EventKind::Election(matched) if matched.key == PatternKey::Leader);
                         !is_claim || event.at.ops == Arrival::AFTER_STOP
                     });
                 }
@@ -258,8 +258,9 @@ impl MessageResolver<'_> {
         }
         let id = self.logs.id_of(name);
         if self.logs.naming.has_groups {
-            // Leave unknown all that depends on broadcast lines. A `Key` is a kind of line, not a message's key.
-            self.logs.skip(Key::Broadcast, format!("{id:?} was broadcast twice (give each message a unique <id>)"));
+            // Leave unknown all that depends on broadcast lines. A `PatternKey` is a kind of line, not a message's key.
+            self.logs
+                .skip(PatternKey::Broadcast, format!("{id:?} was broadcast twice (give each message a unique <id>)"));
         }
         self.logs.summary.reused = Some(id);
     }
@@ -289,7 +290,7 @@ impl MessageResolver<'_> {
             let name = logs.strings.texts[symbol as usize].clone();
             let node = logs.node_called(&name);
             if node.is_none() {
-                logs.note_unknown(Key::Deliver, &name);
+                logs.note_unknown(PatternKey::Deliver, &name);
             }
             node
         })

@@ -31,7 +31,7 @@ use temblor_checkers::messaging::Subscriptions;
 use temblor_checkers::options::FifoGaps;
 
 pub(crate) use sends::Step;
-use texts::{Fact, Key, Naming};
+use texts::{LineMatch, Naming, PatternKey};
 
 type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;
 type HashSet<T> = std::collections::HashSet<T, foldhash::fast::RandomState>;
@@ -56,7 +56,7 @@ pub(crate) struct EventLogs {
     /// What the logs leave open, for the checker.
     summary: Summary,
     /// For each key whose lines are in several streams: a node, and the number of a quote that shows it.
-    stray_lines: std::collections::BTreeMap<Key, (String, u32)>,
+    stray_lines: std::collections::BTreeMap<PatternKey, (String, u32)>,
 }
 
 /// The events in the logs of one node.
@@ -141,7 +141,7 @@ enum EventKind {
         step: Step,
     },
     Applied(Box<Applied>),
-    Election(Box<Fact>),
+    Election(Box<LineMatch>),
     Start,
     Session {
         is_confirmed: bool,
@@ -153,7 +153,7 @@ enum EventKind {
 /// An entry, a snapshot or a state at an index of a replicated log. Its strings are symbols.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Applied {
-    key: Key,
+    key: PatternKey,
     index: u64,
     sender: Option<u32>,
     id: Option<u32>,
@@ -227,7 +227,7 @@ impl EventLogs {
 
     /// Records that a line which matches this key can't be used, so that the properties which rest on the key are
     /// unknown.
-    pub fn skip(&mut self, key: Key, why: String) {
+    pub fn skip(&mut self, key: PatternKey, why: String) {
         self.summary.skipped.entry(key.name().to_owned()).or_insert(why);
     }
 
@@ -301,13 +301,13 @@ impl EventLogs {
     }
 
     /// Adds the event of a line in one of a node's output streams.
-    pub fn push(&mut self, node: usize, stream: u8, at: Arrival, matched: Fact) {
+    pub fn push(&mut self, node: usize, stream: u8, at: Arrival, matched: LineMatch) {
         self.count += 1;
         if self.count > EVENTS_MAX {
             self.summary.truncated = true;
             return;
         }
-        if let (Key::Identity | Key::Broadcast, Some(name)) = (matched.key, &matched.node) {
+        if let (PatternKey::Identity | PatternKey::Broadcast, Some(name)) = (matched.key, &matched.node) {
             self.alias(node, name);
         }
         let mut intern = |text: &Option<String>| text.as_ref().map(|text| self.strings.intern(text));
@@ -324,14 +324,16 @@ impl EventLogs {
                 hash: intern(&matched.hash),
                 group,
             })),
-            (Key::Identity | Key::Term, _) => return,
-            (Key::Start, _) => EventKind::Start,
-            (Key::Session | Key::Subscribed, _) => EventKind::Session { is_confirmed: matched.key == Key::Subscribed },
-            (Key::Broadcast, _) => EventKind::Broadcast { key },
-            (Key::Acknowledged, _) => EventKind::Send { key, step: Step::Acknowledged },
-            (Key::Refused, _) => EventKind::Send { key, step: Step::Refused },
-            (Key::Abandoned, _) => EventKind::Send { key, step: Step::Abandoned },
-            (Key::Deliver, _) => EventKind::Deliver { sender: intern(&matched.node), key },
+            (PatternKey::Identity | PatternKey::Term, _) => return,
+            (PatternKey::Start, _) => EventKind::Start,
+            (PatternKey::Session | PatternKey::Subscribed, _) => {
+                EventKind::Session { is_confirmed: matched.key == PatternKey::Subscribed }
+            }
+            (PatternKey::Broadcast, _) => EventKind::Broadcast { key },
+            (PatternKey::Acknowledged, _) => EventKind::Send { key, step: Step::Acknowledged },
+            (PatternKey::Refused, _) => EventKind::Send { key, step: Step::Refused },
+            (PatternKey::Abandoned, _) => EventKind::Send { key, step: Step::Abandoned },
+            (PatternKey::Deliver, _) => EventKind::Deliver { sender: intern(&matched.node), key },
             _ => EventKind::Election(Box::new(matched)),
         };
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
@@ -346,7 +348,7 @@ impl EventLogs {
         forms.find_map(|form| self.aliases.get(self.strings.positions.get(form)?).copied())
     }
 
-    fn note_unknown(&mut self, key: Key, name: &str) {
+    fn note_unknown(&mut self, key: PatternKey, name: &str) {
         self.summary.unknown_names.entry(key.name().to_owned()).or_insert_with(|| name.to_owned());
     }
 }
@@ -362,9 +364,9 @@ impl LogSegment {
         };
 
         let keys = [
-            (Key::Broadcast, self.intact.broadcasts),
-            (Key::Deliver, self.intact.deliveries),
-            (Key::Leader, self.intact.claims),
+            (PatternKey::Broadcast, self.intact.broadcasts),
+            (PatternKey::Deliver, self.intact.deliveries),
+            (PatternKey::Leader, self.intact.claims),
         ];
         let intact = Vec::from_iter(keys.iter().filter(|(_, is_intact)| *is_intact).map(|(key, _)| key.name()));
         if !intact.is_empty() {

@@ -1,6 +1,6 @@
 //! Matches one of the user's patterns, such as `became leader at term <term>`, against a log line.
 //!
-//! The values of the placeholders go into a [`Fact`]. A pattern's [`Key`] is the kind of event that it stands for, and
+//! The values of the placeholders go into a [`LineMatch`]. A pattern's [`PatternKey`] is the kind of event that it stands for, and
 //! decides which placeholders it may have.
 //!
 //! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each
@@ -12,7 +12,7 @@ use std::ops::Range;
 use memchr::memmem::Finder;
 
 use super::numbers;
-use super::texts::{ANY, Fact, Key, SELF};
+use super::texts::{ANY, LineMatch, PatternKey, SELF};
 use crate::host::info;
 
 /// The longest name, id or entry that is kept whole, in characters.
@@ -58,7 +58,7 @@ struct MatchAttempt<'a> {
     line: &'a str,
     /// Whether the pattern has to cover the whole line.
     is_whole: bool,
-    matched: &'a mut Fact,
+    matched: &'a mut LineMatch,
     /// For each token, starts that are known to fail.
     failed: Vec<Range<usize>>,
     /// The positions of the quotes that open or close a string.
@@ -67,7 +67,7 @@ struct MatchAttempt<'a> {
 
 impl Pattern {
     /// Compiles a pattern. `written` is the user's version, and `text` has variables such as `{name}` filled in.
-    pub fn new(key: Key, written: &str, text: &str) -> Self {
+    pub fn new(key: PatternKey, written: &str, text: &str) -> Self {
         let mut tokens = parse(text, key);
         // `<group>` may contain spaces if the pattern begins with plain text, and goes on after it.
         let group = tokens.iter().position(|token| *token == Token::Word("<group>"));
@@ -84,7 +84,7 @@ impl Pattern {
             finder: Finder::new(&keyword).into_owned(),
             keyword,
             // Only `leader` patterns may begin inside a word, and not with a variable: the name `n1` is not in `an1`.
-            begins_word: (written.starts_with('{') || key != Key::Leader)
+            begins_word: (written.starts_with('{') || key != PatternKey::Leader)
                 && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
             ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
             begins_late: enclosed.is_some(),
@@ -97,7 +97,7 @@ impl Pattern {
     }
 
     /// Looks for the pattern anywhere in a line, and puts its placeholders into `matched`.
-    pub fn find(&self, line: &str, matched: &mut Fact) -> bool {
+    pub fn find(&self, line: &str, matched: &mut LineMatch) -> bool {
         let Some(keyword) = self.finder.find(line.as_bytes()) else { return false };
         // `false`: the match need not cover the whole line.
         let mut attempt = MatchAttempt::new(self, line, false, matched);
@@ -126,12 +126,13 @@ impl Pattern {
     pub fn is_appended_in(&self, line: &str) -> bool {
         let Some(Token::Literal(first)) = self.tokens.first() else { return false };
         let is_distinct = self.tokens.len() > 1 || first.len() > 6;
-        is_distinct && line.match_indices(first).take(4).any(|(at, _)| self.find(&line[at..], &mut Fact::default()))
+        is_distinct
+            && line.match_indices(first).take(4).any(|(at, _)| self.find(&line[at..], &mut LineMatch::default()))
     }
 
     /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it. Only `<entry>`, the
     /// content of an entry in a replicated log, may be empty.
-    pub fn match_whole(&self, value: &str, matched: &mut Fact) -> bool {
+    pub fn match_whole(&self, value: &str, matched: &mut LineMatch) -> bool {
         if let [Token::Word(placeholder) | Token::Phrase(placeholder)] = self.tokens[..]
             && (!value.is_empty() || placeholder == "<entry>")
         {
@@ -154,7 +155,7 @@ fn is_within_word(line: &str, at: usize) -> bool {
 }
 
 /// The tokens of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
-fn parse(mut text: &str, key: Key) -> Vec<Token> {
+fn parse(mut text: &str, key: PatternKey) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut unused = key.placeholders().to_vec();
     while let Some(first) = text.chars().next() {
@@ -186,7 +187,7 @@ fn parse(mut text: &str, key: Key) -> Vec<Token> {
 }
 
 impl<'a> MatchAttempt<'a> {
-    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, matched: &'a mut Fact) -> Self {
+    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, matched: &'a mut LineMatch) -> Self {
         Self { pattern, line, is_whole, matched, failed: vec![0..0; pattern.tokens.len()], quotes: OnceCell::new() }
     }
 
@@ -335,7 +336,7 @@ impl<'a> MatchAttempt<'a> {
     }
 }
 
-impl Fact {
+impl LineMatch {
     /// Stores the text that a placeholder has matched.
     fn set_word(&mut self, placeholder: &str, word: &str) {
         // Hashes come from different patterns, so the punctuation around them differs.

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::path::Path;
 
-use super::texts::{Fact, Key};
+use super::texts::{LineMatch, PatternKey};
 use crate::host::files::{Draft, open_within};
 use crate::store::decompression::FromStart;
 
@@ -56,8 +56,8 @@ impl Quotes {
     }
 
     /// Records which `term` line the line with this number takes its term from.
-    pub fn link_term(&mut self, number: u32, node: usize, matched: &Fact) {
-        if matched.key == Key::Term {
+    pub fn link_term(&mut self, number: u32, node: usize, matched: &LineMatch) {
+        if matched.key == PatternKey::Term {
             self.latest_terms.insert((node, matched.group.clone()), number);
         } else if matched.has_earlier_term
             && let Some(term) =

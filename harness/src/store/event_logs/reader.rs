@@ -1,6 +1,6 @@
 //! Finds the events in the lines of one log. `temblor check` and `temblor run` both read logs through this.
 //!
-//! Each of the user's patterns has a [`Key`], the kind of event that it stands for. A match gives a [`Fact`] with the
+//! Each of the user's patterns has a [`PatternKey`], the kind of event that it stands for. A match gives a [`LineMatch`] with the
 //! values of the placeholders. A doubtful match gets a `flaw` instead of being dropped, so that the checker knows that
 //! it lacks an event.
 //!
@@ -14,7 +14,7 @@ use temblor_checkers::messaging::GROUP_MAX;
 
 use super::json::{self, Fields, ObjectPattern};
 use super::pattern::Pattern;
-use super::texts::{Fact, Key};
+use super::texts::{LineMatch, PatternKey};
 
 /// Logs that were copied from a web page have these in place of spaces.
 const NO_BREAK_SPACE: char = '\u{a0}';
@@ -31,7 +31,7 @@ pub(crate) struct LineReader {
 /// One of the user's patterns, compiled.
 #[derive(Debug)]
 struct Rule {
-    key: Key,
+    key: PatternKey,
     /// The rule's position among the user's patterns.
     position: usize,
     text: Pattern,
@@ -47,7 +47,7 @@ struct Line<'a> {
 
 impl LineReader {
     /// Compiles patterns. `fill` replaces their variables, such as `{name}`.
-    pub fn new(texts: &[(Key, &str)], fill: impl Fn(&str) -> String) -> Self {
+    pub fn new(texts: &[(PatternKey, &str)], fill: impl Fn(&str) -> String) -> Self {
         let mut rules = Vec::with_capacity(texts.len());
         for (position, &(key, written)) in texts.iter().enumerate() {
             let text = without_colours(&fill(written)).replace(NO_BREAK_SPACE, " ");
@@ -64,7 +64,7 @@ impl LineReader {
     }
 
     /// Drops the patterns of other keys.
-    pub fn only(mut self, is_wanted: impl Fn(Key) -> bool) -> Self {
+    pub fn only(mut self, is_wanted: impl Fn(PatternKey) -> bool) -> Self {
         self.rules.retain(|rule| is_wanted(rule.key));
         self
     }
@@ -85,7 +85,7 @@ impl LineReader {
     }
 
     /// The matches in the next line, at most one usable for each key. The line must be [`without_colours`].
-    pub fn read(&mut self, line: &str) -> Vec<Fact> {
+    pub fn read(&mut self, line: &str) -> Vec<LineMatch> {
         if self.rules.is_empty() {
             return Vec::new();
         }
@@ -95,7 +95,7 @@ impl LineReader {
         // A kill may have cut off a line, and the restarted program may have appended its first line to it. Then
         // distrust the matches about messages, states and elections, whose keys are those that sort after `Installed`.
         if !line_matches.is_empty() && self.contains_start(line, &line_matches) {
-            for matched in line_matches.iter_mut().filter(|matched| matched.key > Key::Installed) {
+            for matched in line_matches.iter_mut().filter(|matched| matched.key > PatternKey::Installed) {
                 matched.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
             }
         }
@@ -110,18 +110,18 @@ impl LineReader {
     }
 
     /// Whether a line with these matches matches a `start` pattern, even in the middle of a word.
-    fn contains_start(&self, line: &str, line_matches: &[Fact]) -> bool {
-        line_matches.iter().any(|matched| matched.key == Key::Start)
-            || self.rules.iter().any(|rule| rule.key == Key::Start && rule.text.is_appended_in(line))
+    fn contains_start(&self, line: &str, line_matches: &[LineMatch]) -> bool {
+        line_matches.iter().any(|matched| matched.key == PatternKey::Start)
+            || self.rules.iter().any(|rule| rule.key == PatternKey::Start && rule.text.is_appended_in(line))
     }
 
     /// The matches in a line, without regard to earlier lines.
-    pub fn matches_in(&self, text: &str) -> Vec<Fact> {
+    pub fn matches_in(&self, text: &str) -> Vec<LineMatch> {
         let line = Line::new(text);
         let strings = line.escaped_strings();
         let wrapped: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
 
-        let mut line_matches: Vec<Fact> = Vec::new();
+        let mut line_matches: Vec<LineMatch> = Vec::new();
         for rule in &self.rules {
             if line_matches.last().is_some_and(|last| excludes(last.key, rule.key)) {
                 continue;
@@ -134,7 +134,7 @@ impl LineReader {
             // match ends, is dropped because it does not apply to `text`.
             let embedded_match = wrapped.iter().find_map(|line| rule.match_in(line));
             let first_match = embedded_match
-                .map(|matched| Fact { is_open_ended: false, end: None, ..matched })
+                .map(|matched| LineMatch { is_open_ended: false, end: None, ..matched })
                 .or_else(|| rule.match_in(&line));
             let second = first_match.as_ref().and_then(|first| rule.second_in(text, first));
             line_matches.extend(first_match.into_iter().chain(second));
@@ -143,14 +143,14 @@ impl LineReader {
     }
 
     /// Remembers the term of a `term` line, and gives it to a later `leader` or `vote` line that names none.
-    fn follow_terms(&mut self, matched: &mut Fact) {
+    fn follow_terms(&mut self, matched: &mut LineMatch) {
         let scope = || (matched.owner.clone(), matched.group.clone());
         match (matched.key, matched.number) {
-            (Key::Start, _) => self.terms.retain(|(owner, _), _| *owner != matched.owner),
-            (Key::Term, Some(term)) => drop(self.terms.insert(scope(), term)),
-            (Key::Term, None) => drop(self.terms.remove(&scope())),
-            (Key::Leader | Key::Vote, None)
-                if matched.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
+            (PatternKey::Start, _) => self.terms.retain(|(owner, _), _| *owner != matched.owner),
+            (PatternKey::Term, Some(term)) => drop(self.terms.insert(scope(), term)),
+            (PatternKey::Term, None) => drop(self.terms.remove(&scope())),
+            (PatternKey::Leader | PatternKey::Vote, None)
+                if matched.flaw.is_none() && self.rules.iter().any(|rule| rule.key == PatternKey::Term) =>
             {
                 // Without a term for this group, use the node's term that names no group.
                 matched.number = self.terms.get(&scope()).or(self.terms.get(&(matched.owner.clone(), None))).copied();
@@ -167,20 +167,20 @@ impl LineReader {
 
 /// Whether a line that has matched one key can't match the other too. "applied snapshot at 7" (`Installed`) is no
 /// delivery, and the line of a delivery is no broadcast.
-fn excludes(matched_key: Key, other: Key) -> bool {
-    matched_key == other || [matched_key, other].iter().all(|key| key.is_of_messages() || *key == Key::Installed)
+fn excludes(matched_key: PatternKey, other: PatternKey) -> bool {
+    matched_key == other || [matched_key, other].iter().all(|key| key.is_of_messages() || *key == PatternKey::Installed)
 }
 
 impl Rule {
     /// A match of this rule without any values yet.
-    fn empty_match(&self) -> Fact {
-        Fact { key: self.key, pattern: self.position, ..Fact::default() }
+    fn empty_match(&self) -> LineMatch {
+        LineMatch { key: self.key, pattern: self.position, ..LineMatch::default() }
     }
 
     /// A second, different match in the same line, as when two threads print at once. It gets a flaw, because the line
     /// may only mention that event.
-    fn second_in(&self, line: &str, first: &Fact) -> Option<Fact> {
-        if !self.key.is_of_messages() && self.key != Key::Leader {
+    fn second_in(&self, line: &str, first: &LineMatch) -> Option<LineMatch> {
+        if !self.key.is_of_messages() && self.key != PatternKey::Leader {
             return None;
         }
         let rest = &line[first.end?..];
@@ -198,17 +198,17 @@ impl Rule {
         if is_same {
             return None;
         }
-        Some(Fact { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
+        Some(LineMatch { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
     }
 
     /// Matches a line as JSON, or else as text.
-    fn match_in(&self, line: &Line<'_>) -> Option<Fact> {
+    fn match_in(&self, line: &Line<'_>) -> Option<LineMatch> {
         if let Some(object) = &self.object
             && let Some(fields) = line.fields()
         {
             let mut matched = self.empty_match();
             if object.matches(fields, &mut matched) {
-                return Some(Fact { is_open_ended: false, end: None, ..matched });
+                return Some(LineMatch { is_open_ended: false, end: None, ..matched });
             }
         }
         let mut matched = self.empty_match();
@@ -218,7 +218,7 @@ impl Rule {
 
         let is_broken =
             self.object.as_ref().is_some_and(|object| line.fields().is_none() && object.resembles(line.text));
-        is_broken.then(|| Fact {
+        is_broken.then(|| LineMatch {
             is_open_ended: true,
             flaw: Some("it is not valid JSON".to_owned()),
             ..self.empty_match()

@@ -6,20 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use temblor_checkers::logs::Summary;
 
 use super::gaps::FIRST_NUMBER;
-use super::texts::Key;
+use super::texts::PatternKey;
 use super::{Ending, Event, EventKind, Intact, LogSegment};
 
 impl Event {
     /// The key of the events whose order among each other matters.
-    fn order_key(&self) -> Key {
+    fn order_key(&self) -> PatternKey {
         match &self.kind {
-            EventKind::Broadcast { .. } => Key::Broadcast,
-            EventKind::Deliver { .. } | EventKind::Session { .. } => Key::Deliver,
-            EventKind::Send { .. } => Key::Acknowledged,
+            EventKind::Broadcast { .. } => PatternKey::Broadcast,
+            EventKind::Deliver { .. } | EventKind::Session { .. } => PatternKey::Deliver,
+            EventKind::Send { .. } => PatternKey::Acknowledged,
             EventKind::Applied(applied) => applied.key,
-            EventKind::Start | EventKind::Gap => Key::Start,
-            EventKind::Election(matched) if matches!(matched.key, Key::Vote | Key::Works) => matched.key,
-            EventKind::Election(_) => Key::Leader,
+            EventKind::Start | EventKind::Gap => PatternKey::Start,
+            EventKind::Election(matched) if matches!(matched.key, PatternKey::Vote | PatternKey::Works) => matched.key,
+            EventKind::Election(_) => PatternKey::Leader,
         }
     }
 }
@@ -27,14 +27,14 @@ impl Event {
 impl LogSegment {
     /// Drops the lines that a program wrote to two streams, and notes which events still have no common one. For each
     /// key of those, returns the quote of a line that is missing from the stream with the most.
-    pub(super) fn choose_streams(&mut self, summary: &mut Summary) -> Vec<(Key, u32)> {
+    pub(super) fn choose_streams(&mut self, summary: &mut Summary) -> Vec<(PatternKey, u32)> {
         let mut strays = Vec::new();
         let mut lengths: BTreeMap<u8, usize> = BTreeMap::new();
         self.events.iter().for_each(|event| *lengths.entry(event.stream).or_default() += 1);
         if lengths.len() < 2 {
             return strays;
         }
-        for key in [Key::Broadcast, Key::Deliver, Key::Vote, Key::Leader] {
+        for key in [PatternKey::Broadcast, PatternKey::Deliver, PatternKey::Vote, PatternKey::Leader] {
             let events = &self.events;
             let of = |stream: u8| events.iter().filter(move |it| it.stream == stream && it.order_key() == key);
             let longest = lengths.iter().max_by_key(|(stream, length)| (of(**stream).count(), **length));
@@ -46,11 +46,12 @@ impl LogSegment {
             if let Some(quote) = stray {
                 strays.push((key, quote));
                 summary.unordered.insert(key.name().to_owned());
-            } else if key != Key::Leader {
+            } else if key != PatternKey::Leader {
                 self.events.retain(|event| event.order_key() != key || event.stream == longest);
             }
         }
-        let of_messages = self.events.iter().filter(|event| matches!(event.order_key(), Key::Broadcast | Key::Deliver));
+        let of_messages =
+            self.events.iter().filter(|event| matches!(event.order_key(), PatternKey::Broadcast | PatternKey::Deliver));
         summary.separate_streams |= BTreeSet::from_iter(of_messages.map(|event| event.stream)).len() > 1;
         strays
     }

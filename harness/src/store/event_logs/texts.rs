@@ -1,5 +1,5 @@
-//! The kinds of patterns that find events in a log ([`Key`]), the placeholders that each needs, and what a match yields
-//! ([`Fact`]).
+//! The kinds of patterns that find events in a log ([`PatternKey`]), the placeholders that each needs, and what a match yields
+//! ([`LineMatch`]).
 
 /// The longest pattern, in bytes.
 const TEXT_MAX: usize = 1_000;
@@ -16,7 +16,7 @@ pub(super) const PLACEHOLDERS: [&str; 10] =
 
 /// A kind of pattern. A line is matched against them in this order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Key {
+pub(crate) enum PatternKey {
     /// The next test run begins.
     Run,
     /// The pattern names the node that wrote the line.
@@ -53,8 +53,8 @@ pub(crate) enum Key {
 
 /// One match of a pattern in a line, with the values of its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fact {
-    pub key: Key,
+pub(crate) struct LineMatch {
+    pub key: PatternKey,
     /// The position of the pattern among all.
     pub pattern: usize,
     pub id: Option<String>,
@@ -91,7 +91,7 @@ pub(crate) struct Naming {
     pub has_deliveries: bool,
 }
 
-impl Key {
+impl PatternKey {
     /// The keys of a description.
     pub const ALL: [Self; 17] = [
         Self::Broadcast,
@@ -210,9 +210,9 @@ impl Key {
 
 impl Naming {
     /// Checks all patterns of a system. An error has the position of the wrong one.
-    pub fn of(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
+    pub fn of(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
         let naming = Self::of_files(texts)?;
-        match texts.iter().position(|(key, _)| *key == Key::Deliver) {
+        match texts.iter().position(|(key, _)| *key == PatternKey::Deliver) {
             Some(at) if naming.has_one_sender() => Err((at, format!("a `deliver` pattern {NEEDS_NAME}"))),
             _ => Ok(naming),
         }
@@ -225,38 +225,42 @@ impl Naming {
 
     /// Checks the patterns for log files. They may leave out the sender, since the files show whether there are
     /// several.
-    pub fn of_files(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
-        let texts: Vec<(Key, String)> = texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
-        let of_key = |wanted: Key| texts.iter().filter(move |(key, _)| *key == wanted).map(|(_, text)| text.as_str());
-        let has_key = |key: Key| of_key(key).next().is_some();
+    pub fn of_files(texts: &[(PatternKey, &str)]) -> Result<Self, (usize, String)> {
+        let texts: Vec<(PatternKey, String)> =
+            texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
+        let of_key =
+            |wanted: PatternKey| texts.iter().filter(move |(key, _)| *key == wanted).map(|(_, text)| text.as_str());
+        let has_key = |key: PatternKey| of_key(key).next().is_some();
         for (at, (key, text)) in texts.iter().enumerate() {
-            key.check(text, has_key(Key::Term)).map_err(|why| (at, why))?;
+            key.check(text, has_key(PatternKey::Term)).map_err(|why| (at, why))?;
         }
         let names_message = |text: &&str| text.contains("<id>") || text.contains("<number>");
-        let first = of_key(Key::Deliver).find(names_message).unwrap_or_default();
+        let first = of_key(PatternKey::Deliver).find(names_message).unwrap_or_default();
         let naming = Self {
             has_groups: texts.iter().any(|(key, text)| key.is_of_messages() && text.contains(GROUP)),
             has_numbers: first.contains("<number>"),
             has_senders: first.contains("<sender>"),
-            has_indexes: of_key(Key::Deliver).any(|text| text.contains("<pos>")),
-            has_broadcasts: has_key(Key::Broadcast),
-            has_deliveries: has_key(Key::Deliver),
+            has_indexes: of_key(PatternKey::Deliver).any(|text| text.contains("<pos>")),
+            has_broadcasts: has_key(PatternKey::Broadcast),
+            has_deliveries: has_key(PatternKey::Deliver),
         };
         for (at, (key, text)) in texts.iter().enumerate() {
             let differs = text.contains("<number>") != naming.has_numbers
-                || *key == Key::Deliver && text.contains("<sender>") != naming.has_senders;
+                || *key == PatternKey::Deliver && text.contains("<sender>") != naming.has_senders;
             let why = match key {
-                Key::Broadcast if !naming.has_deliveries => "a `broadcast` pattern also needs a `deliver` pattern",
-                Key::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
+                PatternKey::Broadcast if !naming.has_deliveries => {
+                    "a `broadcast` pattern also needs a `deliver` pattern"
+                }
+                PatternKey::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
                 _ if key.is_outcome() && !naming.has_broadcasts => "this pattern also needs a `broadcast` pattern",
-                Key::Works if !has_key(Key::Leader) => "a `works` pattern also needs a `leader` pattern",
-                Key::Works if of_key(Key::Leader).any(|leader| leader == text) => {
+                PatternKey::Works if !has_key(PatternKey::Leader) => "a `works` pattern also needs a `leader` pattern",
+                PatternKey::Works if of_key(PatternKey::Leader).any(|leader| leader == text) => {
                     "a line can't be both a claim to lead and a leader's work; if it is the only sign, keep it in `leader`"
                 }
-                Key::Deliver if naming.has_indexes && !text.contains("<pos>") => {
+                PatternKey::Deliver if naming.has_indexes && !text.contains("<pos>") => {
                     "this pattern needs <pos>, as the other `deliver` patterns have it"
                 }
-                Key::Installed | Key::State if naming.has_deliveries && !naming.has_indexes => {
+                PatternKey::Installed | PatternKey::State if naming.has_deliveries && !naming.has_indexes => {
                     "this pattern needs <pos> in the `deliver` patterns too"
                 }
                 _ if key.is_of_messages() && names_message(&text.as_str()) && differs => {
@@ -272,19 +276,21 @@ impl Naming {
     }
 
     /// Checks that the patterns leave no message and no index without its group, if they have groups.
-    fn check_groups(self, texts: &[(Key, String)]) -> Result<(), (usize, String)> {
-        let is_in_deliveries = texts.iter().any(|(key, text)| *key == Key::Deliver && text.contains(GROUP));
+    fn check_groups(self, texts: &[(PatternKey, String)]) -> Result<(), (usize, String)> {
+        let is_in_deliveries = texts.iter().any(|(key, text)| *key == PatternKey::Deliver && text.contains(GROUP));
         for (at, (key, text)) in texts.iter().enumerate() {
             let why = match (key, text.contains(GROUP)) {
-                (Key::Broadcast | Key::Installed | Key::State, false) if self.has_groups => NEEDS_GROUP,
-                (Key::Deliver, false) if is_in_deliveries || self.has_groups && self.has_indexes => NEEDS_GROUP,
-                (Key::Deliver, true) if self.has_numbers && !self.has_broadcasts => {
+                (PatternKey::Broadcast | PatternKey::Installed | PatternKey::State, false) if self.has_groups => {
+                    NEEDS_GROUP
+                }
+                (PatternKey::Deliver, false) if is_in_deliveries || self.has_groups && self.has_indexes => NEEDS_GROUP,
+                (PatternKey::Deliver, true) if self.has_numbers && !self.has_broadcasts => {
                     "a `deliver` pattern with <number> and <group> also needs a `broadcast` pattern; for offsets, use <pos>"
                 }
-                (Key::Session | Key::Subscribed, true) if self.has_broadcasts && !self.has_groups => {
+                (PatternKey::Session | PatternKey::Subscribed, true) if self.has_broadcasts && !self.has_groups => {
                     "this pattern needs <group> in the `broadcast` patterns too; for the number of a view, write <*>"
                 }
-                (Key::Installed | Key::State, true) if self.has_deliveries && !self.has_groups => {
+                (PatternKey::Installed | PatternKey::State, true) if self.has_deliveries && !self.has_groups => {
                     "this pattern needs <group> in the `deliver` patterns too"
                 }
                 _ => continue,

@@ -20,7 +20,7 @@ use temblor_checkers::header::Header;
 use temblor_checkers::logs::{GAP, STOP, SUMMARY};
 
 use super::messages::ResolvedOps;
-use super::texts::Key;
+use super::texts::PatternKey;
 use super::{Applied, Arrival, EventLogs, HashMap, Op, OrderPromises, Step};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
@@ -337,7 +337,7 @@ impl<'a> Writer<'a> {
 
     /// Completes the line of an entry, a snapshot or a state at an index of a replicated log.
     fn write_applied(&mut self, node: usize, message: Option<u32>, applied: &Applied) -> io::Result<()> {
-        let f = if applied.key == Key::State { STATE } else { applied.key.name() };
+        let f = if applied.key == PatternKey::State { STATE } else { applied.key.name() };
         let message = message.map_or([""; 3], |message| [r#""message":"#, &self.ids[message as usize], ","]);
         let head = [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":{"#];
         for part in head.into_iter().chain(message).chain([r#""index":"#]) {

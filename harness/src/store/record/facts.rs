@@ -14,7 +14,7 @@ use temblor_checkers::reason::Reason;
 use temblor_workloads::plan::Fault;
 
 use crate::host::files::read_within;
-use crate::store::excused_exits::{ExcusedExits, Stop};
+use crate::store::excused_exits::{ExcusedExits, ObservedExit};
 use crate::store::folder::RunFolder;
 use crate::store::load_failures::LoadFailures;
 use crate::store::logged_errors::LoggedErrors;
@@ -157,7 +157,7 @@ pub(crate) struct RunFacts {
     pub outages: Option<Vec<Outage>>,
     /// The excused exits, until their errors have been looked up for `reached`.
     #[serde(skip)]
-    pub stops: Vec<Stop>,
+    pub stops: Vec<ObservedExit>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use super::RealSystem;
 use super::containers::{Placement, Within};
 use super::description::duration;
 use super::node_context::{CommandSpec, NodeContext, Retention};
-use super::test_commands::{Manner, Test, When, usual_limit};
+use super::test_commands::{Overlap, Test, When, usual_limit};
 use crate::host::text::quoted_path;
 use crate::testbed::images::Image;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SDK_VARIABLE, STOP_FAULTS};
@@ -27,14 +27,14 @@ use crate::testbed::machines::{Program, seen_inside};
 /// The property that judges the assertions.
 pub(crate) const ASSERTIONS_HOLD: &str = "assertions-hold";
 /// The name prefixes of test commands, each with when such a command runs and how it takes turns with others.
-const PREFIXES: [(&str, When, Manner); 7] = [
-    ("first_", When::Before, Manner::Free),
-    ("parallel_driver_", When::During, Manner::Parallel),
-    ("serial_driver_", When::During, Manner::Serial),
-    ("singleton_driver_", When::During, Manner::Singleton),
-    ("anytime_", When::During, Manner::Free),
-    ("eventually_", When::After, Manner::Eventually),
-    ("finally_", When::After, Manner::Finally),
+const PREFIXES: [(&str, When, Overlap); 7] = [
+    ("first_", When::Before, Overlap::Free),
+    ("parallel_driver_", When::During, Overlap::Parallel),
+    ("serial_driver_", When::During, Overlap::Serial),
+    ("singleton_driver_", When::During, Overlap::Singleton),
+    ("anytime_", When::During, Overlap::Free),
+    ("eventually_", When::After, Overlap::Eventually),
+    ("finally_", When::After, Overlap::Finally),
 ];
 /// The folder in which an image keeps its test commands.
 pub(crate) const IN_IMAGE: &str = "/opt/antithesis/test/v1";
@@ -236,7 +236,7 @@ fn draw_test(seed: u64, choice: Choice, tests: &[Test], is_candidate: fn(&Test) 
 }
 
 fn is_driver(test: &Test) -> bool {
-    test.when == When::During && test.manner != Manner::Free
+    test.when == When::During && test.overlap != Overlap::Free
 }
 
 /// Keeps the commands of a template that this seed runs: at most one `first_`, either one singleton driver or all other
@@ -244,14 +244,14 @@ fn is_driver(test: &Test) -> bool {
 fn select_commands(tests: &mut Vec<Test>, seed: u64) {
     let first = draw_test(seed, Choice::FirstCommand, tests, |test| test.when == When::Before);
     let driver = draw_test(seed, Choice::Driver, tests, is_driver);
-    let singleton = driver.filter(|driver| driver.manner == Manner::Singleton);
+    let singleton = driver.filter(|driver| driver.overlap == Overlap::Singleton);
     let last = draw_test(seed, Choice::LastCommand, tests, |test| test.when == When::After);
     tests.retain(|test| match (test.when, &singleton) {
         (When::Before, _) => first.as_ref().is_some_and(|first| first.name == test.name),
         (When::During, Some(singleton)) if is_driver(test) => singleton.name == test.name,
-        (When::During, _) => test.manner != Manner::Singleton,
+        (When::During, _) => test.overlap != Overlap::Singleton,
         // `eventually_` commands always stay: they step in if some command has not ended by itself.
-        _ => test.manner == Manner::Eventually || last.as_ref().is_some_and(|last| last.manner == test.manner),
+        _ => test.overlap == Overlap::Eventually || last.as_ref().is_some_and(|last| last.overlap == test.overlap),
     });
 }
 
@@ -267,7 +267,7 @@ fn apply_settings(table: &Antithesis, test: &mut Test, seed: u64) {
     test.environment = table.environment.clone();
     test.within =
         if table.image.is_some() { Some(Spanned::new(0..0, TEST_CONTAINER.to_owned())) } else { table.within.clone() };
-    test.copies = if test.manner == Manner::Parallel {
+    test.copies = if test.overlap == Overlap::Parallel {
         Some(1 + draw(seed, Choice::ParallelCopies, PARALLEL_DRIVERS_MAX as usize))
     } else {
         None
@@ -305,14 +305,14 @@ fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
     let mut tests = Vec::new();
     for file in entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_file()) {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let Some((_, when, manner)) = PREFIXES.into_iter().find(|(prefix, ..)| name.starts_with(prefix)) else {
+        let Some((_, when, overlap)) = PREFIXES.into_iter().find(|(prefix, ..)| name.starts_with(prefix)) else {
             continue;
         };
         if on_host(&file, image).metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
             return Err(format!("needs {name}, which is not executable; try chmod +x {}", quoted_path(&file)));
         }
         let mut test = Test::new(&name, vec![file.to_string_lossy().into_owned()], when);
-        test.manner = manner;
+        test.overlap = overlap;
         test.folder = Some(folder.to_string_lossy().into_owned());
         tests.push(test);
     }

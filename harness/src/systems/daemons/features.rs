@@ -126,7 +126,7 @@ impl Description {
     /// Whether a run learns who leads the nodes of a role, from their logs or from their adapter.
     pub(super) fn knows_leader(&self, role: &super::Role) -> bool {
         // If a promise is about leaders and no log pattern finds them, only the adapter can report them.
-        let is_promised = !self.has_text("leader") && self.promises_about("leader");
+        let is_promised = !self.has_pattern("leader") && self.promises_about("leader");
         let is_reported =
             role.adapter.as_ref().is_some_and(|adapter| is_promised || adapter.supports.contains(&Support::Leader));
         is_reported || self.processes_of(role).any(|(_, process)| !process.leader.is_empty())

@@ -31,7 +31,7 @@ pub(crate) struct Forbidden {
 
 /// A log line that has a forbidden text, or that looks like a crash.
 #[derive(Clone, Debug)]
-pub(crate) struct Hit {
+pub(crate) struct ForbiddenMatch {
     /// The program that logged the line.
     pub process: String,
     /// The text that was found in the line.
@@ -58,7 +58,7 @@ pub(crate) enum Excuse {
     UnreadableTrace,
 }
 
-impl Hit {
+impl ForbiddenMatch {
     /// The `process` of a line in the adapter's log.
     pub const ADAPTER: &str = "adapter";
 
@@ -69,7 +69,7 @@ impl Hit {
     }
 
     /// Whether a thread has died of an exception.
-    pub fn is_of_thread(&self) -> bool {
+    pub fn is_dead_thread(&self) -> bool {
         matches!(self.meaning, Some(Meaning::DeadThread(_)))
     }
 
@@ -124,7 +124,7 @@ impl Forbidden {
     }
 
     /// Matches the first of these lines. The other lines are the rest of the log.
-    pub(super) fn match_line(&self, lines: &[&str]) -> Option<Hit> {
+    pub(super) fn match_line(&self, lines: &[&str]) -> Option<ForbiddenMatch> {
         let line = *lines.first()?;
         let forbidden_text = self.forbidden_text_in(line);
         let crash_text = match forbidden_text {
@@ -145,7 +145,7 @@ impl Forbidden {
 
         let is_panic = forbidden_text.is_none() && crash_text.is_some_and(|crash_text| crash_text.is_panic);
         let parts = [&excerpt[message_start..], &excerpt];
-        Some(Hit {
+        Some(ForbiddenMatch {
             memory: parts.into_iter().find_map(|lines| memory_errors::report(lines, false)),
             process: self.process.clone(),
             text: forbidden_text.or(crash_text.map(|crash_text| &crash_text.text))?.clone(),
@@ -158,12 +158,12 @@ impl Forbidden {
     }
 
     /// The crash that a stack trace shows, unless one of its lines has matched by itself.
-    pub(super) fn match_trace(&self, trace: &Trace) -> Option<Hit> {
+    pub(super) fn match_trace(&self, trace: &Trace) -> Option<ForbiddenMatch> {
         match &trace.heading {
             Some(heading) => self.dead_thread(heading, trace),
             // Behind a launcher's prefix, only the stack shows where Go's message begins.
             None if trace.runtime == Runtime::Go && !self.is_forbidden_or_crash(&trace.excerpt[0]) => {
-                self.match_line(&[trace.exception()?]).filter(Hit::is_crash)
+                self.match_line(&[trace.exception()?]).filter(ForbiddenMatch::is_crash)
             }
             None => None,
         }
@@ -191,7 +191,7 @@ impl Forbidden {
         })
     }
 
-    fn dead_thread(&self, heading: &Heading, trace: &Trace) -> Option<Hit> {
+    fn dead_thread(&self, heading: &Heading, trace: &Trace) -> Option<ForbiddenMatch> {
         let excuse = match trace.diagnosis() {
             Some(Diagnosis::LostConnection(_)) => Some(Excuse::LostConnection),
             // Early releases of Python 3.12 report it like a failed callback when a server cancels a handler.
@@ -218,7 +218,7 @@ impl Forbidden {
             return None;
         }
 
-        Some(Hit {
+        Some(ForbiddenMatch {
             memory: memory_errors::report(&excerpt, true),
             process: self.process.clone(),
             text: heading.known.text.clone(),

@@ -13,7 +13,7 @@ use super::description::duration;
 use super::forbidden::Forbidden;
 use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 
 /// The promise that needs `[majority]`.
 const MAJORITY: &str = "majority-serves";
@@ -97,9 +97,10 @@ impl Description {
                 format!("{MAJORITY} needs a time limit; add [majority] with serves-within = \"10s\""),
             ));
         }
-        let misses_step_downs = self.has_text("leader") && !self.has_text("steps-down") && !self.has_text("follows");
+        let misses_step_downs =
+            self.has_pattern("leader") && !self.has_pattern("steps-down") && !self.has_pattern("follows");
         let needs_step_downs = find_promise("one-leader-in-the-end")
-            .or(find_promise("one-leader-at-a-time").filter(|_| !self.has_text("works")));
+            .or(find_promise("one-leader-at-a-time").filter(|_| !self.has_pattern("works")));
         if misses_step_downs && let Some(promise) = needs_step_downs {
             return Err(Mistake::at(
                 promise,
@@ -107,8 +108,8 @@ impl Description {
                  to `leader`",
             ));
         }
-        if self.has_text("leader")
-            && !self.has_text("follows")
+        if self.has_pattern("leader")
+            && !self.has_pattern("follows")
             && let Some(promise) = find_promise("all-follow-the-leader")
         {
             return Err(Mistake::at(promise, "this property needs a `follows` pattern next to `leader`"));
@@ -125,7 +126,7 @@ impl RealSystem {
     pub(crate) fn guarantees_in(&self, plan: &Plan) -> Guarantees {
         let mut guarantees = self.description.guarantees();
         let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_pattern_on(node, key)).cloned());
-        guarantees.logs = Key::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
+        guarantees.logs = PatternKey::ALL.map(|key| (key.name().to_owned(), nodes(key))).into();
         guarantees.logs.retain(|_, nodes| !nodes.is_empty());
         guarantees.watches_logs = self.description.reads_logs_to_the_end();
         guarantees.messaging = self.description.messaging(&plan.nodes);

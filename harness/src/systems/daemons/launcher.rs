@@ -17,9 +17,9 @@ use super::node_context::NodeContext;
 use super::process::Process;
 use super::{RealSystem, line_buffering};
 use crate::systems::sources::is_private;
-use crate::testbed::launcher::files::{Choice, NodeFiles};
+use crate::testbed::launcher::files::{FileChooser, NodeFiles};
 use crate::testbed::launcher::{
-    LauncherJob, NodeCopy, Roots, SERVER_VARIABLE, ServerCommand, ServerStart, View, Workspace, edited,
+    LauncherSpec, NodeCopy, Roots, SERVER_VARIABLE, ServerCommand, ServerStart, View, Workspace, edited,
 };
 use crate::testbed::machines::control::{SDK_VARIABLE, STDOUT_LOG, STDOUT_VARIABLE};
 use crate::testbed::machines::{MachineSpec, Program};
@@ -114,7 +114,7 @@ impl RealSystem {
         let environment = self.client_environment(&self.description.roles[0], logs)?;
         let Launcher { command, environment: overrides, .. } = self.launcher();
         let program = self.program("launcher", command, environment, overrides, &self.static_placeholders());
-        let launch = LauncherJob {
+        let launch = LauncherSpec {
             command: program.command,
             folder: self.launcher_folder()?,
             patterns: self.server_patterns(names).into_iter().map(|pattern| pattern.text).collect(),
@@ -128,7 +128,7 @@ impl RealSystem {
         let folder = self.launcher_folder()?;
         let data =
             self.launched_on(node).data.iter().map(|path| folder.join(self.static_placeholders().fill(path))).collect();
-        let files = Choice { workspace, command: &command, data, is_secret: is_private }.files()?;
+        let files = FileChooser { workspace, command: &command, data, is_secret: is_private }.files()?;
         Ok(LaunchedServer { command, files, roots: workspace.roots.clone(), has_run: false })
     }
 

@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::{Action, RoleSetting};
 
 use super::antithesis::Antithesis;
-use super::roles::{Role, Which};
+use super::roles::{NodeSubset, Role};
 use super::test_commands::{Test, TestLayout};
 use super::{Description, LaunchedServer, ReplicaLayout, Upgrade};
 use crate::host::sort::SortCold;
@@ -268,7 +268,7 @@ impl Description {
 
     /// One entry for each set-up step and each node on which it runs. Spares take no part in the set-up.
     fn setup_layouts(&self, names: &[String], spares: &[String]) -> Vec<StepLayout> {
-        let selected_nodes = |role: usize, subset: Which| -> Vec<usize> {
+        let selected_nodes = |role: usize, subset: NodeSubset| -> Vec<usize> {
             let nodes = self.nodes_of(role, names).into_iter().filter(|node| !spares.contains(&names[*node]));
             nodes.enumerate().filter(|(nth, _)| subset.has(*nth)).map(|(_, node)| node).collect()
         };

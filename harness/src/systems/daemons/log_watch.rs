@@ -2,7 +2,7 @@
 //! texts.
 //!
 //! temblor learns the leader from logs because a status request would be answered late, and some daemons return an
-//! older term. The executor polls each [`LogReader`], and acts on the [`Sign`]s in the new lines.
+//! older term. The executor polls each [`LogReader`], and acts on the [`LogEvent`]s in the new lines.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,14 +11,14 @@ use std::time::Instant;
 
 use toml::Spanned;
 
-use super::forbidden::{Forbidden, Hit};
+use super::forbidden::{Forbidden, ForbiddenMatch};
 use super::placeholders::Placeholders;
 use super::process::Process;
 use super::tail::Tail;
 use super::write_counter::WriteCounter;
 use crate::store::event_logs::flushes::{Batch, Piece};
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 use crate::store::logged_errors::LoggedError;
 use crate::store::stack_traces::{Trace, TraceReader};
 use crate::testbed::disk::served::ServedDisk;
@@ -58,13 +58,13 @@ pub type Claim = Option<u64>;
 
 /// Something that a [`LogReader`] has found in a log.
 #[derive(Debug)]
-pub(crate) enum Sign {
+pub(crate) enum LogEvent {
     /// The line matches a pattern of the description.
-    Fact(Box<Match>),
+    LineMatch(Box<MatchedLine>),
     /// The event with this name.
     Event(String),
     /// A text that is forbidden, or that looks like a crash.
-    Hit(Hit),
+    ForbiddenMatch(ForbiddenMatch),
     /// The stack trace of a programming error that is no crash.
     Error(LoggedError),
     /// The beginning of any line that is not about a message.
@@ -75,8 +75,8 @@ pub(crate) enum Sign {
 
 /// A line that matches a pattern.
 #[derive(Debug)]
-pub(crate) struct Match {
-    pub fact: Fact,
+pub(crate) struct MatchedLine {
+    pub fact: LineMatch,
     /// The number of the line in its file, from 1.
     pub line: u64,
     /// The text of the line, cut to a maximum length.
@@ -174,22 +174,22 @@ impl LogReader {
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
         let term = |event| match event {
-            Sign::Fact(matched) if matched.fact.key == Key::Leader => Some(matched.fact.number),
+            LogEvent::LineMatch(matched) if matched.fact.key == PatternKey::Leader => Some(matched.fact.number),
             _ => None,
         };
-        self.signs(Extent::Piece, None).into_iter().filter_map(term).collect()
+        self.read_events(Extent::Piece, None).into_iter().filter_map(term).collect()
     }
 
     /// Reads the new lines, and returns what they show.
-    pub(crate) fn signs(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<Sign> {
+    pub(crate) fn read_events(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<LogEvent> {
         self.read_events_at(extent, disk, Instant::now())
     }
 
-    /// Like [`Self::signs`], with the time by which the waits for stack traces are measured.
-    pub(super) fn read_events_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<Sign> {
+    /// Like [`Self::read_events`], with the time by which the waits for stack traces are measured.
+    pub(super) fn read_events_at(&mut self, extent: Extent, disk: Option<&ServedDisk>, now: Instant) -> Vec<LogEvent> {
         let mut log_events = Vec::new();
         if self.tail.follow_replacement(disk) {
-            log_events.push(Sign::Rotated);
+            log_events.push(LogEvent::Rotated);
         }
         if self.tail.at == 0 {
             self.lines = 0;
@@ -226,11 +226,11 @@ impl LogReader {
         log_events
     }
 
-    fn events_of_traces(&self, traces: &[Trace]) -> Vec<Sign> {
+    fn events_of_traces(&self, traces: &[Trace]) -> Vec<LogEvent> {
         let Some(forbidden) = &self.forbidden else { return Vec::new() };
         let event_of = |trace| match forbidden.match_trace(trace) {
-            Some(matched) => Some(Sign::Hit(matched)),
-            None => forbidden.logged_error(trace).map(Sign::Error),
+            Some(matched) => Some(LogEvent::ForbiddenMatch(matched)),
+            None => forbidden.logged_error(trace).map(LogEvent::Error),
         };
         traces.iter().filter_map(event_of).collect()
     }
@@ -266,7 +266,7 @@ impl LogReader {
     }
 
     /// Appends the events in a piece of the log to `log_events`.
-    fn search(&mut self, text: &str, extent: Extent, now: Instant, log_events: &mut Vec<Sign>) {
+    fn search(&mut self, text: &str, extent: Extent, now: Instant, log_events: &mut Vec<LogEvent>) {
         let raw_lines = Vec::from_iter(text.lines());
         let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
@@ -280,11 +280,16 @@ impl LogReader {
             for fact in facts.filter(|fact| at < complete_lines || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
                 let number = self.lines + at as u64 + 1;
-                log_events.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), batch: None })));
+                log_events.push(LogEvent::LineMatch(Box::new(MatchedLine {
+                    fact,
+                    line: number,
+                    text: shortened(line),
+                    batch: None,
+                })));
             }
             for (name, reader) in &mut self.events {
                 if !reader.read(line).is_empty() {
-                    log_events.push(Sign::Event(name.clone()));
+                    log_events.push(LogEvent::Event(name.clone()));
                 }
             }
             if self.end_marker.is_some_and(|end_marker| line.contains(end_marker)) {
@@ -299,10 +304,10 @@ impl LogReader {
                 && let Some(forbidden) = &self.forbidden
                 && let Some(matched) = forbidden.match_line(&lines[at..])
             {
-                log_events.push(Sign::Hit(matched));
+                log_events.push(LogEvent::ForbiddenMatch(matched));
             }
             if !is_message {
-                log_events.push(Sign::Line(shortened(raw_lines[at])));
+                log_events.push(LogEvent::Line(shortened(raw_lines[at])));
             }
         }
         self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
@@ -311,10 +316,10 @@ impl LogReader {
 
 /// Notes how the lines of each key arrived, in the first match with that key among the events of one piece. Returns
 /// whether some came in a burst.
-fn mark_batches(log_events: &mut [Sign], piece: Piece) -> bool {
-    let mut firsts: BTreeMap<Key, (&mut Match, usize)> = BTreeMap::new();
+fn mark_batches(log_events: &mut [LogEvent], piece: Piece) -> bool {
+    let mut firsts: BTreeMap<PatternKey, (&mut MatchedLine, usize)> = BTreeMap::new();
     for event in log_events {
-        if let Sign::Fact(matched) = event {
+        if let LogEvent::LineMatch(matched) = event {
             firsts.entry(matched.fact.key).or_insert((matched, 0)).1 += 1;
         }
     }
@@ -339,7 +344,9 @@ fn shortened(line: &str) -> String {
 
 /// A reader for patterns that may use the same placeholders as `leader`.
 fn pattern_reader(texts: &[String], placeholders: &Placeholders) -> LineReader {
-    LineReader::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| placeholders.fill(text))
+    LineReader::new(&Vec::from_iter(texts.iter().map(|text| (PatternKey::Leader, &**text))), |text| {
+        placeholders.fill(text)
+    })
 }
 
 #[cfg(test)]

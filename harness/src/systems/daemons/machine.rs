@@ -407,7 +407,7 @@ impl RealSystem {
 
     /// Readers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's
     /// position in the description. If the node has an adapter, its `stderr` comes last, without a position.
-    pub(crate) fn logs_of(
+    pub(crate) fn log_readers(
         &self,
         (cluster, view): (Membership<'_>, &MemberView),
         data: &Path,
@@ -421,7 +421,8 @@ impl RealSystem {
             self.placeholders(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &description_folder));
 
         let adapter_reader = self.role(node).adapter.as_ref().map(|adapter| {
-            let forbidden = Forbidden::new(super::Hit::ADAPTER, &adapter.forbidden, &adapter.allowed, &placeholders);
+            let forbidden =
+                Forbidden::new(super::ForbiddenMatch::ADAPTER, &adapter.forbidden, &adapter.allowed, &placeholders);
             // The empty list means no patterns for leader claims. After `EXITED`, its report that a daemon exited, the
             // machine quotes that daemon's log, which is not the adapter's output.
             LogReader::new(stderr, Vec::new())

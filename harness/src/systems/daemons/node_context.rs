@@ -18,7 +18,7 @@ use super::containers::Placement;
 use super::description::File;
 use super::placeholders::Placeholders;
 use crate::testbed::images::{
-    Beside, Container, Image, Invocation, Mount, MountKind, OWN_PROGRAMS, WritableLayers, copy, resolve,
+    Container, Exec, Image, Invocation, Mount, MountKind, OWN_PROGRAMS, WritableLayers, copy, resolve,
 };
 use crate::testbed::machines::control::{SDK_VARIABLE, STOP_FAULTS};
 use crate::testbed::machines::{Program, seen_inside};
@@ -93,7 +93,7 @@ impl NodeContext<'_> {
         } else {
             let daemon = placement.within.expect("it is not on the host").get_ref().clone();
             let folder = placement.folder.map(|folder| self.placeholders.fill(folder));
-            Invocation::Beside(Beside { daemon, environment: inside, folder, is_known: true })
+            Invocation::Exec(Exec { daemon, environment: inside, folder, is_known: true })
         };
         let command = invocation.command(&std::env::current_exe()?, &command);
         Ok(Program { name: name.to_owned(), command, environment: base })

@@ -20,7 +20,7 @@ use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::EventLogs;
 use crate::store::event_logs::files::Roles;
-use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::testbed::machines::{address, address6};
 
 /// One `[[process]]` entry: a daemon that runs on every node of a role.
@@ -139,8 +139,8 @@ pub struct Process {
 
 impl Process {
     /// The daemon's log patterns, each with the key that lists it.
-    pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
-        // The order must match `Key::ALL`.
+    pub(crate) fn texts(&self) -> Vec<(PatternKey, &str)> {
+        // The order must match `PatternKey::ALL`.
         let lists = [
             &self.broadcast,
             &self.deliver,
@@ -160,10 +160,14 @@ impl Process {
             &self.works,
             &self.subscribed,
         ];
-        Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
+        PatternKey::ALL
+            .into_iter()
+            .zip(lists)
+            .flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text)))
+            .collect()
     }
 
-    pub(crate) fn has_text(&self, key: Key) -> bool {
+    pub(crate) fn has_pattern(&self, key: PatternKey) -> bool {
         self.texts().iter().any(|(text_key, _)| *text_key == key)
     }
 
@@ -179,7 +183,7 @@ impl Process {
         }
         let why = if self.probe.is_empty() {
             return None;
-        } else if !self.has_text(Key::Broadcast) && !self.has_text(Key::Deliver) {
+        } else if !self.has_pattern(PatternKey::Broadcast) && !self.has_pattern(PatternKey::Deliver) {
             "`probe` belongs to a process with a `broadcast` or `deliver` pattern"
         } else if naming.has_numbers || !naming.has_broadcasts {
             "`probe` needs <id> in the `broadcast` and `deliver` patterns"
@@ -200,7 +204,7 @@ impl Process {
 
     /// Whether the order of the daemon's log lines matters. If so, its stdout and its stderr need a log each.
     pub(super) fn has_ordered_events(&self) -> bool {
-        self.texts().iter().any(|(key, _)| *key != Key::Leader)
+        self.texts().iter().any(|(key, _)| *key != PatternKey::Leader)
     }
 
     /// The path of the daemon's `log-file`, relative to the node's data directory.
@@ -230,12 +234,12 @@ impl Process {
 
 impl Description {
     /// The log patterns of all daemons, each with the key that lists it.
-    pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
+    pub(crate) fn texts(&self) -> Vec<(PatternKey, &str)> {
         self.process.iter().flat_map(Process::texts).collect()
     }
 
     /// Whether some daemon has a log pattern with this key.
-    pub(super) fn has_text(&self, key: &str) -> bool {
+    pub(super) fn has_pattern(&self, key: &str) -> bool {
         self.texts().iter().any(|(text_key, _)| text_key.name() == key)
     }
 
@@ -275,7 +279,7 @@ impl Roles for Description {
         self.messaging(nodes)
     }
 
-    fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool {
+    fn excludes(&self, node: &str, key: PatternKey, pattern: &str) -> bool {
         // A file that is not named after a node may be the log of any role.
         let number = node.trim_start_matches(node.trim_end_matches(|c: char| c.is_ascii_digit())).parse();
         let Ok(number) = number else { return false };
@@ -296,11 +300,11 @@ impl RealSystem {
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
         logs.subscriptions = description.subscriptions;
-        let acknowledging = names.iter().filter(|name| self.has_pattern_on(name, Key::Acknowledged));
+        let acknowledging = names.iter().filter(|name| self.has_pattern_on(name, PatternKey::Acknowledged));
         logs.expect_acknowledgements(&Vec::from_iter(acknowledging.cloned()));
         // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
         // number means a node that broadcasts, or else one that has any texts.
-        for key in Key::ALL.into_iter().rev() {
+        for key in PatternKey::ALL.into_iter().rev() {
             for node in (0..names.len()).filter(|node| self.has_pattern_on(&names[*node], key)) {
                 logs.alias(node, &self.number(names, node).to_string());
             }
@@ -316,8 +320,8 @@ impl RealSystem {
     }
 
     /// Whether some daemon on this node has a log pattern with this key.
-    pub(crate) fn has_pattern_on(&self, node: &str, key: Key) -> bool {
+    pub(crate) fn has_pattern_on(&self, node: &str, key: PatternKey) -> bool {
         let mut daemons = self.description.processes_of(self.role(node));
-        daemons.any(|(_, daemon)| daemon.has_text(key))
+        daemons.any(|(_, daemon)| daemon.has_pattern(key))
     }
 }

@@ -32,8 +32,8 @@ impl Description {
     /// The promises, of any workload, whose events the daemons' logs show.
     pub(crate) fn promises_of_logs(&self) -> impl Iterator<Item = &str> {
         self.all_promises().filter(|name| match report_of(name) {
-            Some("term") => self.has_text("vote"),
-            Some(report) => self.has_text(report),
+            Some("term") => self.has_pattern("vote"),
+            Some(report) => self.has_pattern(report),
             None => false,
         })
     }

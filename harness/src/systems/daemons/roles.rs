@@ -106,19 +106,19 @@ pub(crate) struct SetupStep {
 
 /// The nodes of a role on which a set-up step or a test runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum NodeSubset {
     First,
     Others,
     All,
 }
 
-impl Which {
+impl NodeSubset {
     /// Parses `first`, `others` or `all`.
     fn parse(word: &str) -> Option<Self> {
         match word {
-            "first" => Some(Which::First),
-            "others" => Some(Which::Others),
-            "all" => Some(Which::All),
+            "first" => Some(NodeSubset::First),
+            "others" => Some(NodeSubset::Others),
+            "all" => Some(NodeSubset::All),
             _ => None,
         }
     }
@@ -126,9 +126,9 @@ impl Which {
     /// Whether the selection includes the node at this position within its role, counted from 0.
     pub fn has(self, nth: usize) -> bool {
         match self {
-            Which::First => nth == 0,
-            Which::Others => nth > 0,
-            Which::All => true,
+            NodeSubset::First => nth == 0,
+            NodeSubset::Others => nth > 0,
+            NodeSubset::All => true,
         }
     }
 }
@@ -223,21 +223,21 @@ impl Description {
     }
 
     /// Where a set-up step runs: the position of its role, and which of that role's nodes.
-    pub(crate) fn target_of_step(&self, step: &SetupStep) -> Result<(usize, Which), Mistake> {
+    pub(crate) fn target_of_step(&self, step: &SetupStep) -> Result<(usize, NodeSubset), Mistake> {
         self.resolve_target(step.on.as_ref())
     }
 
     /// Resolves a value of `on`, such as `db.first`, `db` or `all`. The defaults are the main role and its first node.
-    pub(super) fn resolve_target(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
-        let Some(on) = on else { return Ok((0, Which::First)) };
+    pub(super) fn resolve_target(&self, on: Option<&Spanned<String>>) -> Result<(usize, NodeSubset), Mistake> {
+        let Some(on) = on else { return Ok((0, NodeSubset::First)) };
         let (role, subset_name) = match on.get_ref().split_once('.') {
             Some(parts) => parts,
-            None if Which::parse(on.get_ref()).is_some() => (&*self.roles[0].name, &**on.get_ref()),
+            None if NodeSubset::parse(on.get_ref()).is_some() => (&*self.roles[0].name, &**on.get_ref()),
             None => (&**on.get_ref(), "first"),
         };
 
         let position = self.find_role(role).map_err(|message| Mistake::at(on, message))?;
-        let nodes = Which::parse(subset_name)
+        let nodes = NodeSubset::parse(subset_name)
             .ok_or_else(|| Mistake::at(on, format!("{subset_name} is not first, others or all")))?;
         Ok((position, nodes))
     }

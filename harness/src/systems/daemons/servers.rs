@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use super::Description;
 use super::placeholders::{OTHERS, in_braces};
 use super::roles::Role;
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 use crate::systems::mentions::mentions;
 
 /// The patterns that only the replicas of a consensus algorithm have.
-const REPLICA_KEYS: [Key; 3] = [Key::Vote, Key::Installed, Key::State];
+const REPLICA_KEYS: [PatternKey; 3] = [PatternKey::Vote, PatternKey::Installed, PatternKey::State];
 /// The most nodes of a role whose names are looked for. A text that names any node usually names the first ones.
 const NAMED_NODES: u16 = 9;
 
@@ -68,7 +68,7 @@ impl Description {
         let is_named = named.iter().any(|roles| roles.contains(&position));
         let gets_requests = role.adapter.is_some() || position == 0 && self.has_tests() && !self.reports_events(role);
         let is_replica = role.membership.is_some()
-            || self.processes_of(role).any(|(_, process)| REPLICA_KEYS.iter().any(|key| process.has_text(*key)));
+            || self.processes_of(role).any(|(_, process)| REPLICA_KEYS.iter().any(|key| process.has_pattern(*key)));
         if is_named || gets_requests || is_replica || self.roles.len() == 1 {
             return true;
         }

@@ -13,8 +13,8 @@ use super::programs::file_name;
 use super::test_commands::{Test, When};
 use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
-use crate::store::event_logs::texts::Key;
-use crate::testbed::launcher::suite::{Place, PrivateCopy, SuiteJob};
+use crate::store::event_logs::texts::PatternKey;
+use crate::testbed::launcher::suite::{PrivateCopy, ServerSetup, SuiteSpec};
 use crate::testbed::launcher::{DataFolder, ServerCommand, edited};
 
 const POWER_FAILURE: &str = "power-failure";
@@ -99,7 +99,7 @@ fn check_server(process: &Process, text: &str) -> Result<(), Mistake> {
     if let Some(Err(why)) = process.data_folder.as_deref().map(DataFolder::parse) {
         return refused("data-folder", &why);
     }
-    if let Some((key, _)) = process.texts().into_iter().find(|(key, _)| *key != Key::Leader) {
+    if let Some((key, _)) = process.texts().into_iter().find(|(key, _)| *key != PatternKey::Leader) {
         return refused(
             key.name(),
             "the servers of a suite can have the patterns `leader`, `events` and `forbidden` only",
@@ -130,12 +130,12 @@ impl RealSystem {
             .map(|pattern| (pattern.text, data_folder(pattern.nodes[0])))
             .collect();
         let copy = PrivateCopy { logs: logs.to_owned(), kept: self.kept_paths() };
-        SuiteJob { patterns, socket: Some(socket), private_copy: self.description.script.is_none().then_some(copy) }
+        SuiteSpec { patterns, socket: Some(socket), private_copy: self.description.script.is_none().then_some(copy) }
             .command(suite)
     }
 
     /// How a server of the suite runs on this node. The description may add arguments and variables.
-    pub(crate) fn place(&self, node: &str, logs: &Path, command: &ServerCommand, has_disk: bool) -> Place {
+    pub(crate) fn place(&self, node: &str, logs: &Path, command: &ServerCommand, has_disk: bool) -> ServerSetup {
         let process = self.launched_on(node);
         let placeholders = self.static_placeholders().with("name", node);
         let replacement =
@@ -144,7 +144,7 @@ impl RealSystem {
         let (name, rest) = arguments.split_at(arguments.len().min(1));
         let (restart, _) = edited(rest, &process.on_restart.remove, &placeholders.fill_all(&process.on_restart.add));
         let environment = self.environment_for_version(process);
-        Place {
+        ServerSetup {
             log: logs.join(format!("{node}.{}.log", process.name)),
             program: replacement.map_or(command.program.clone(), |(_, file)| file.display().to_string()),
             restart_arguments: [name, &restart].concat(),

@@ -19,7 +19,7 @@ use super::description::{File, duration};
 use super::features::check_name;
 use super::node_context::{CommandSpec, NodeContext};
 use super::placeholders::Placeholders;
-use super::roles::Which;
+use super::roles::NodeSubset;
 use super::volumes::SharedVolume;
 use super::{Description, MemberView, Membership, RealSystem};
 use crate::config::diagnostic::Mistake;
@@ -89,7 +89,7 @@ pub(crate) struct Test {
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
     #[serde(skip)]
-    pub manner: Manner,
+    pub overlap: Overlap,
 }
 
 /// When a test runs.
@@ -121,7 +121,7 @@ impl When {
 
 /// Which other tests a test may overlap with. Only the test commands of Antithesis have such rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum Overlap {
     /// The test runs regardless of others.
     #[default]
     Free,
@@ -142,10 +142,10 @@ pub(crate) enum Manner {
 pub(crate) struct TestLayout {
     pub name: String,
     pub when: When,
-    pub manner: Manner,
+    pub overlap: Overlap,
     /// The position of the role on whose nodes the test runs.
     pub role: usize,
-    pub which: Which,
+    pub which: NodeSubset,
     pub copies: usize,
     pub judges: bool,
     pub limit_us: u64,
@@ -209,7 +209,7 @@ impl Test {
             limit: LIMIT_MAX_US,
             folder: None,
             environment: BTreeMap::new(),
-            manner: Manner::Free,
+            overlap: Overlap::Free,
         }
     }
 
@@ -285,14 +285,14 @@ impl Description {
     }
 
     /// Where a test runs: the position of its role, and which of that role's nodes.
-    pub(super) fn target_of_test(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
+    pub(super) fn target_of_test(&self, on: Option<&Spanned<String>>) -> Result<(usize, NodeSubset), Mistake> {
         if on.is_some() {
             return self.resolve_target(on);
         }
         // The default is a role without daemons, preferably the one that temblor added.
         let clients = self.roles.iter().enumerate().filter(|(_, role)| self.processes_of(role).next().is_none());
         let position = clients.max_by_key(|(_, role)| role.is_added).map_or(0, |(position, _)| position);
-        Ok((position, Which::First))
+        Ok((position, NodeSubset::First))
     }
 
     /// Validates the `[[test]]` entries.
@@ -321,7 +321,7 @@ impl Description {
         TestLayout {
             name: test.name.get_ref().clone(),
             when: test.when,
-            manner: test.manner,
+            overlap: test.overlap,
             role,
             which,
             copies: test.copies.unwrap_or(1),

@@ -49,7 +49,7 @@ impl RealSystem {
 
     /// Whether a downgrade from `new` to this version is ruled out by `downgrade = "patch"`, because the two are not
     /// known to be patch releases of one series.
-    pub(crate) fn cannot_follow(&self, new: &Self) -> bool {
+    pub(crate) fn refuses_downgrade_from(&self, new: &Self) -> bool {
         if self.description.upgrade.downgrade != Downgrade::Patch {
             return false;
         }
@@ -68,7 +68,7 @@ impl RealSystem {
     }
 
     /// A note that the installed version can't show what `breaks` lists, if it has reached `fixed-in`.
-    pub(crate) fn missing_weakness(&self) -> Option<String> {
+    pub(crate) fn already_fixed_note(&self) -> Option<String> {
         let fixed_in = self.description.fixed_in.as_ref()?;
         let installed = self.installed_version();
         if installed.is_unknown() || installed.compare(fixed_in).is_lt() {
@@ -159,7 +159,7 @@ mod tests {
         ] {
             let nats = RealSystem::find("nats", Some(variant)).unwrap().unwrap();
             nats.identity.set(serde_json::json!({ "version": version })).unwrap();
-            assert_eq!(nats.missing_weakness().is_some(), lacks_it, "{variant} in {version}");
+            assert_eq!(nats.already_fixed_note().is_some(), lacks_it, "{variant} in {version}");
         }
     }
 

@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::containers::Placement;
 use super::node_context::NodeContext;
-use super::roles::Which;
+use super::roles::NodeSubset;
 use super::{Description, RealSystem};
 use crate::config::diagnostic::Mistake;
 use crate::store::manifest::stays_within;
@@ -67,8 +67,9 @@ impl Description {
 
     /// The other nodes whose disks the commands on this node may read.
     pub(crate) fn nodes_read_by(&self, node: &str) -> BTreeSet<&str> {
-        let runs_on_node =
-            |target: Result<(usize, Which), Mistake>| target.is_ok_and(|(role, _)| Some(role) == self.role_of(node));
+        let runs_on_node = |target: Result<(usize, NodeSubset), Mistake>| {
+            target.is_ok_and(|(role, _)| Some(role) == self.role_of(node))
+        };
         let mut volumes: Vec<&SharedVolume> = Vec::new();
         for step in &self.setup {
             if runs_on_node(self.target_of_step(step)) {

@@ -63,7 +63,7 @@ pub(crate) enum Invocation {
     New(Box<Container>),
     /// In the container of a running daemon, as with `docker exec`.
     #[serde(rename = "beside")]
-    Beside(Beside),
+    Exec(Exec),
 }
 
 /// A new container.
@@ -114,7 +114,7 @@ pub(crate) enum MountKind {
 /// The container of a daemon on the same machine.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Beside {
+pub(crate) struct Exec {
     pub daemon: String,
     /// Variables in addition to the daemon's.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -166,7 +166,7 @@ impl Invocation {
 /// What a script has to start to run a command in the container of this daemon, if it names one.
 pub(crate) fn beside(daemon: Option<&str>, command: Vec<String>) -> Vec<String> {
     let Some(daemon) = daemon.map(str::to_owned) else { return command };
-    Invocation::Beside(Beside { daemon, ..Beside::default() }).command(Path::new("temblor"), &command)
+    Invocation::Exec(Exec { daemon, ..Exec::default() }).command(Path::new("temblor"), &command)
 }
 
 /// Runs a container and ends this process, if the arguments of the verb describe one.
@@ -176,7 +176,7 @@ pub(super) fn main(mut words: impl Iterator<Item = String>) {
     let command = Vec::from_iter(words);
     let ended = match invocation {
         Invocation::New(container) => run(*container, &command),
-        Invocation::Beside(beside) => join(beside, &command),
+        Invocation::Exec(beside) => join(beside, &command),
     };
     ended.map_or_else(|error| fail(&error, PROVISIONING_FAILED.into()), |status| end_as(status))
 }
@@ -280,7 +280,7 @@ fn linger() -> ! {
     }
 }
 
-fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[String]) -> Result<ExitStatus> {
+fn join(Exec { daemon, environment, folder, is_known }: Exec, command: &[String]) -> Result<ExitStatus> {
     let path = Path::new(RECORDS).join(&daemon);
     let begun = Instant::now();
     while is_known && !path.exists() && begun.elapsed() < START_TIMEOUT {

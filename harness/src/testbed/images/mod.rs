@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 pub(crate) use cache::{prune, usage as cache_usage};
 pub(crate) use calls::start_helper;
 pub(crate) use config::{Config, stop_signal};
-pub(crate) use container::{Beside, Container, Invocation, Mount, MountKind, beside};
+pub(crate) use container::{Container, Exec, Invocation, Mount, MountKind, beside};
 pub(crate) use host_check::{Support, examine};
 pub(crate) use layers::{UPPER, WritableLayers};
 pub(crate) use root::{OWN_PROGRAMS, mount_overlay};

@@ -47,7 +47,7 @@ enum Entry {
 }
 
 /// The inputs for choosing the files of one server.
-pub(crate) struct Choice<'a> {
+pub(crate) struct FileChooser<'a> {
     pub workspace: &'a Workspace,
     pub command: &'a ServerCommand,
     /// The paths that the description wants on the disk, whatever their size.
@@ -57,7 +57,7 @@ pub(crate) struct Choice<'a> {
 }
 
 struct Walk<'a> {
-    choice: &'a Choice<'a>,
+    choice: &'a FileChooser<'a>,
     /// The server's working directory.
     folder: Option<PathBuf>,
     /// The working directory, and the paths in the server's arguments.
@@ -72,7 +72,7 @@ struct Walk<'a> {
     bytes: u64,
 }
 
-impl Choice<'_> {
+impl FileChooser<'_> {
     pub fn files(&self) -> io::Result<NodeFiles> {
         let in_project = |path: &Path| {
             let path = normalized(&self.command.folder.join(path));

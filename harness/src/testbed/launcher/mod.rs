@@ -37,7 +37,7 @@ pub(crate) use data_folder::DataFolder;
 pub(crate) use host_check::examine_contained;
 pub(crate) use pattern::{Pattern, edited, is_interpreter, tokens};
 pub(crate) use server::{SERVER_VARIABLE, ServerStart};
-pub(crate) use tracer::{LauncherJob, machine_spec};
+pub(crate) use tracer::{LauncherSpec, machine_spec};
 pub(crate) use view::{NodeCopy, View};
 pub(crate) use workspace::{Roots, Workspace};
 

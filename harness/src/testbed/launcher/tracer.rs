@@ -37,7 +37,7 @@ const POLL_MS: u8 = 10;
 
 /// The launcher that the tracer runs, and how to recognize its servers.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct LauncherJob {
+pub(crate) struct LauncherSpec {
     pub command: Vec<String>,
     pub folder: PathBuf,
     /// The patterns of the servers' commands. Without any, this is a survey.
@@ -66,7 +66,7 @@ struct Survey {
     listeners: Vec<Listener>,
 }
 
-impl LauncherJob {
+impl LauncherSpec {
     /// The machine that runs the launcher with these variables.
     pub fn machine_spec(&self, environment: BTreeMap<String, String>) -> io::Result<MachineSpec> {
         Ok(machine_spec(self.view.logs.clone(), command_of(VERB, self)?, environment))
@@ -86,7 +86,7 @@ pub(crate) fn machine_spec(logs: PathBuf, command: Vec<String>, environment: BTr
     }
 }
 
-pub(super) fn main(spec: &LauncherJob) -> Result<()> {
+pub(super) fn main(spec: &LauncherSpec) -> Result<()> {
     spec.view.enter()?;
     let patterns = spec.patterns.iter().map(|text| Pattern::parse(text).map_err(|why| anyhow!(why)));
     let patterns = patterns.collect::<Result<Vec<_>>>()?;
@@ -107,7 +107,7 @@ pub(super) fn main(spec: &LauncherJob) -> Result<()> {
 }
 
 /// Starts the launcher. Its stdin stays open, because some launchers stop their servers at the end of their input.
-fn start(spec: &LauncherJob) -> Result<(Pid, OwnedFd)> {
+fn start(spec: &LauncherSpec) -> Result<(Pid, OwnedFd)> {
     let (input, writer) = pipe2(OFlag::O_CLOEXEC)?;
     fchmod(&input, Mode::from_bits_truncate(INPUT_MODE))?;
     let mut command = Command::new(&spec.command[0]);

@@ -1,4 +1,4 @@
-//! Runs the commands of a machine other than its daemons: actions, tests, and the other kinds of [`JobId`].
+//! Runs the commands of a machine other than its daemons: actions, tests, and the other kinds of [`CommandId`].
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
@@ -9,7 +9,7 @@ use std::process::ExitStatus;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::control::{FAIL_ON_VARIABLE, FLOODED, JobId, Response, Successes};
+use super::control::{CommandId, FAIL_ON_VARIABLE, FLOODED, Response, Successes};
 use super::init::{daemon, logged, spawn};
 use super::machine_spec::{MachineSpec, Program};
 use super::resident;
@@ -33,7 +33,7 @@ const LINE_MAX: u64 = 4_000;
 
 /// A command that is running.
 pub(super) struct Action {
-    pub job: JobId,
+    pub job: CommandId,
     pub pid: Pid,
     log: PathBuf,
     /// The command's output, which goes to the log when it has ended: another run of the action may write at the same
@@ -51,7 +51,7 @@ impl Action {
     /// Starts a command. Only a test has a `folder`. The error is the reason why it could not start.
     pub fn begin(
         machine_spec: &MachineSpec,
-        job: JobId,
+        job: CommandId,
         program: &Program,
         folder: Option<&Path>,
     ) -> Result<Self, String> {
@@ -66,7 +66,8 @@ impl Action {
             None => _ = command.process_group(0),
         }
 
-        let data = matches!(job, JobId::Copy(_)).then(|| tempfile::tempfile_in("/tmp")).transpose().map_err(failed)?;
+        let data =
+            matches!(job, CommandId::Copy(_)).then(|| tempfile::tempfile_in("/tmp")).transpose().map_err(failed)?;
         if let Some(data) = &data {
             command.stdout(data.try_clone().map_err(failed)?);
         }
@@ -132,7 +133,7 @@ impl Action {
                     Err(error) => return Response::Ran { job: self.job, status: None, output: error.to_string() },
                 }
             }
-            (None, JobId::Background(_)) => {
+            (None, CommandId::Background(_)) => {
                 serde_json::json!(count_successes(&self.output).unwrap_or_default()).to_string()
             }
             _ => tail,

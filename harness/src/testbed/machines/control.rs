@@ -41,7 +41,7 @@ pub(crate) const FLOODED: &str = "more than 64 MB of output";
 
 /// Identifies a command on a machine by its purpose. Each kind is numbered separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum JobId {
+pub(crate) enum CommandId {
     Fault(u32),
     /// A set-up step, by its position in the layout.
     SetUp(usize),
@@ -72,11 +72,11 @@ pub(crate) struct Successes {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Run the command of an action.
-    Run { job: JobId, program: Program },
+    Run { job: CommandId, program: Program },
     /// Run a test, in this folder and a session of its own. Its end is that of all its processes.
-    Test { job: JobId, program: Program, folder: std::path::PathBuf },
+    Test { job: CommandId, program: Program, folder: std::path::PathBuf },
     /// Kill the command of a `Run` or a `Test`.
-    Cancel { job: JobId },
+    Cancel { job: CommandId },
     /// Send SIGTERM to the daemons. The machine then waits to be killed.
     Terminate { fault: u32 },
     /// Like `Terminate`, but wait for the adapter too. The adapter gets the signal, unless its input has ended.
@@ -107,7 +107,7 @@ pub enum DaemonOrder {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     /// The command of an action has ended. Without a status it never started, and the output has the reason.
-    Ran { job: JobId, status: Option<String>, output: String },
+    Ran { job: CommandId, status: Option<String>, output: String },
     /// The daemons have ended with these statuses, or their grace period is over.
     Terminated { fault: u32, statuses: BTreeMap<String, String>, is_complete: bool },
     /// A daemon has ended, after SIGTERM or by itself. In the second case the machine ends too.

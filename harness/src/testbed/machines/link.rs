@@ -8,7 +8,7 @@ use temblor_workloads::plan::PartitionMode;
 use super::packet::HEADERS;
 use crate::testbed::proxy::LinkCounters;
 use crate::testbed::proxy::policy::{FaultEffects, Policy, Ports};
-use crate::testbed::proxy::queue::{After, Gate};
+use crate::testbed::proxy::queue::{Disposition, Gate};
 
 /// The capacity of a link's queue, in bytes. Further packets are lost, as in any router.
 const WAITING_MAX: usize = 4 << 20;
@@ -103,7 +103,7 @@ impl MachineLink {
         let gate = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
                 tally.held += 1;
-                Gate::Lift(id)
+                Gate::UntilHeal(id)
             }
             (Some((id, PartitionMode::Drop)), _) => {
                 tally.dropped += 1;
@@ -134,7 +134,7 @@ impl MachineLink {
         match gate {
             Gate::Open => Forwarding::Waits(None, None),
             Gate::Until(id, until_ns) => Forwarding::Waits(Some(id), Some(until_ns)),
-            Gate::Lift(id) => Forwarding::Waits(Some(id), None),
+            Gate::UntilHeal(id) => Forwarding::Waits(Some(id), None),
         }
     }
 
@@ -232,23 +232,23 @@ impl QueuedFrame {
     fn fault(&self) -> Option<u32> {
         match self.gate {
             Gate::Open => None,
-            Gate::Until(id, _) | Gate::Lift(id) => Some(id),
+            Gate::Until(id, _) | Gate::UntilHeal(id) => Some(id),
         }
     }
 
     /// What this frame must do now, with the current faults.
     fn action(&mut self, policy: &mut Policy, now_ns: u64) -> QueueAction {
         match (policy.after_between(self.gate, self.ports), self.gate) {
-            (After::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => QueueAction::Go,
-            (After::Stay, Gate::Until(_, until_ns)) => QueueAction::Stay(Some(until_ns)),
-            (After::Stay, _) => QueueAction::Stay(None),
-            (After::Go, _) => QueueAction::Go,
-            (After::Held(id), _) => {
-                self.gate = Gate::Lift(id);
+            (Disposition::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => QueueAction::Go,
+            (Disposition::Stay, Gate::Until(_, until_ns)) => QueueAction::Stay(Some(until_ns)),
+            (Disposition::Stay, _) => QueueAction::Stay(None),
+            (Disposition::Go, _) => QueueAction::Go,
+            (Disposition::Held(id), _) => {
+                self.gate = Gate::UntilHeal(id);
                 policy.count_hits(id, 1);
                 QueueAction::Stay(None)
             }
-            (After::Lost, _) => QueueAction::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
+            (Disposition::Lost, _) => QueueAction::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
         }
     }
 }

@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_micros(400);
 
 /// The request for the next incarnation.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct NextLife {
+pub(crate) struct RestartRequest {
     pub boot_id: String,
     /// The process that forks; without one, the adapter is started.
     pub fork_server: Option<i32>,
@@ -70,7 +70,7 @@ pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()
         if requests.read_line(&mut line)? == 0 {
             return Ok(());
         }
-        let NextLife { boot_id, fork_server } = serde_json::from_str(&line)?;
+        let RestartRequest { boot_id, fork_server } = serde_json::from_str(&line)?;
         let fork_server = fork_server.map(Pid::from_raw);
 
         if adapter.is_some() {

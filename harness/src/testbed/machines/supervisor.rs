@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use temblor_checkers::status::crash_signal;
 
 use super::actions::Action;
-use super::control::{Channel, DaemonOrder, END_OF_RUN, JobId, Request, Response, STDOUT_VARIABLE, line};
+use super::control::{Channel, CommandId, DaemonOrder, END_OF_RUN, Request, Response, STDOUT_VARIABLE, line};
 use super::daemons::{Daemons, parents, send};
 use super::init::start;
 use super::machine_spec::{MachineSpec, Program};
@@ -250,7 +250,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Begins the command of an action, or a test in its folder.
-    fn begin(&mut self, job: JobId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
+    fn begin(&mut self, job: CommandId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
         match unblocked(|| Action::begin(self.machine_spec, job, program, folder))? {
             Ok(action) => self.actions.push(action),
             Err(why) => self.respond(&Response::Ran { job, status: None, output: why }),

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::framing::FrameFormat;
-use super::queue::{After, FrameMetadata, Gate, Queue};
+use super::queue::{Disposition, FrameMetadata, Gate, Queue};
 
 /// The frames that wait on one connection.
 #[derive(Debug, Default)]
@@ -120,12 +120,12 @@ impl Buffer {
 
     /// Asks `decide` what becomes of each delayed frame, now that a fault has begun or ended. A reordered frame can
     /// only become due at once, or keep waiting.
-    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> After) {
+    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
         self.in_order.reconsider(&mut decide);
 
         let waiting = std::mem::take(&mut self.reordered);
         for ((due_ns, sequence), reordered) in waiting {
-            let due_ns = if decide(&reordered.metadata, &reordered.frame) == After::Go { 0 } else { due_ns };
+            let due_ns = if decide(&reordered.metadata, &reordered.frame) == Disposition::Go { 0 } else { due_ns };
             self.reordered.insert((due_ns, sequence), reordered);
         }
     }
@@ -163,7 +163,7 @@ impl Buffer {
 #[cfg(test)]
 mod tests {
     use super::{Buffer, Reordering};
-    use crate::testbed::proxy::queue::{After, FrameMetadata, Gate};
+    use crate::testbed::proxy::queue::{Disposition, FrameMetadata, Gate};
     use crate::testbed::proxy::trace::FrameOutcome;
 
     fn passing(in_ns: u64) -> FrameMetadata {
@@ -245,9 +245,9 @@ mod tests {
     fn when_its_fault_is_lifted_a_frame_set_aside_goes_on_and_with_its_connection_it_is_lost() {
         let mut buffer = Buffer::default();
         buffer.push_reordered(by_seven(1_000), delayed(7, 1_000), b"a\n");
-        buffer.reconsider(|_, _| After::Stay);
+        buffer.reconsider(|_, _| Disposition::Stay);
         assert_eq!(written(&mut buffer, 10, 100).0, "");
-        buffer.reconsider(|_, _| After::Go);
+        buffer.reconsider(|_, _| Disposition::Go);
         assert_eq!(written(&mut buffer, 10, 100).0, "a\n");
         buffer.push_reordered(by_seven(1_000), delayed(7, 1_000), b"b\n");
         let mut lost = Vec::new();

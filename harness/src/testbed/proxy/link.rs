@@ -24,7 +24,7 @@ use super::frames;
 use super::framing::FrameFormat;
 use super::notifier::{BreakCause, Notifier};
 use super::policy::{FaultEffects, Policy};
-use super::queue::{After, FrameMetadata, Gate};
+use super::queue::{Disposition, FrameMetadata, Gate};
 use super::target::Target;
 use super::trace::{FrameOutcome, Trace, TraceEntry, ends};
 use crate::host::clock::RunClock;
@@ -356,8 +356,8 @@ impl ProxyLink {
             let after = self.state.borrow().policy.after(metadata.gate);
             let partition = self.state.borrow().policy.cut();
             match (after, partition) {
-                (After::Held(id), _) => self.count_hits(id, batch),
-                (After::Lost, Some((id, mode))) => {
+                (Disposition::Held(id), _) => self.count_hits(id, batch),
+                (Disposition::Lost, Some((id, mode))) => {
                     self.count_hits(id, batch);
                     self.record_dropped(FrameBatch { frames: batch, in_ns: metadata.in_ns }, id, mode);
                 }
@@ -375,7 +375,7 @@ impl ProxyLink {
                 self.count(|tally| tally.held += 1);
                 FrameMetadata {
                     in_ns,
-                    gate: Gate::Lift(id),
+                    gate: Gate::UntilHeal(id),
                     what: FrameOutcome::Held,
                     fault: Some(id),
                     waited_for_fault: true,

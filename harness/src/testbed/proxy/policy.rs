@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame, decide};
 use temblor_workloads::plan::PartitionMode;
 
-use super::queue::{After, Gate};
+use super::queue::{Disposition, Gate};
 use super::queueing_delay::Residence;
 
 /// The ports of a packet's sender and receiver.
@@ -149,20 +149,20 @@ impl Policy {
     }
 
     /// What becomes of waiting frames after a change of faults. When a delay (`Gate::Until`) ends, its frames continue.
-    /// When a cut that held frames (`Gate::Lift`) ends, the remaining cuts apply to them.
-    pub fn after(&self, gate: Gate) -> After {
+    /// When a cut that held frames (`Gate::UntilHeal`) ends, the remaining cuts apply to them.
+    pub fn after(&self, gate: Gate) -> Disposition {
         self.after_between(gate, NO_PORTS)
     }
 
     /// What becomes of waiting packets between these ports, by the rules of [`Policy::after`].
-    pub(crate) fn after_between(&self, gate: Gate, ports: Ports) -> After {
+    pub(crate) fn after_between(&self, gate: Gate, ports: Ports) -> Disposition {
         match gate {
-            Gate::Until(id, _) | Gate::Lift(id) if self.is_in_force(id) => After::Stay,
-            Gate::Open | Gate::Until(..) => After::Go,
-            Gate::Lift(_) => match self.cut_between(ports) {
-                None => After::Go,
-                Some((id, PartitionMode::Hold)) => After::Held(id),
-                Some((_, PartitionMode::Drop | PartitionMode::Reset)) => After::Lost,
+            Gate::Until(id, _) | Gate::UntilHeal(id) if self.is_in_force(id) => Disposition::Stay,
+            Gate::Open | Gate::Until(..) => Disposition::Go,
+            Gate::UntilHeal(_) => match self.cut_between(ports) {
+                None => Disposition::Go,
+                Some((id, PartitionMode::Hold)) => Disposition::Held(id),
+                Some((_, PartitionMode::Drop | PartitionMode::Reset)) => Disposition::Lost,
             },
         }
     }
@@ -201,7 +201,7 @@ mod tests {
     use temblor_workloads::plan::{Kind, PartitionMode};
 
     use super::Policy;
-    use crate::testbed::proxy::queue::{After, Gate};
+    use crate::testbed::proxy::queue::{Disposition, Gate};
 
     fn cut(mode: PartitionMode) -> Kind {
         Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }
@@ -238,16 +238,16 @@ mod tests {
     fn frames_of_a_lifted_partition_meet_the_cuts_that_remain() {
         let all_lost = Kind::Loss { chance_ppm: 1_000_000, links: vec![] };
         for (rest, expected) in [
-            (vec![], After::Go),
-            (vec![all_lost], After::Go),
-            (vec![cut(PartitionMode::Hold)], After::Held(2)),
-            (vec![cut(PartitionMode::Drop)], After::Lost),
+            (vec![], Disposition::Go),
+            (vec![all_lost], Disposition::Go),
+            (vec![cut(PartitionMode::Hold)], Disposition::Held(2)),
+            (vec![cut(PartitionMode::Drop)], Disposition::Lost),
         ] {
             let mut policy = policy(&[vec![cut(PartitionMode::Hold)], rest].concat());
-            assert_eq!(policy.after(Gate::Lift(1)), After::Stay);
+            assert_eq!(policy.after(Gate::UntilHeal(1)), Disposition::Stay);
             policy.remove(1);
-            assert_eq!(policy.after(Gate::Lift(1)), expected);
-            assert_eq!(policy.after(Gate::Until(1, 99)), After::Go);
+            assert_eq!(policy.after(Gate::UntilHeal(1)), expected);
+            assert_eq!(policy.after(Gate::Until(1, 99)), Disposition::Go);
         }
     }
 }

@@ -28,7 +28,7 @@ pub enum Gate {
     /// This fault delays the frames until this time, in ns.
     Until(u32, u64),
     /// This fault holds the frames until it ends.
-    Lift(u32),
+    UntilHeal(u32),
 }
 
 /// The metadata of some frames.
@@ -55,7 +55,7 @@ impl FrameMetadata {
 
 /// What becomes of waiting frames after a fault has begun or ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum After {
+pub enum Disposition {
     /// The frames keep waiting, since their fault is still in force.
     Stay,
     /// The frames may continue.
@@ -144,7 +144,7 @@ impl Queue {
         match self.chunks.front()?.metadata.gate {
             Gate::Open => Some(0),
             Gate::Until(_, due_ns) => Some(due_ns),
-            Gate::Lift(_) => None,
+            Gate::UntilHeal(_) => None,
         }
     }
 
@@ -164,7 +164,7 @@ impl Queue {
     }
 
     /// Asks `decide` what becomes of each chunk that waits for a fault, now that a fault has begun or ended.
-    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> After) {
+    pub fn reconsider(&mut self, mut decide: impl FnMut(&FrameMetadata, &[u8]) -> Disposition) {
         let mut lost: Vec<Range<usize>> = Vec::new();
         let mut begin = self.begin;
         self.chunks.retain_mut(|chunk| {
@@ -175,13 +175,13 @@ impl Queue {
             }
 
             match decide(&chunk.metadata, &self.bytes[range.clone()]) {
-                After::Stay => {}
-                After::Go => chunk.metadata.gate = Gate::Open,
-                After::Held(fault) => {
-                    chunk.metadata.gate = Gate::Lift(fault);
+                Disposition::Stay => {}
+                Disposition::Go => chunk.metadata.gate = Gate::Open,
+                Disposition::Held(fault) => {
+                    chunk.metadata.gate = Gate::UntilHeal(fault);
                     chunk.metadata.fault = Some(fault);
                 }
-                After::Lost => {
+                Disposition::Lost => {
                     push_merged(&mut lost, range);
                     return false;
                 }
@@ -247,7 +247,7 @@ impl Gate {
         match self {
             Gate::Open => true,
             Gate::Until(_, due_ns) => due_ns <= now_ns,
-            Gate::Lift(_) => false,
+            Gate::UntilHeal(_) => false,
         }
     }
 }
@@ -264,7 +264,7 @@ fn push_merged(ranges: &mut Vec<Range<usize>>, range: Range<usize>) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::{After, FrameFormat, FrameMetadata, Gate, Queue};
+    use super::{Disposition, FrameFormat, FrameMetadata, Gate, Queue};
     use crate::testbed::proxy::trace::FrameOutcome;
 
     fn metadata(in_ns: u64, gate: Gate) -> FrameMetadata {
@@ -304,17 +304,19 @@ mod tests {
     fn what_a_lifted_fault_held_goes_on_in_order_or_is_held_or_taken_by_another() {
         let mut queue = Queue::default();
         for (fault, frame) in [(1, b"a\n"), (2, b"b\n"), (1, b"c\n"), (3, b"d\n"), (1, b"e\n")] {
-            queue.push(0, metadata(0, Gate::Lift(fault)), frame);
+            queue.push(0, metadata(0, Gate::UntilHeal(fault)), frame);
         }
         queue.reconsider(|metadata, _| match metadata.gate {
-            Gate::Lift(1) => After::Go,
-            Gate::Lift(2) => After::Lost,
-            _ => After::Stay,
+            Gate::UntilHeal(1) => Disposition::Go,
+            Gate::UntilHeal(2) => Disposition::Lost,
+            _ => Disposition::Stay,
         });
         assert_eq!(text(queue.due(0)), "a\nc\n");
-        queue.reconsider(|_, run| if run == b"d\n" { After::Held(9) } else { After::Go });
+        queue.reconsider(|_, run| if run == b"d\n" { Disposition::Held(9) } else { Disposition::Go });
         assert_eq!(text(queue.due(u64::MAX)), "a\nc\n");
-        queue.reconsider(|metadata, _| if metadata.gate == Gate::Lift(9) { After::Go } else { After::Stay });
+        queue.reconsider(
+            |metadata, _| if metadata.gate == Gate::UntilHeal(9) { Disposition::Go } else { Disposition::Stay },
+        );
         assert_eq!(text(queue.due(0)), "a\nc\nd\ne\n");
     }
 

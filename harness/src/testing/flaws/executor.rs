@@ -70,8 +70,8 @@ pub fn conduct(conductor: &mut Conductor<'_>, machines: &mut dyn FnMut(Command, 
 
 /// Executes a command on a store.
 pub fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
-    if let Command::Job { job, .. } = command {
-        return vec![Input::JobEnded {
+    if let Command::OnMachine { job, .. } = command {
+        return vec![Input::CommandEnded {
             job,
             outcome: Outcome::Ran { status: "code 0".to_owned(), output: String::new() },
         }];

@@ -71,8 +71,8 @@ impl<'a> Machines<'a> {
                 [ended].into_iter().chain(self.exit(node, "code 0").into_iter().map(Input::Event)).collect()
             }
             Command::Order(order, _) => self.execute(order).into_iter().map(Input::Event).collect(),
-            Command::Job { job, admin, .. } => {
-                Vec::from_iter(self.administer(&admin).map(|outcome| Input::JobEnded { job, outcome }))
+            Command::OnMachine { job, admin, .. } => {
+                Vec::from_iter(self.administer(&admin).map(|outcome| Input::CommandEnded { job, outcome }))
             }
             Command::Call(id, order) => Vec::from_iter(self.intercept(id, &order).map(Input::Call)),
             Command::Reread(node) => vec![Input::Reread(node)],

@@ -17,7 +17,7 @@ use super::mutator::{Rng, bytes, text, zip, zstd};
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::CampaignFolder;
 use crate::campaign::outline::Outline;
-use crate::campaign::search::{self, report::Exploration};
+use crate::campaign::search::{self, report::SearchReport};
 use crate::campaign::summary::Summary;
 use crate::campaign::{journal, junit, regressions, report, services};
 use crate::config::options::{Executor, JudgeArgs, SystemArgs};
@@ -391,7 +391,7 @@ fn learned(root: &Path) -> Result<()> {
 }
 
 fn explored(root: &Path) -> Result<()> {
-    drop(Exploration::of(&root.join("campaign")).map(|explored| (explored.text(), explored.section())));
+    drop(SearchReport::of(&root.join("campaign")).map(|explored| (explored.text(), explored.section())));
     Ok(())
 }
 

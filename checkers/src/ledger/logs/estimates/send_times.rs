@@ -108,7 +108,7 @@ impl SendTimes {
             }
         }
 
-        let mut unlogged = delivered[messages - logs.anonymous..].to_vec();
+        let mut unlogged = delivered[messages - logs.delivery_only_messages..].to_vec();
         unlogged.extend(unnamed.iter().filter(|at| has_arrival_time(**at, logs)).map(|at| at.time));
         let shared_ns = shared_lag_ns(logs, &delivered, &unlogged);
         let leads = if shared_ns > 0 { leads_ns(logs, messages) } else { BTreeMap::new() };
@@ -118,13 +118,13 @@ impl SendTimes {
             let sent = broadcasts(events, &mut existed_by);
             senders.push(SenderLog { lag: Lag { lines: lag(&sent, &delivered), shared_ns }, sent });
         }
-        let anonymous = (messages - logs.anonymous..messages).map(|at| LoggedBroadcast {
+        let delivery_only_messages = (messages - logs.delivery_only_messages..messages).map(|at| LoggedBroadcast {
             id: Id(at as u32),
             logged: START_OF_RUN,
             started: START_OF_RUN,
             existed_by: existed_by[at],
         });
-        senders.push(SenderLog { sent: anonymous.collect(), lag: Lag::default() });
+        senders.push(SenderLog { sent: delivery_only_messages.collect(), lag: Lag::default() });
 
         let times = existed_by.into_iter().zip(requests);
         let mut times =

@@ -49,7 +49,7 @@ impl Orders {
 /// Each sender's order. If no log names the senders, it is the order of the most complete log.
 fn usual_order(senders: SenderOrder, cx: &Context<'_>) -> Option<DeliveryOrder> {
     let logs = &cx.ledger.logs;
-    if logs.declares(BROADCAST) || logs.anonymous == 0 {
+    if logs.declares(BROADCAST) || logs.delivery_only_messages == 0 {
         return (senders == SenderOrder::None).then(|| sender_order(SenderOrder::Fifo, cx.ledger).into());
     }
 

@@ -54,7 +54,7 @@ fn add_fifo_order(builder: &mut Builder, ledger: &Ledger) {
     for (_, stream) in ledger.streams() {
         let mut of_sender = Vec::new();
         for rank in 0..stream.len() {
-            let first = stream.life_begins(stream.life_of(rank)).unwrap_or(rank);
+            let first = stream.incarnation_begins(stream.incarnation_of(rank)).unwrap_or(rank);
             let shorter = stream.nearest_predecessor(first..rank).map(|previous| of_sender[previous as usize]);
             of_sender.push(builder.add_after(shorter.into_iter().chain([stream.at(rank).0])));
         }
@@ -62,9 +62,9 @@ fn add_fifo_order(builder: &mut Builder, ledger: &Ledger) {
     }
 
     for (id, _) in ledger.messages.iter() {
-        let Some(place) = ledger.place(id) else { continue };
-        let previous = ledger.stream(place.sender).nearest_predecessor(place.first..place.after);
-        builder.order(previous.map(|rank| prefixes[place.sender.at()][rank as usize]), id);
+        let Some(position) = ledger.position(id) else { continue };
+        let previous = ledger.stream(position.sender).nearest_predecessor(position.first..position.after);
+        builder.order(previous.map(|rank| prefixes[position.sender.at()][rank as usize]), id);
     }
 }
 

@@ -23,7 +23,8 @@ pub(super) fn assign(constraints: &Constraints<'_>, lost: &LostLines) -> BTreeMa
     };
 
     // A cut without a count is no kill that the run saw, but a rotated file, for example. It may have lost anything.
-    let threads = receiver.cuts.iter().map(|cut| log.busy_threads.get(&cut.at.index).copied().unwrap_or(u64::MAX));
+    let threads =
+        receiver.cuts.iter().map(|cut| log.busy_threads_at_kill.get(&cut.at.index).copied().unwrap_or(u64::MAX));
     let mut free_threads = Vec::from_iter(threads);
 
     // Of workers that share a queue, only one needs an excuse for a message, and only if none has logged it.
@@ -34,7 +35,7 @@ pub(super) fn assign(constraints: &Constraints<'_>, lost: &LostLines) -> BTreeMa
     let mut missing = Vec::from_iter(ids.filter(|id| !receiver.logged.contains(id.at())));
     missing.sort_by_cached_key(|&id| {
         let is_nowhere = cx.is_owed(id) && !cx.is_logged(id) && !is_in_progress_elsewhere(id);
-        (!is_nowhere, !cx.is_needed(id), ledger.is_open(id) || ledger.logs.sends.has_failed(id))
+        (!is_nowhere, !cx.is_needed(id), ledger.may_be_unsent(id) || ledger.logs.sends.has_failed(id))
     });
 
     for id in missing {

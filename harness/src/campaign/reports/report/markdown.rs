@@ -10,13 +10,13 @@ use crate::campaign::records::expected_causes;
 use crate::campaign::regression::earlier;
 use crate::campaign::reports::summary::Summary;
 use crate::campaign::reports::{coverage, explored, other_wordings};
-use crate::campaign::search::report::Exploration;
+use crate::campaign::search::report::SearchReport;
 use crate::host::files::read_within;
 use crate::host::text::harmless;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::engine::undecided;
-use crate::runner::sources::explore::ACCOUNT;
+use crate::runner::sources::explore::CRASH_REPORT;
 use crate::store::excused_exits;
 use crate::store::history::History;
 
@@ -39,7 +39,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
     let _ = writeln!(text, "{}\n", plain(&closing_line(summary, folder)));
     text.push_str(&earlier(summary));
     // A directory that the user chose may differ from shard to shard, and `regressions` names it.
-    let is_chosen = Exploration::read(folder).is_none() && explored::of_all(summary).is_none();
+    let is_chosen = SearchReport::read(folder).is_none() && explored::of_all(summary).is_none();
     let option = if is_chosen { String::new() } else { regressions_option(folder) };
     let _ = writeln!(
         text,
@@ -72,7 +72,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));
         }
         if let Some(below) = failure.folder.as_ref().filter(|_| at < EXPLAINED) {
-            if let Ok(account) = read_within(&folder.join(below), ACCOUNT) {
+            if let Ok(account) = read_within(&folder.join(below), CRASH_REPORT) {
                 let _ = writeln!(text, "```text\n{}\n```\n", account.trim_end().replace("```", "'''"));
             }
             let style = Style { charset: Charset::Unicode, colours: Colours::Without };

@@ -99,7 +99,7 @@ fn mark_in_cell(run: &RunLine, has_cell_started: bool) -> RunMark {
         // The run has violations, but the user has declared all of them as known failures.
         RunOutcome::Expected => RunMark::Held,
         // The run proves nothing, because the host was late or for a reason that the user has declared.
-        RunOutcome::Undecided(Doubt::Host | Doubt::Expected) => RunMark::Idle,
+        RunOutcome::NoVerdict(Doubt::Host | Doubt::Expected) => RunMark::Idle,
         outcome if outcome.never_started() && has_cell_started => RunMark::Idle,
         _ => run.mark,
     }

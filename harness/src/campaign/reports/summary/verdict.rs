@@ -61,7 +61,7 @@ impl Summary {
                 Objection::NoRun if !self.failures.is_empty() => continue,
                 Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
                 Objection::NotExecuted(_) => first_reason(runs, Doubt::Harness),
-                Objection::Undecided(_) => first_reason(runs, Doubt::Unchecked),
+                Objection::NoVerdict(_) => first_reason(runs, Doubt::Unchecked),
                 Objection::TooManyLate(_) => first_reason(runs, Doubt::Host),
                 _ => String::new(),
             };
@@ -161,7 +161,7 @@ fn first_reason(runs: &[Runs<'_>], doubt: Doubt) -> String {
     let first = runs
         .iter()
         .map(|runs| runs.line)
-        .find(|run| run.outcome() == RunOutcome::Undecided(doubt) && run.reason() != Some(MarkReason::NeverStarted));
+        .find(|run| run.outcome() == RunOutcome::NoVerdict(doubt) && run.reason() != Some(MarkReason::NeverStarted));
     first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
 }
 

@@ -58,9 +58,9 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
                 let name = system.name().rsplit('/').next().unwrap_or_default().replace(' ', "-");
                 save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
             }
-            RunOutcome::Held | RunOutcome::Expected => {}
+            RunOutcome::Ok | RunOutcome::Expected => {}
             RunOutcome::Untested { .. } => hardly_tested.push((seed, reason(verdict))),
-            RunOutcome::Undecided(_) => without_verdict.push((seed, reason(verdict))),
+            RunOutcome::NoVerdict(_) => without_verdict.push((seed, reason(verdict))),
         }
         Ok(tally.failed == 0 && clock.spent() < budget)
     })?;
@@ -68,7 +68,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
         return Ok(Exit::Violation);
     }
     // If too many runs tested little, they are why there is no verdict, so they are listed with the runs without one.
-    if tally.objections().iter().any(|objection| !matches!(objection, Objection::Undecided(_))) {
+    if tally.objections().iter().any(|objection| !matches!(objection, Objection::NoVerdict(_))) {
         without_verdict.append(&mut hardly_tested);
     } else if !hardly_tested.is_empty() {
         note(&format!("{} hardly tested", counted(hardly_tested.len(), "run was", "runs were")));

@@ -31,7 +31,7 @@ use crate::runner::engine::pool::{Job, Pool, Repeated, Source};
 use crate::runner::engine::scheduler::{Attempt, Policy, Request, final_class};
 use crate::runner::engine::settings::{Finished, Runner};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
-use crate::runner::engine::undecided::{Undecided, UndecidedRuns};
+use crate::runner::engine::undecided::{NoVerdict, NoVerdictRuns};
 use crate::runner::execution::{ExecutedRun, open};
 use crate::runner::expected::sort;
 
@@ -60,7 +60,7 @@ struct Series<'a> {
     shown: Option<FinishedRun>,
     /// The total coverage of the runs, with the failures and process exits that were tolerated.
     reached: Option<Reached>,
-    undecided: UndecidedRuns,
+    undecided: NoVerdictRuns,
     /// Whether no more runs are wanted.
     is_over: bool,
     /// How many runs have begun.
@@ -96,7 +96,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, search
         runs_with_excused_losses: 0,
         shown: None,
         reached: None,
-        undecided: UndecidedRuns::default(),
+        undecided: NoVerdictRuns::default(),
         is_over: false,
         begun: 0,
         open: BTreeMap::new(),
@@ -243,7 +243,7 @@ impl<'a> Series<'a> {
         }
         note(&format!("seed {}: the host was late, so it ran again", plan.seed));
         self.tally.late_attempts += 1;
-        let why = Undecided::new(Doubt::Host, &format!("repeated, because {}", reason(run.record.verdict())));
+        let why = NoVerdict::new(Doubt::Host, &format!("repeated, because {}", reason(run.record.verdict())));
         self.undecided.add(why, Some(run.record.path().display().to_string()));
         Ok(())
     }
@@ -420,7 +420,7 @@ fn in_words(tally: &Tally, runs: u64) -> String {
     text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
 
     // Add the reason against a pass, unless it is the runs without a verdict, which the counts already show.
-    let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::Undecided(_)));
+    let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::NoVerdict(_)));
     if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
         text += &format!("; inconclusive, because {objection}");
     } else if let Some(problem) = tally.starts.problem() {

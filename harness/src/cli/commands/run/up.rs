@@ -20,7 +20,7 @@ use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::executor::processes::{Interrupts, control_folder};
 use crate::host::exit::{Exit, usage};
 use crate::host::relay::Relay;
-use crate::host::terminal::{follow_runs, is_interactive, note};
+use crate::host::terminal::{is_interactive, note, show_run_events};
 use crate::report::html::{self, run::REPORT};
 use crate::runner::execution::{block_on, die_of_panics, execute_capturing, open};
 use crate::runner::sources::generator;
@@ -43,7 +43,7 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
     let args = run_args(args);
     // Let a panic in any task end the process, and print the run's progress as it happens.
     die_of_panics();
-    follow_runs();
+    show_run_events();
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let run = block_on(run_script(&args, &script, &interrupts))?;
 

@@ -23,7 +23,7 @@ use super::{Network, ProcessExecutor, status_text};
 use crate::host::text::{abridged, quoted};
 use crate::run::inputs::Input;
 use crate::store::logs::last_lines;
-use crate::systems::daemons::{LaunchedServer, MemberView, Real};
+use crate::systems::daemons::{LaunchedServer, MemberView, RealSystem};
 use crate::testbed::disk::served::Protection;
 use crate::testbed::launcher::{Match, Reply, Request, ServerCommand, Workspace};
 use crate::testbed::machines::MachineNetwork;
@@ -57,7 +57,7 @@ pub(super) struct Launched {
 
 /// A launch that is under way.
 struct Launch<'a> {
-    real: &'a Real,
+    real: &'a RealSystem,
     network: std::rc::Rc<MachineNetwork>,
     logs: PathBuf,
     stand_ins: StandIns,
@@ -102,7 +102,7 @@ impl<'a> ProcessExecutor<'a> {
         launched.is_ok()
     }
 
-    async fn run_launcher(&mut self, real: &'a Real) -> Result<()> {
+    async fn run_launcher(&mut self, real: &'a RealSystem) -> Result<()> {
         let mut launch = self.start_launcher(real)?;
         loop {
             let process = self.launched.process.as_mut().expect("it has been started");
@@ -127,7 +127,7 @@ impl<'a> ProcessExecutor<'a> {
         }
     }
 
-    fn start_launcher(&mut self, real: &'a Real) -> Result<Launch<'a>> {
+    fn start_launcher(&mut self, real: &'a RealSystem) -> Result<Launch<'a>> {
         let Network::Packets(network) = &self.network else { unreachable!("real systems run on machines") };
         let names = &self.setup.plan.nodes;
         let logs = absolute(self.setup.folder.file("nodes"))?;
@@ -272,7 +272,7 @@ impl<'a> ProcessExecutor<'a> {
     fn handle_early_exit(&mut self, launch: &mut Launch<'_>, node: usize, of_machine: &str) -> Result<()> {
         self.launched.unreported.remove(&node);
         self.launched.deferred.retain(|event| event.node() != Some(node));
-        self.disks.of(node).inspect(|disk| disk.end_life());
+        self.disks.of(node).inspect(|disk| disk.end_incarnation());
         let handle = &mut self.node_handles[node];
         handle.process = None;
 

@@ -12,8 +12,8 @@ use super::process::{LauncherProcess, hint};
 use crate::host::clock::RunClock;
 use crate::host::exit::usage;
 use crate::testbed::images::remove;
-use crate::testbed::launcher::suite::{PrivateCopy, SuiteJob};
-use crate::testbed::launcher::{Activity, LauncherJob, Listener, Report, View, Workspace, machine_spec};
+use crate::testbed::launcher::suite::{PrivateCopy, SuiteSpec};
+use crate::testbed::launcher::{Activity, LauncherSpec, Listener, Report, View, Workspace, machine_spec};
 use crate::testbed::machines::{MachineNetwork, SwitchSettings};
 
 /// How long nothing new may happen before the survey ends: if the launcher only waits, and if it sleeps or polls.
@@ -56,7 +56,7 @@ pub(crate) async fn survey(command: Vec<String>, folder: &Path, logs: &Path, pat
     let workspace = Workspace::create(logs, folder).map_err(|error| usage(format!("{error:#}")))?;
 
     let view = View { logs: logs.to_owned(), roots: workspace.roots.clone(), kept: Vec::new(), copy: None };
-    let job = LauncherJob { command, folder: folder.to_owned(), patterns: Vec::new(), view };
+    let job = LauncherSpec { command, folder: folder.to_owned(), patterns: Vec::new(), view };
     let machine_spec = job.machine_spec(BTreeMap::from([("PATH".to_owned(), path)]))?;
     let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;
 
@@ -76,7 +76,7 @@ pub(crate) async fn survey_suite(
     let network = open_network(logs)?;
     let private_copy = Some(PrivateCopy { logs: logs.to_owned(), kept: Vec::new() });
     let job =
-        SuiteJob { patterns: patterns.iter().map(|text| (text.clone(), None)).collect(), socket: None, private_copy };
+        SuiteSpec { patterns: patterns.iter().map(|text| (text.clone(), None)).collect(), socket: None, private_copy };
     let machine_spec =
         machine_spec(logs.to_owned(), job.command(command)?, BTreeMap::from([("PATH".to_owned(), path)]));
     let mut process = LauncherProcess::start(&machine_spec, network.begin_life(0)?, Vec::new())?;

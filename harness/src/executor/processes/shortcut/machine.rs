@@ -29,11 +29,11 @@ use crate::host::containment::{Family, pass_on};
 use crate::run::envelope::{self, CONTROLLER};
 use crate::run::node_output::{self, Reply};
 use crate::run::order::{Life, OutgoingRequest};
-use crate::systems::daemons::{Extent, MemberView, Membership, Sign};
+use crate::systems::daemons::{Extent, LogEvent, MemberView, Membership};
 use crate::testbed::disk::served::{DiskState, Footprint, ServedDisk};
 use crate::testbed::machines::control::{self, Channel};
 use crate::testbed::machines::interception::DISK_VARIABLE;
-use crate::testbed::machines::reuse::{NextLife, REUSE_VARIABLE};
+use crate::testbed::machines::reuse::{REUSE_VARIABLE, RestartRequest};
 
 /// What a fork server writes, before its pid.
 const FORK_OFFER: &[u8] = b"fork-server ";
@@ -56,7 +56,7 @@ pub(super) struct ReusedMachine {
     stderr: File,
     logs: Vec<Log>,
     /// The request that began the present incarnation.
-    current: NextLife,
+    current: RestartRequest,
     /// The files with which the present incarnation began.
     files: DiskState,
     /// When the present incarnation must have given all its replies.
@@ -102,7 +102,8 @@ impl ReusedMachine {
 
         // Watch the node's logs for `finish`. `launch.real` describes them, with placeholders that `cluster` fills in.
         let cluster = (Membership { names: &plan.nodes, node: 0, is_new: false }, view);
-        let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &paths.data, paths.stderr);
+        let logs =
+            launch.real.as_ref().context("it is not a real system")?.log_readers(cluster, &paths.data, paths.stderr);
         Ok(Self {
             child: command.spawn()?,
             family,
@@ -112,7 +113,7 @@ impl ReusedMachine {
             network,
             stderr,
             logs,
-            current: NextLife { boot_id: String::new(), fork_server: None },
+            current: RestartRequest { boot_id: String::new(), fork_server: None },
             files: files.clone(),
             deadline: Instant::now(),
         })
@@ -170,8 +171,8 @@ impl ReusedMachine {
         if self
             .logs
             .iter_mut()
-            .flat_map(|(_, log)| log.signs(Extent::Lines, None))
-            .any(|sign| matches!(sign, Sign::Hit(_)))
+            .flat_map(|(_, log)| log.read_events(Extent::Lines, None))
+            .any(|log_event| matches!(log_event, LogEvent::ForbiddenMatch(_)))
         {
             return None;
         }
@@ -207,7 +208,7 @@ impl ReusedMachine {
 impl Drop for ReusedMachine {
     fn drop(&mut self) {
         self.family.end();
-        self.disk().end_life();
+        self.disk().end_incarnation();
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 }

@@ -55,7 +55,7 @@ struct Cached {
 
 impl Shortcut {
     /// Continues a run after its crash. Returns the history, and whether the replies came from the cache.
-    /// `continuation` has the past, the crashed disk, and the library's time limit (`hasty_ready_us`).
+    /// `continuation` has the past, the crashed disk, and the library's time limit (`short_ready_timeout_us`).
     pub fn history(
         &mut self,
         setup: &Setup<'_>,
@@ -78,7 +78,7 @@ impl Shortcut {
         }
         // The machine is only put back after a success, so any failure drops it.
         let mut machine = self.machine.take().or_else(|| ReusedMachine::start(setup, conductor.view(), disk).ok())?;
-        machine.reopen(disk, boot_id, continuation.hasty_ready_us?)?;
+        machine.reopen(disk, boot_id, continuation.short_ready_timeout_us?)?;
         let mut live = Live { setup, machine: &mut machine, transcript: Transcript::default() };
         let history = run_to_end(setup, conductor, &mut live)?;
         let transcript = live.transcript;

@@ -12,7 +12,7 @@ use temblor_workloads::plan::Kind;
 use crate::executor::processes::ProcessExecutor;
 use crate::run::inputs::Input;
 use crate::run::user_tests::suite::SuiteEvent;
-use crate::testbed::disk::served::LentFolder;
+use crate::testbed::disk::served::SuiteFolder;
 use crate::testbed::launcher::suite::{Reply, ServerId};
 
 /// A server's data folder, while its files are on the served disk of a node.
@@ -21,7 +21,7 @@ use crate::testbed::launcher::suite::{Reply, ServerId};
 pub(super) struct Loan {
     pub owner: ServerId,
     path: PathBuf,
-    files: LentFolder,
+    files: SuiteFolder,
     pub is_mounted: bool,
     /// Whether several servers have used the folder at once.
     is_shared: bool,
@@ -46,11 +46,11 @@ impl ProcessExecutor<'_> {
     }
 
     /// Begins to serve the mount of a node's data folder.
-    pub(super) fn serve_loan(&mut self, node: usize, network: &OwnedFd) -> io::Result<()> {
+    pub(super) fn serve_suite_folder(&mut self, node: usize, network: &OwnedFd) -> io::Result<()> {
         let connection = &self.execution().connection;
         let device = connection.descriptor()?;
         let processes = connection.descriptor()?;
-        self.disks.of(node).expect("it has borrowed a folder").serve_loan(device, network, processes)
+        self.disks.of(node).expect("it has borrowed a folder").serve_suite_folder(device, network, processes)
     }
 
     fn node_with_loan(&mut self, owner: ServerId) -> Option<usize> {
@@ -92,12 +92,12 @@ impl ProcessExecutor<'_> {
         let event = match keep_ppm {
             Some(keep_ppm) if execution.synced.contains(&loan.path) => {
                 disk.cut_power();
-                disk.end_life();
+                disk.end_incarnation();
                 let seed = mix(self.setup.plan.seed, &[execution.connection.execution.into(), owner.into()]);
                 Some(SuiteEvent::PowerFailed { node, folder, files: disk.lose_unsynced(seed, keep_ppm) })
             }
             _ => {
-                disk.end_life();
+                disk.end_incarnation();
                 (keep_ppm.is_some() && disk.has_unsynced_data()).then_some(SuiteEvent::NeverSynced { node, folder })
             }
         };
@@ -149,7 +149,7 @@ impl ProcessExecutor<'_> {
     fn write_back_folder(&mut self, node: usize, is_damaged: bool) {
         let loan = self.suite.execution.as_mut().and_then(|execution| execution.loans.get_mut(&node));
         let (Some(loan), Some(disk)) = (loan, self.disks.of(node)) else { return };
-        match disk.give_back(&mut loan.files, is_damaged) {
+        match disk.copy_back(&mut loan.files, is_damaged) {
             // The suite has removed the folder.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {

@@ -17,7 +17,7 @@ use super::launcher::assignments::Assignments;
 use super::{Network, ProcessExecutor};
 use crate::run::inputs::Input;
 use crate::run::user_tests::suite::{Control, SuiteEvent};
-use crate::systems::daemons::Real;
+use crate::systems::daemons::RealSystem;
 use crate::testbed::images::remove;
 use crate::testbed::launcher::Workspace;
 use crate::testbed::launcher::suite::{Message, Order, Reply, Report, ServerId};
@@ -72,7 +72,7 @@ enum ServerState {
 }
 
 impl Suite {
-    pub fn of(real: Option<&Real>, names: &[String]) -> Self {
+    pub fn of(real: Option<&RealSystem>, names: &[String]) -> Self {
         let patterns = real.filter(|real| real.description.has_suite()).map(|real| real.server_patterns(names));
         let nodes = patterns.into_iter().flatten().flat_map(|pattern| pattern.nodes);
         Self { nodes: nodes.map(|node| (node, Node::default())).collect(), execution: None }
@@ -95,7 +95,7 @@ impl Suite {
 
 impl<'a> ProcessExecutor<'a> {
     /// The system, if it has a suite.
-    pub(super) fn real_with_suite(&self) -> Option<&'a Real> {
+    pub(super) fn real_with_suite(&self) -> Option<&'a RealSystem> {
         self.setup.launch.real.as_deref().filter(|real| real.description.has_suite())
     }
 
@@ -156,7 +156,7 @@ impl<'a> ProcessExecutor<'a> {
         if id.is_some_and(|id| id != execution.connection.execution) {
             return;
         }
-        execution.loans.keys().filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.end_life());
+        execution.loans.keys().filter_map(|node| self.disks.of(*node)).for_each(|disk| disk.end_incarnation());
         for server in Vec::from_iter(execution.servers.keys().copied()) {
             self.end_server(server, "signal 9".to_owned(), true);
         }

@@ -120,7 +120,7 @@ impl ProcessExecutor<'_> {
         let node = self.node_of(id).expect("only a server with a node starts");
         let namespace = self.execution().connection.descriptor()?;
         if has_loan {
-            self.serve_loan(node, &namespace)?;
+            self.serve_suite_folder(node, &namespace)?;
         }
         // A power failure may have come since the order to start.
         if let Network::Packets(network) = &self.network

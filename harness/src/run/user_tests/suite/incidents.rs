@@ -9,7 +9,7 @@ use temblor_checkers::status::{ProcessStatus, crash_signal};
 
 use super::RecoveryCause;
 use crate::run::conductor::Conductor;
-use crate::systems::daemons::Hit;
+use crate::systems::daemons::ForbiddenMatch;
 
 /// The most incidents that wait, and that a control remembers.
 const INCIDENTS_MAX: usize = 1_000;
@@ -20,7 +20,7 @@ pub(super) enum IncidentKind {
     Crash(String),
     /// A server has exited with this plain code.
     Exit(String),
-    Line(Box<Hit>),
+    Line(Box<ForbiddenMatch>),
 }
 
 /// A crash, an exit or a forbidden line of a suite's server.
@@ -68,7 +68,7 @@ impl Signature {
 
 impl Conductor<'_> {
     /// Handles a forbidden line, or a crash, in the log of a suite's server.
-    pub(in crate::run) fn handle_server_log_line(&mut self, now_ns: u64, node: usize, hit: Hit) {
+    pub(in crate::run) fn handle_server_log_line(&mut self, now_ns: u64, node: usize, hit: ForbiddenMatch) {
         self.set_time(now_ns);
         if !hit.is_forbidden {
             return self.handle_forbidden_line(now_ns, node, hit);

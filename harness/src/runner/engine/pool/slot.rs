@@ -86,7 +86,7 @@ impl Slot {
     pub fn beside_runs<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut work = Some(work);
         let request = Request { is_opaque: true, ..Request::new(Policy::ONCE) };
-        let once = |_: &Interrupts| (Attempt::new(RunOutcome::Held), work.take().map(|work| work()));
+        let once = |_: &Interrupts| (Attempt::new(RunOutcome::Ok), work.take().map(|work| work()));
         self.attempts(request, once).last.expect("opaque work is not repeated")
     }
 

@@ -90,7 +90,7 @@ impl<'a> Round<'a> {
         let broken = first_failure(verdict).map(|failure| failure.property);
         let fails = self.fails(&execution);
         let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
-        let is_decided = !matches!(outcome, RunOutcome::Undecided(_));
+        let is_decided = !matches!(outcome, RunOutcome::NoVerdict(_));
         // After an outage, or another violation of the same property, the run may not have got as far as the failure.
         let is_hidden =
             violations(verdict).iter().any(|(other, _)| other.property == *property || is_outage(&other.property));

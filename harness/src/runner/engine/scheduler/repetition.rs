@@ -105,7 +105,7 @@ impl Attempt {
     }
 
     fn is_breakdown(&self) -> bool {
-        self.outcome == RunOutcome::Undecided(Doubt::Harness) || self.outcome.gap() == Some(Gap::PlantedBug)
+        self.outcome == RunOutcome::NoVerdict(Doubt::Harness) || self.outcome.gap() == Some(Gap::PlantedBug)
     }
 
     /// Whether repeating this attempt uses up one of the repetitions that a policy allows.
@@ -122,7 +122,7 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
         let is_first_stop = last.limit.is_none() && !earlier.iter().any(Attempt::is_excused_by_limit);
         return Next::Repeat(if is_first_stop { Concurrency::Any } else { Concurrency::Alone });
     }
-    if matches!(last.outcome, RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected) {
+    if matches!(last.outcome, RunOutcome::Ok | RunOutcome::Failed | RunOutcome::Expected) {
         return Next::Keep;
     }
     if last.is_crowded_start {
@@ -140,9 +140,9 @@ pub(crate) fn next(policy: &Policy, attempts: &[Attempt], time_left: Duration) -
     let concurrency = match last.outcome {
         _ if last.is_breakdown() => (repeated < policy.breakdowns).then_some(&Concurrency::Any),
         RunOutcome::Untested { .. } if policy.plans > 1 => return Next::ReplacePlan,
-        RunOutcome::Undecided(Doubt::Unchecked) if !policy.unchecked.is_empty() => policy.unchecked.get(repeated),
-        RunOutcome::Undecided(Doubt::Unchecked) if last.is_late => policy.late.get(repeated),
-        RunOutcome::Undecided(Doubt::Host) => policy.late.get(repeated),
+        RunOutcome::NoVerdict(Doubt::Unchecked) if !policy.unchecked.is_empty() => policy.unchecked.get(repeated),
+        RunOutcome::NoVerdict(Doubt::Unchecked) if last.is_late => policy.late.get(repeated),
+        RunOutcome::NoVerdict(Doubt::Host) => policy.late.get(repeated),
         _ => None,
     };
     concurrency.map_or(Next::Keep, |concurrency| Next::Repeat(*concurrency))
@@ -158,12 +158,12 @@ fn repetitions_like(last: &Attempt, earlier: &[Attempt]) -> usize {
 pub(crate) fn final_class(policy: &Policy, attempts: &[Attempt], class: Class) -> Class {
     let Some((last, earlier)) = attempts.split_last() else { return class };
     let has_had_all = !policy.late.is_empty() && repetitions_like(last, earlier) >= policy.late.len();
-    if class.outcome != RunOutcome::Undecided(Doubt::Host) || !has_had_all {
+    if class.outcome != RunOutcome::NoVerdict(Doubt::Host) || !has_had_all {
         return class;
     }
     let ending =
         if last.concurrency == Concurrency::Alone { "; its plan was late again when it ran alone" } else { "" };
-    Class::new(RunOutcome::Undecided(Doubt::Unchecked), format!("{}{ending}", class.why))
+    Class::new(RunOutcome::NoVerdict(Doubt::Unchecked), format!("{}{ending}", class.why))
 }
 
 #[cfg(test)]

@@ -256,7 +256,7 @@ impl Night {
 
     fn start(&mut self, job: JobId) -> Checked {
         require(self.workers[&job].is_waiting, "only a job that waits is started")?;
-        let undecided = |doubt| Attempt::new(RunOutcome::Undecided(doubt));
+        let undecided = |doubt| Attempt::new(RunOutcome::NoVerdict(doubt));
         let attempt = match self.draw(24) {
             0 => Attempt::new(RunOutcome::Failed),
             1 | 2 => Attempt { is_late: true, ..undecided(Doubt::Host) },
@@ -264,7 +264,7 @@ impl Night {
             4 => undecided(Doubt::Unchecked),
             5 => undecided(Doubt::Harness),
             6 => Attempt::new(RunOutcome::untested(Gap::Everything)),
-            _ => Attempt::new(RunOutcome::Held),
+            _ => Attempt::new(RunOutcome::Ok),
         };
         let took = if self.draw(30) == 0 { PATIENCE } else { 1 + self.draw(LONGEST) };
         // A leak takes all memory, whatever runs beside it.
@@ -288,7 +288,7 @@ impl Night {
         if run.ends_at > now {
             // It is still judged, and may have shown its violation already.
             if run.attempt.outcome != RunOutcome::Failed {
-                run.attempt = Attempt::new(RunOutcome::Undecided(Doubt::Unchecked));
+                run.attempt = Attempt::new(RunOutcome::NoVerdict(Doubt::Unchecked));
             }
             run.attempt.is_aborted = true;
             run.ends_at = now;

@@ -88,12 +88,12 @@ impl<'w> Worker<'w, '_> {
         case: &CrashCase,
         from: Option<&CrashState>,
         plan: Plan,
-        hasty_ready_us: Option<u64>,
+        short_ready_timeout_us: Option<u64>,
     ) -> Result<Run<'w>> {
         let continuation = Continuation {
             node: case.lineage().node,
             past: from.map(CrashState::past),
-            hasty_ready_us,
+            short_ready_timeout_us,
             records: true,
             recorded: None,
         };

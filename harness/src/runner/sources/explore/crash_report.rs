@@ -21,7 +21,7 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::testbed::disk::served::{DiskState, RecordedCall};
 
 /// The name of the report in the folder of a run.
-pub(crate) const ACCOUNT: &str = "crash.txt";
+pub(crate) const CRASH_REPORT: &str = "crash.txt";
 /// The name of the copied data directory in the folder of a run.
 pub(crate) const DATA: &str = "crash";
 
@@ -63,7 +63,7 @@ pub(super) fn write(case: &CrashCase, run: &Run<'_>, reason: &KeptFor) -> Result
     fs::create_dir(&data)
         .and_then(|()| snapshot.disk.export(&data))
         .with_context(|| format!("failed to write {}", data.display()))?;
-    folder.write(ACCOUNT, text.as_bytes())
+    folder.write(CRASH_REPORT, text.as_bytes())
 }
 
 fn before_recovery<'a>(case: &'a CrashCase, run: &'a Run<'_>) -> BeforeRecovery<'a> {

@@ -58,7 +58,7 @@ pub(super) fn comes_after_points(run: &Run<'_>, Recording { recorded, .. }: &Rec
     let input_count = points.points.last().map_or(0, |point| points.calls[point.call].progress.inputs);
     let last_event = recorded.inputs[..input_count]
         .iter()
-        .rfind(|timed| matches!(timed.input, Input::Event(_) | Input::JobEnded { .. }));
+        .rfind(|timed| matches!(timed.input, Input::Event(_) | Input::CommandEnded { .. }));
     let last_ns = last_event.map(|timed| timed.now_ns);
     violations(run.execution.record.verdict()).into_iter().all(|(_, witness)| {
         let end_ns = witness.steps.iter().map(|step| step.time).max();

@@ -51,7 +51,7 @@ use crate::systems::launch::Launch;
 pub(crate) use counts::{ExplorationCounts, FaultCounts, add_all};
 use crash_case::CrashCase;
 use crash_kinds::CrashKinds;
-pub(crate) use crash_report::{ACCOUNT, DATA};
+pub(crate) use crash_report::{CRASH_REPORT, DATA};
 use frontier::Draw;
 use groups::FailureGroups;
 use plans::Lineage;
@@ -336,7 +336,7 @@ impl<'w> Worker<'w, '_> {
         Continuation {
             node: state.recording.lineage.node,
             past: Some(state.past()),
-            hasty_ready_us: Some(self.explorer.ready_us()),
+            short_ready_timeout_us: Some(self.explorer.ready_us()),
             records: false,
             recorded: None,
         }

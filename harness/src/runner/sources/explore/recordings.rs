@@ -147,8 +147,13 @@ impl Worker<'_, '_> {
         let PlannedRecording { plan, lineage, base } = explorer.plan_recording(number, &source)?;
         let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.runs.store.init_timeout_us };
         let past = base.as_ref().map(CrashState::past);
-        let continuation =
-            Continuation { node: lineage.node, past, hasty_ready_us: Some(ready_us), records: true, recorded: None };
+        let continuation = Continuation {
+            node: lineage.node,
+            past,
+            short_ready_timeout_us: Some(ready_us),
+            records: true,
+            recorded: None,
+        };
         let mut run = explorer.runs.run(plan, continuation, self.slot)?;
         if run.finding == Finding::Aborted {
             return Ok(());

@@ -261,10 +261,10 @@ impl<'a> StoreRunner<'a> {
         let may_stay_down = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
         match outcome(&run.judged) {
             RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, error, run)),
-            RunOutcome::Held => Finding::Passed,
+            RunOutcome::Ok => Finding::Passed,
             _ if may_stay_down => Finding::Stopped,
             RunOutcome::Untested { .. } => Finding::Untested,
-            RunOutcome::Undecided(doubt) => Finding::NoVerdict { doubt, why: reason(run.verdict()) },
+            RunOutcome::NoVerdict(doubt) => Finding::NoVerdict { doubt, why: reason(run.verdict()) },
         }
     }
 

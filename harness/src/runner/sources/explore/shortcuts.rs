@@ -44,7 +44,7 @@ pub(super) struct ShortcutResult {
 
 impl ShortcutResult {
     pub fn has_passed(&self) -> bool {
-        outcome(&self.judged) == RunOutcome::Held
+        outcome(&self.judged) == RunOutcome::Ok
     }
 }
 

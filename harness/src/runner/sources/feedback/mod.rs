@@ -17,7 +17,7 @@ use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::{Behaviour, Plan, TIME_MAX_US};
 use temblor_workloads::setting::ConnectionKind;
 
-use crate::run::coverage::behaviours::{Observed, Sighting};
+use crate::run::coverage::behaviours::{FirstOccurrence, Observed};
 pub(crate) use trace::observed_in;
 pub(crate) use variants::Planner;
 use variants::Recipe;
@@ -187,7 +187,7 @@ impl Memory {
         }
     }
 
-    fn observe(&mut self, generated: &GeneratedPlan, Sighting { spot, scene_us }: Sighting) {
+    fn observe(&mut self, generated: &GeneratedPlan, FirstOccurrence { spot, scene_us }: FirstOccurrence) {
         if let Some(file) = file_of(&spot.behaviour).filter(|_| self.files.len() < FILES_MAX) {
             // Directories are only synced.
             let is_written = spot.behaviour.starts_with("disk:write");

@@ -18,18 +18,18 @@ use temblor_checkers::table::{PropertyKind, find};
 use super::Conversion;
 use super::inputs::{Inputs, number_in};
 use super::reading::{LogNode, Reading, TestRun};
-use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::writer::Writer;
 use crate::store::event_logs::{Arrival, Ending, EventLogs, OrderPromises};
 
 /// The properties that are checked by default, each if there is a pattern with its key.
-const DEFAULT_PROMISES: [(&str, Key); 6] = [
-    ("no-duplication", Key::Deliver),
-    ("no-creation", Key::Broadcast),
-    ("validity", Key::Broadcast),
-    ("agreement", Key::Deliver),
-    ("one-leader-per-term", Key::Leader),
-    ("one-vote-per-term", Key::Vote),
+const DEFAULT_PROMISES: [(&str, PatternKey); 6] = [
+    ("no-duplication", PatternKey::Deliver),
+    ("no-creation", PatternKey::Broadcast),
+    ("validity", PatternKey::Broadcast),
+    ("agreement", PatternKey::Deliver),
+    ("one-leader-per-term", PatternKey::Leader),
+    ("one-vote-per-term", PatternKey::Vote),
 ];
 // A `Conversion` has the user's flags (`settings`), the delivery semantics (`messaging`), and all that was found in the
 // files (`reading`). Its `members` and `crashed` are positions in `reading.nodes`.
@@ -73,7 +73,7 @@ impl Conversion<'_> {
             );
         }
         // `Follows` and `Vote` lines name a leader or a candidate. An `Identity` line gives a node's own name.
-        if (matches.has(Key::Follows) || matches.has(Key::Vote)) && !matches.has(Key::Identity) {
+        if (matches.has(PatternKey::Follows) || matches.has(PatternKey::Vote)) && !matches.has(PatternKey::Identity) {
             sentences.push(
                 "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern; for a node without a log, pass ID=empty.log)"
                     .to_owned(),
@@ -87,12 +87,14 @@ impl Conversion<'_> {
         sentences.extend(self.role_sentences());
         // What the logs cover.
         sentences.extend(self.cut_sentences());
-        if self.patterns.iter().all(|(key, _)| *key != Key::Run) {
+        if self.patterns.iter().all(|(key, _)| *key != PatternKey::Run) {
             let advice = "if the logs have several tests, add --text 'run=PATTERN'";
             sentences.push(format!("assumed: all lines are of one life of one cluster ({advice})"));
         }
         let has_no_content = |text: &str| text.contains("<pos") && !text.contains("<entry>") && !text.contains("<id>");
-        if let Some((_, text)) = self.patterns.iter().find(|(key, text)| *key == Key::Deliver && has_no_content(text)) {
+        if let Some((_, text)) =
+            self.patterns.iter().find(|(key, text)| *key == PatternKey::Deliver && has_no_content(text))
+        {
             sentences.push(format!(
                 "not checked: whether nodes apply the same entries, since {text:?} has no <entry> or <id>"
             ));
@@ -155,7 +157,7 @@ impl Conversion<'_> {
             let nodes = taking_part.clone().filter(|node| self.logs_key(**node, *key));
             guarantees.logs.insert(key.name().to_owned(), nodes.map(|node| names[*node].clone()).collect());
         }
-        events.expect_acknowledgements(guarantees.logs.get(Key::Acknowledged.name()).map_or(&[], Vec::as_slice));
+        events.expect_acknowledgements(guarantees.logs.get(PatternKey::Acknowledged.name()).map_or(&[], Vec::as_slice));
         let header = self.header(&names, events.naming);
 
         // Match deliveries with broadcasts. The two flags say whether a recorded history already has the requests and
@@ -207,7 +209,10 @@ impl Conversion<'_> {
             events.end(at, Arrival::default(), ending);
         }
 
-        if events.naming.has_numbers && !self.reading.matches.has(Key::Broadcast) && !self.settings.has_shared_files() {
+        if events.naming.has_numbers
+            && !self.reading.matches.has(PatternKey::Broadcast)
+            && !self.settings.has_shared_files()
+        {
             events.add_senders();
         }
         // A history needs a node, even if no pattern has named one.
@@ -221,7 +226,7 @@ impl Conversion<'_> {
     fn default_promises(&self, naming: Naming) -> Vec<&'static str> {
         let usual = DEFAULT_PROMISES.iter().filter(|(_, key)| self.patterns.iter().any(|(other, _)| other == key));
         let mut promised: Vec<&str> = usual.map(|(name, _)| *name).collect();
-        if self.patterns.iter().any(|(key, text)| *key == Key::Follows && text.contains("<term")) {
+        if self.patterns.iter().any(|(key, text)| *key == PatternKey::Follows && text.contains("<term")) {
             promised.push("one-leader-per-term");
         }
 

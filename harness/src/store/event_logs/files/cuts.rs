@@ -5,7 +5,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use super::reading::TestRun;
-use super::{Conversion, Key};
+use super::{Conversion, PatternKey};
 use crate::host::text::listed;
 use crate::store::event_logs::gaps::LateBeginning;
 
@@ -111,7 +111,7 @@ impl Conversion<'_> {
             self.cuts.entry(Reason::Empty).or_default().insert(node);
         }
         let Some(TestRun { events, .. }) = first_run else { return };
-        for (node, sign) in events.late_beginnings(&others, |node| self.logs_key(node, Key::Start)) {
+        for (node, sign) in events.late_beginnings(&others, |node| self.logs_key(node, PatternKey::Start)) {
             if !self.is_cut(node, Place::Start) && !self.is_cut(node, Place::Anywhere) {
                 self.cuts.entry(Reason::Late(sign)).or_default().insert(node);
             }
@@ -153,7 +153,7 @@ impl Conversion<'_> {
     }
 
     fn logs_starts(&self) -> bool {
-        self.patterns.iter().any(|(key, _)| *key == Key::Start)
+        self.patterns.iter().any(|(key, _)| *key == PatternKey::Start)
     }
 
     /// What is assumed about the completeness of the logs.

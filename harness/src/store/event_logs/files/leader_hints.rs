@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 
 /// What systems call a consensus group.
 const GROUP_WORDS: [&str; 5] = ["group", "region", "shard", "partition", "tablet"];
@@ -23,12 +23,12 @@ pub(super) struct LeaderHints {
 
 impl LeaderHints {
     /// Examines a matched line of a node, if it is about a leader.
-    pub fn add(&mut self, node: usize, matched: &Fact, line: &str) {
-        if !matches!(matched.key, Key::Leader | Key::Follows) {
+    pub fn add(&mut self, node: usize, matched: &LineMatch, line: &str) {
+        if !matches!(matched.key, PatternKey::Leader | PatternKey::Follows) {
             return;
         }
         let line = line.to_ascii_lowercase();
-        if matched.key == Key::Leader && matched.group.is_none() && self.group_word.is_none() {
+        if matched.key == PatternKey::Leader && matched.group.is_none() && self.group_word.is_none() {
             self.group_word = GROUP_WORDS.into_iter().find(|word| line.contains(word));
         }
         let is_of_leader = |id: &u64| matched.node.as_ref().is_some_and(|leader| *leader == id.to_string());

@@ -1,6 +1,6 @@
 //! Makes a history from the log files of a run that temblor did not make (`temblor check --text`).
 //!
-//! The user gives patterns such as `--text 'deliver=got <id>'`, each with a [`Key`] for the event that its lines show.
+//! The user gives patterns such as `--text 'deliver=got <id>'`, each with a [`PatternKey`] for the event that its lines show.
 //! Without patterns, the logs must have the format of university assignments ([`COURSE`]). A file may be shared by
 //! several nodes; `<self>` in a pattern then matches the writer's name. The files may hold several runs of the user's
 //! test, which are checked separately.
@@ -39,7 +39,7 @@ use self::reading::{LogNode, Reading, TestRun};
 pub(crate) use self::roles::Roles;
 use self::test_runs::TestRuns;
 use super::quotes::{Quote, Quotes};
-use super::texts::{Fact, Key, SELF};
+use super::texts::{LineMatch, PatternKey, SELF};
 use crate::host::exit::usage;
 use crate::host::files::open_regular;
 use crate::host::terminal::Ticker;
@@ -47,7 +47,8 @@ use crate::host::text::{counted, listed};
 use crate::store::decompression::{FromStart, unpacked_from};
 
 /// The patterns of the course format, which university assignments prescribe: `b 7` and `d 2 7`.
-const COURSE: [(Key, &str); 2] = [(Key::Broadcast, "b <number>"), (Key::Deliver, "d <sender> <number>")];
+const COURSE: [(PatternKey, &str); 2] =
+    [(PatternKey::Broadcast, "b <number>"), (PatternKey::Deliver, "d <sender> <number>")];
 /// The most nodes that the checker supports.
 const NODES_MAX: usize = 1_024;
 /// The history of one of many test runs stays in memory up to so many bytes.
@@ -57,7 +58,7 @@ const IN_MEMORY_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     /// The patterns. Without any, the files have the course format.
-    pub texts: Vec<(Key, String)>,
+    pub texts: Vec<(PatternKey, String)>,
     /// The properties to check. Without any, they follow from the patterns.
     pub promises: Vec<String>,
     /// Which patterns apply to which node. Without roles, every file gets every pattern.
@@ -99,7 +100,7 @@ pub(crate) struct Source {
 /// Writes the histories of the test runs that were read.
 struct Conversion<'a> {
     settings: &'a Settings,
-    patterns: &'a [(Key, &'a str)],
+    patterns: &'a [(PatternKey, &'a str)],
     reading: &'a Reading<'a>,
     /// The nodes of the system. A shared file may also have the lines of clients and other services.
     members: BTreeSet<usize>,
@@ -121,8 +122,8 @@ impl Settings {
 
     /// Checks that in shared files, every pattern can tell which node wrote its line.
     fn check_owners(&self) -> Result<()> {
-        let needs_owners = self.has_shared_files() && self.texts.iter().all(|(key, _)| *key != Key::Node);
-        match self.texts.iter().find(|(key, text)| *key != Key::Run && !text.contains(SELF)) {
+        let needs_owners = self.has_shared_files() && self.texts.iter().all(|(key, _)| *key != PatternKey::Node);
+        match self.texts.iter().find(|(key, text)| *key != PatternKey::Run && !text.contains(SELF)) {
             Some((_, text)) if needs_owners => Err(usage(format!(
                 "{text:?} does not say whose line it is, but another pattern does; add <self> to it, or add --text 'node=PATTERN' with <node>"
             ))),
@@ -159,7 +160,7 @@ fn first_line(path: &Path) -> Option<String> {
 /// Writes the history to a file without a name. Of several test runs, one decides the result and is written: the first
 /// with a violation, or else the first without a verdict, or else the one with the most checks.
 pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, Source)> {
-    let user_patterns: Vec<(Key, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
+    let user_patterns: Vec<(PatternKey, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
     let patterns = if user_patterns.is_empty() { &COURSE[..] } else { &user_patterns };
     settings.check_owners()?;
     let inputs = Inputs::from_arguments(paths)?;
@@ -185,7 +186,7 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
 fn history_of(
     mut reading: Reading<'_>,
     inputs: &Inputs,
-    patterns: &[(Key, &str)],
+    patterns: &[(PatternKey, &str)],
     settings: &Settings,
 ) -> Result<(File, Source)> {
     let is_truncated = reading.is_full();
@@ -367,7 +368,7 @@ fn into_file(history: SpooledData) -> io::Result<File> {
 }
 
 /// Parses a line in the course format: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
-fn parse_course_line(line: &str) -> Option<Fact> {
+fn parse_course_line(line: &str) -> Option<LineMatch> {
     let mut words = line.split_ascii_whitespace();
     let (pattern, node) = match words.next()? {
         "b" => (0, None),
@@ -381,5 +382,5 @@ fn parse_course_line(line: &str) -> Option<Fact> {
 
     // If the line was cut off, a number at its very end may lack digits.
     let is_open_ended = !line.ends_with(' ');
-    Some(Fact { key: COURSE[pattern].0, pattern, number, node, is_open_ended, ..Fact::default() })
+    Some(LineMatch { key: COURSE[pattern].0, pattern, number, node, is_open_ended, ..LineMatch::default() })
 }

@@ -31,7 +31,7 @@ use crate::host::text::counted;
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
-use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::{Arrival, EVENTS_MAX, EventLogs};
 
 /// The interval between progress messages.
@@ -42,7 +42,7 @@ const RUNS_MAX: usize = 100_000;
 pub(super) struct Reading<'a> {
     settings: &'a Settings,
     /// The patterns in use: those of the course format if `settings.texts`, the user's own, is empty.
-    patterns: &'a [(Key, &'a str)],
+    patterns: &'a [(PatternKey, &'a str)],
     /// How the patterns identify messages.
     pub naming: Naming,
     has_shared_files: bool,
@@ -76,7 +76,7 @@ pub(super) struct Reading<'a> {
     /// The positions of the `--cut` flags, which declare missing lines, whose line has been reached.
     pub applied_cuts: BTreeSet<usize>,
     /// By key: why a matching line was not used.
-    pub unused: BTreeMap<Key, String>,
+    pub unused: BTreeMap<PatternKey, String>,
     /// When progress was last shown.
     progress_shown_at: Instant,
 }
@@ -130,7 +130,7 @@ impl<'a> Reading<'a> {
     /// Reads all logs.
     pub fn read(
         inputs: &Inputs,
-        patterns: &'a [(Key, &'a str)],
+        patterns: &'a [(PatternKey, &'a str)],
         settings: &'a Settings,
         trusts_last_lines: bool,
     ) -> Result<Self> {
@@ -146,7 +146,7 @@ impl<'a> Reading<'a> {
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
             // `OF_FILES` has the keys `node` and `run`. `to_owned` leaves variables such as `{name}` unfilled.
-            prefix_reader: LineReader::new(patterns, str::to_owned).only(|key| Key::OF_FILES.contains(&key)),
+            prefix_reader: LineReader::new(patterns, str::to_owned).only(|key| PatternKey::OF_FILES.contains(&key)),
             // The node's name and number are unknown, so any text (`<*>`) matches in their place.
             shared_reader: reader_for(patterns, "<*>", None),
             matches: Matches::new(patterns),
@@ -223,10 +223,10 @@ impl<'a> Reading<'a> {
     /// group of the election, such as a shard.
     fn check_groups(&mut self) {
         let has_group = |wanted| self.patterns.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
-        let have_both_matched = self.matches.has(Key::Leader) && self.matches.has(Key::Follows);
-        if have_both_matched && has_group(Key::Leader) != has_group(Key::Follows) {
+        let have_both_matched = self.matches.has(PatternKey::Leader) && self.matches.has(PatternKey::Follows);
+        if have_both_matched && has_group(PatternKey::Leader) != has_group(PatternKey::Follows) {
             let why = "`leader` and `follows` lines can't be compared unless both patterns have <group>, or neither";
-            self.unused.insert(Key::Follows, why.to_owned());
+            self.unused.insert(PatternKey::Follows, why.to_owned());
         }
     }
 
@@ -234,7 +234,7 @@ impl<'a> Reading<'a> {
     /// wrong leader.
     fn check_numbers(&mut self) {
         let numbers = Vec::from_iter(self.nodes.iter().map(|node| node.number));
-        if self.matches.has(Key::Follows)
+        if self.matches.has(PatternKey::Follows)
             && let Some((node, id)) = self.leader_hints.misnumbered(&numbers)
         {
             let name = &self.nodes[node].name;
@@ -274,7 +274,7 @@ impl<'a> Reading<'a> {
         let owes_messages = self.settings.texts.is_empty()
             || self.naming.has_deliveries && self.settings.is_settled && !self.has_shared_files;
         let may_deliver =
-            self.patterns.iter().any(|text| text.0 == Key::Deliver && self.settings.applies(&log.name, *text));
+            self.patterns.iter().any(|text| text.0 == PatternKey::Deliver && self.settings.applies(&log.name, *text));
         if log.is_guessed && owes_messages && may_deliver && other_lines > 0 && self.events == earlier_events {
             return Err(usage(format!(
                 "{} has no events, so it may not be a node's log; list the log files instead of their directory",
@@ -402,7 +402,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Records that a matching line was not used. The properties that depend on its key then can't be decided.
-    fn leave_unused(&mut self, key: Key, place: &str, why: &str) {
+    fn leave_unused(&mut self, key: PatternKey, place: &str, why: &str) {
         self.unused.entry(key).or_insert_with(|| format!("{place} matches `{}`, but {why}", key.name()));
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use anyhow::Result;
 use temblor_checkers::messaging::Messaging;
 
-use super::{Conversion, Key, NODES_MAX, Settings};
+use super::{Conversion, NODES_MAX, PatternKey, Settings};
 use crate::host::exit::usage;
 use crate::host::text::listed;
 use crate::store::event_logs::{Arrival, Ending, EventKind, EventLogs};
@@ -17,7 +17,7 @@ const UNLOGGED_SENDER: &str = "the sender";
 /// The roles of a description, which gives each of them its own patterns.
 pub(crate) trait Roles: fmt::Debug {
     /// Whether a pattern belongs only to other roles than that of the node with this name.
-    fn excludes(&self, node: &str, key: Key, pattern: &str) -> bool;
+    fn excludes(&self, node: &str, key: PatternKey, pattern: &str) -> bool;
 
     /// Which messages the nodes with these names owe.
     fn messaging_of(&self, nodes: &[String]) -> Messaging;
@@ -38,15 +38,15 @@ impl Settings {
     }
 
     /// Whether the log of a node is searched for a pattern.
-    pub(super) fn applies(&self, node: &str, (key, pattern): (Key, &str)) -> bool {
+    pub(super) fn applies(&self, node: &str, (key, pattern): (PatternKey, &str)) -> bool {
         self.roles.as_ref().is_none_or(|roles| !roles.excludes(node, key, pattern))
     }
 }
 
 impl Conversion<'_> {
     /// Whether a node is expected to log this kind of event.
-    pub(super) fn logs_key(&self, node: usize, key: Key) -> bool {
-        if key == Key::Deliver && self.publishers.contains(&node) {
+    pub(super) fn logs_key(&self, node: usize, key: PatternKey) -> bool {
+        if key == PatternKey::Deliver && self.publishers.contains(&node) {
             return false;
         }
         let name = &self.reading.nodes[node].name;
@@ -62,8 +62,8 @@ impl Conversion<'_> {
 
         let matches = &self.reading.matches;
         for &node in &self.members {
-            let only_sends = matches.has_at(node, Key::Broadcast) && !matches.has_at(node, Key::Deliver);
-            if only_sends && self.logs_key(node, Key::Deliver) {
+            let only_sends = matches.has_at(node, PatternKey::Broadcast) && !matches.has_at(node, PatternKey::Deliver);
+            if only_sends && self.logs_key(node, PatternKey::Deliver) {
                 let name = &self.reading.nodes[node].name;
                 sentences.push(format!(
                     "assumed: {name} only sends, but just for the orders (for validity and agreement, add --publishers {name})"

@@ -8,7 +8,7 @@ use temblor_checkers::verdict::Judgement;
 use super::seeds;
 use super::setup::Rng;
 use super::watched_run::{NODES, WatchedRun, name};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 
 const MESSAGES: usize = 12;
 const BATCH: usize = 3;
@@ -55,8 +55,8 @@ fn a_consumer_group_is_red_if_and_only_if_it_skips_or_swaps() {
         let flushing = rng.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
         let has_offsets = rng.one_in(2);
         let patterns: &[_] = match has_offsets {
-            true => &[(Key::Deliver, "handled <pos>")],
-            false => &[(Key::Broadcast, "sent <id>"), (Key::Deliver, "handled <id>")],
+            true => &[(PatternKey::Deliver, "handled <pos>")],
+            false => &[(PatternKey::Broadcast, "sent <id>"), (PatternKey::Deliver, "handled <id>")],
         };
         let mut messaging = Messaging::default();
         messaging.consumer_groups = vec![(1..NODES).map(name).collect()];

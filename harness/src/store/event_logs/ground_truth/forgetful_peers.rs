@@ -9,7 +9,7 @@ use temblor_checkers::verdict::Judgement;
 
 use super::seeds;
 use super::watched_run::{NODES, WatchedRun};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 
 const MESSAGES: usize = 8;
 
@@ -35,7 +35,7 @@ fn only_what_a_peer_still_has_binds_the_others() {
     for mut rng in seeds() {
         let mut messaging = Messaging::default();
         messaging.restart_forgets = true;
-        let patterns = [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")];
+        let patterns = [(PatternKey::Broadcast, "sent <id>"), (PatternKey::Deliver, "got <id>")];
         let mut run = WatchedRun::new("agreement", &patterns, messaging, Flushing::Declared);
 
         let mut peers: [Peer; NODES] = Default::default();

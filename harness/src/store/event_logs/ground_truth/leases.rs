@@ -8,7 +8,7 @@ use temblor_checkers::verdict::Judgement;
 use super::seeds;
 use super::setup::Rng;
 use super::watched_run::{NODES, WatchedRun};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 
 const TICK_MS: u64 = 200;
 const LEASE_MS: u64 = 1_000;
@@ -112,7 +112,7 @@ fn a_correct_lease_is_never_red_and_a_clear_overlap_never_a_plain_ok() {
     let mut violations = 0;
     for mut rng in seeds() {
         let flushing = rng.pick(&[Flushing::Declared, Flushing::Undeclared, Flushing::Buffered]);
-        let patterns = [(Key::Leader, "won"), (Key::StepsDown, "resigned"), (Key::Works, "job")];
+        let patterns = [(PatternKey::Leader, "won"), (PatternKey::StepsDown, "resigned"), (PatternKey::Works, "job")];
         let patterns = &patterns[..2 + rng.below(2)];
         let is_flawed = rng.one_in(2);
 

@@ -17,7 +17,7 @@ use super::setup::{EventSource, MessageNaming, Setup};
 use crate::store::decompression::FromStart;
 use crate::store::event_logs::files::{Settings, convert};
 use crate::store::event_logs::reader::LineReader;
-use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::{Arrival, Ending, EventLogs};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -50,7 +50,7 @@ fn history_of_files(observation: &Observation, setup: &Setup, folder: &Path) -> 
         fs::write(path, String::from_iter(lines)).unwrap();
     }
 
-    let texts = patterns(setup).into_iter().chain([(Key::Start, "up")]);
+    let texts = patterns(setup).into_iter().chain([(PatternKey::Start, "up")]);
     let settings = Settings {
         texts: texts.map(|(key, text)| (key, text.to_owned())).collect(),
         crashed: names(setup, |node| !observation.is_correct(node)),
@@ -128,7 +128,7 @@ impl Run<'_> {
     fn read_line(&mut self, node: usize, action: Action) {
         for matched in self.reader.read(&line(action, self.observation, self.setup)) {
             // A run records claims to lead at once, because faults aim at leaders.
-            if matched.key == Key::Leader && self.arrival().ops != Arrival::AFTER_STOP {
+            if matched.key == PatternKey::Leader && self.arrival().ops != Arrival::AFTER_STOP {
                 self.op(name(node), "info", "leader", matched.claim());
             }
             self.logs.push(node, 0, self.arrival(), matched);
@@ -174,8 +174,8 @@ fn guarantees(setup: &Setup) -> Guarantees {
 
     for (key, _) in patterns(setup) {
         let nodes = names(setup, |node| match key {
-            Key::Broadcast => setup.sends(node),
-            Key::Deliver => setup.receives(node),
+            PatternKey::Broadcast => setup.sends(node),
+            PatternKey::Deliver => setup.receives(node),
             _ => true,
         });
         guarantees.logs.insert(key.name().to_owned(), nodes);
@@ -191,17 +191,19 @@ fn options(setup: &Setup) -> Options {
     }
 }
 
-fn patterns(setup: &Setup) -> [(Key, &'static str); 2] {
+fn patterns(setup: &Setup) -> [(PatternKey, &'static str); 2] {
     match setup.naming {
-        _ if setup.is_election() => [(Key::Leader, "won <term>"), (Key::Follows, "following <node> in <term>")],
+        _ if setup.is_election() => {
+            [(PatternKey::Leader, "won <term>"), (PatternKey::Follows, "following <node> in <term>")]
+        }
         MessageNaming::Ids if setup.groups > 1 => {
-            [(Key::Broadcast, "sent <id> in <group>"), (Key::Deliver, "got <id> from <*> in <group>")]
+            [(PatternKey::Broadcast, "sent <id> in <group>"), (PatternKey::Deliver, "got <id> from <*> in <group>")]
         }
         _ if setup.groups > 1 => {
-            [(Key::Broadcast, "sent <number> in <group>"), (Key::Deliver, "got <number> from <sender>")]
+            [(PatternKey::Broadcast, "sent <number> in <group>"), (PatternKey::Deliver, "got <number> from <sender>")]
         }
-        MessageNaming::Ids => [(Key::Broadcast, "sent <id>"), (Key::Deliver, "got <id>")],
-        _ => [(Key::Broadcast, "sent <number>"), (Key::Deliver, "got <number> from <sender>")],
+        MessageNaming::Ids => [(PatternKey::Broadcast, "sent <id>"), (PatternKey::Deliver, "got <id>")],
+        _ => [(PatternKey::Broadcast, "sent <number>"), (PatternKey::Deliver, "got <number> from <sender>")],
     }
 }
 

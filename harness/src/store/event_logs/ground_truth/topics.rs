@@ -7,12 +7,15 @@ use temblor_checkers::verdict::{Judgement, PropertyVerdict};
 
 use super::seeds;
 use super::watched_run::{NODES, WatchedRun, name};
-use crate::store::event_logs::texts::Key;
+use crate::store::event_logs::texts::PatternKey;
 
 const MESSAGES: usize = 24;
 const TOPICS: [&str; 4] = ["a.door", "a.lamp", "b.door", "a.lamp.red"];
-const PATTERNS: [(Key, &str); 3] =
-    [(Key::Broadcast, "sent <id> on <group>"), (Key::Deliver, "got <id> on <group>"), (Key::Subscribed, "subscribed")];
+const PATTERNS: [(PatternKey, &str); 3] = [
+    (PatternKey::Broadcast, "sent <id> on <group>"),
+    (PatternKey::Deliver, "got <id> on <group>"),
+    (PatternKey::Subscribed, "subscribed"),
+];
 const FILTERS: [(Wildcards, [Filter; 3]); 3] = [
     (Wildcards::Mqtt, [("#", &[0, 1, 2, 3]), ("+/door", &[0, 2]), ("a/+", &[0, 1])]),
     (Wildcards::Nats, [(">", &[0, 1, 2, 3]), ("*.door", &[0, 2]), ("a.lamp.>", &[3])]),

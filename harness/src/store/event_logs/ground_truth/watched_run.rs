@@ -15,7 +15,7 @@ use temblor_checkers::verdict::PropertyVerdict;
 
 use crate::store::decompression::FromStart;
 use crate::store::event_logs::reader::LineReader;
-use crate::store::event_logs::texts::{Key, Naming};
+use crate::store::event_logs::texts::{Naming, PatternKey};
 use crate::store::event_logs::{Arrival, Ending, EventLogs};
 
 /// The nodes are n0 to n3. Only n0 has `broadcast` patterns, and only the others have the rest.
@@ -37,14 +37,14 @@ pub(super) struct WatchedRun {
 }
 
 impl WatchedRun {
-    pub fn new(property: &str, patterns: &[(Key, &str)], messaging: Messaging, flushing: Flushing) -> Self {
+    pub fn new(property: &str, patterns: &[(PatternKey, &str)], messaging: Messaging, flushing: Flushing) -> Self {
         let names = Vec::from_iter((0..NODES).map(name));
         let header = json!({ "format": 1, "system": "", "nodes": names, "crashes": "recover", "faulty_max": NODES,
             "ok": "delivered", "promises": { property: "always" }, "settle_us": 1_000_000 });
 
         let mut guarantees = Guarantees::default();
         for (key, _) in patterns {
-            let nodes = if *key == Key::Broadcast { &names[..1] } else { &names[1..] };
+            let nodes = if *key == PatternKey::Broadcast { &names[..1] } else { &names[1..] };
             guarantees.logs.insert(key.name().to_owned(), nodes.to_vec());
         }
         guarantees.watches_logs = true;
@@ -127,7 +127,7 @@ impl WatchedRun {
         for line in std::mem::take(&mut self.buffers[node]) {
             for matched in self.reader.read(&line) {
                 // A run records claims to lead at once, because faults aim at leaders.
-                if matched.key == Key::Leader {
+                if matched.key == PatternKey::Leader {
                     self.op(&name(node), "info", "leader", &matched.claim());
                 }
                 self.logs.push(node, 0, self.arrival(), matched);

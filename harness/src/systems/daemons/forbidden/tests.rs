@@ -6,16 +6,16 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::{Excuse, Forbidden, Hit, MemoryReport};
+use super::{Excuse, Forbidden, ForbiddenMatch, MemoryReport};
 use crate::store::crash_texts::Meaning;
 use crate::store::logged_errors::LoggedError;
-use crate::systems::daemons::{Extent, LogReader, Sign};
+use crate::systems::daemons::{Extent, LogEvent, LogReader};
 
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/described/crashing/logs");
 
 #[derive(Debug, Default)]
 struct Findings {
-    hits: Vec<Hit>,
+    hits: Vec<ForbiddenMatch>,
     errors: Vec<LoggedError>,
 }
 
@@ -31,13 +31,13 @@ impl Findings {
             file.write_all(piece.as_bytes()).unwrap();
             events.extend(reader.read_events_at(Extent::Piece, None, now));
         }
-        events.extend(reader.signs(Extent::All, None));
+        events.extend(reader.read_events(Extent::All, None));
 
         let mut findings = Self::default();
         for event in events {
             match event {
-                Sign::Hit(hit) => findings.hits.push(hit),
-                Sign::Error(error) => findings.errors.push(error),
+                LogEvent::ForbiddenMatch(hit) => findings.hits.push(hit),
+                LogEvent::Error(error) => findings.errors.push(error),
                 _ => {}
             }
         }
@@ -45,7 +45,7 @@ impl Findings {
     }
 
     fn meaning(&self) -> &'static str {
-        let has = |test: fn(&Hit) -> bool| self.hits.iter().any(test);
+        let has = |test: fn(&ForbiddenMatch) -> bool| self.hits.iter().any(test);
         let is_crash = has(|hit| hit.is_forbidden && hit.excuse.is_none());
         match () {
             () if is_crash && !self.errors.is_empty() => "crash and programming error",
@@ -54,7 +54,7 @@ impl Findings {
             () if !self.errors.is_empty() => "programming error",
             () if has(|hit| hit.excuse == Some(Excuse::UnreadableTrace)) => "unreadable",
             () if has(|hit| hit.excuse == Some(Excuse::LostConnection)) => "lost connection",
-            () if has(|hit| hit.meaning == Some(Meaning::Remark)) => "note",
+            () if has(|hit| hit.meaning == Some(Meaning::Note)) => "note",
             () => "harmless",
         }
     }
@@ -167,8 +167,11 @@ fn each_trace_of_a_long_log_is_judged_by_itself() {
     let cases = recorded();
     let alone = |case: &Case| Findings::of([&*case.log], &crashes());
     let summary = |findings: Findings| {
-        let hits =
-            findings.hits.into_iter().filter(Hit::is_crash).map(|hit| format!("{} {:?}", hit.lines[0], hit.excuse));
+        let hits = findings
+            .hits
+            .into_iter()
+            .filter(ForbiddenMatch::is_crash)
+            .map(|hit| format!("{} {:?}", hit.lines[0], hit.excuse));
         let mut lines = Vec::from_iter(hits.chain(findings.errors.into_iter().map(|error| format!("{error:?}"))));
         lines.sort();
         lines
@@ -222,8 +225,8 @@ fn a_trace_is_reported_once_it_has_stopped_growing() {
         let mut events_after = |ms| reader.read_events_at(Extent::Piece, None, start + Duration::from_millis(ms));
 
         // The lines after a trace don't wait for it.
-        assert!(events_after(0).iter().any(|event| matches!(event, Sign::Fact(_))));
+        assert!(events_after(0).iter().any(|event| matches!(event, LogEvent::LineMatch(_))));
         assert!(events_after(wait_ms - 1).is_empty());
-        assert!(matches!(events_after(wait_ms)[..], [Sign::Hit(_)]));
+        assert!(matches!(events_after(wait_ms)[..], [LogEvent::ForbiddenMatch(_)]));
     }
 }

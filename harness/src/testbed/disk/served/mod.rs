@@ -25,7 +25,7 @@ mod suite_folder;
 mod view;
 
 pub(crate) use protected::Protection;
-pub(crate) use suite_folder::LentFolder;
+pub(crate) use suite_folder::SuiteFolder;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -262,7 +262,7 @@ impl ServedDisk {
     }
 
     /// Ends the incarnation, once all processes of the node have ended.
-    pub fn end_life(&self) {
+    pub fn end_incarnation(&self) {
         self.server.lock().end_incarnation();
     }
 

@@ -22,7 +22,7 @@ use crate::testbed::disk::survival::Survival;
 use crate::testbed::images::remove;
 
 /// A folder whose files are on a disk.
-pub(crate) struct LentFolder {
+pub(crate) struct SuiteFolder {
     folder: OwnedFd,
     /// The inode that each of the folder's files has on the disk.
     files: BTreeMap<PathBuf, Ino>,
@@ -46,7 +46,7 @@ impl Callers {
     }
 }
 
-impl LentFolder {
+impl SuiteFolder {
     fn path(&self) -> PathBuf {
         format!("/proc/self/fd/{}", self.folder.as_raw_fd()).into()
     }
@@ -54,8 +54,8 @@ impl LentFolder {
 
 impl ServedDisk {
     /// Replaces the disk's files with copies of those in a folder, which are durable.
-    pub fn borrow(&self, folder: OwnedFd) -> io::Result<LentFolder> {
-        let mut lent = LentFolder { folder, files: BTreeMap::new(), imported: 0 };
+    pub fn borrow(&self, folder: OwnedFd) -> io::Result<SuiteFolder> {
+        let mut lent = SuiteFolder { folder, files: BTreeMap::new(), imported: 0 };
         let root = lent.path();
         let host_entries = entries(&root)?;
         if host_entries.iter().map(|(_, metadata)| metadata.len()).sum::<u64>() > self.settings.limit {
@@ -81,7 +81,7 @@ impl ServedDisk {
     }
 
     /// Serves the mount with this device, for the server in this network namespace.
-    pub fn serve_loan(&self, device: OwnedFd, network: &OwnedFd, processes: OwnedFd) -> io::Result<()> {
+    pub fn serve_suite_folder(&self, device: OwnedFd, network: &OwnedFd, processes: OwnedFd) -> io::Result<()> {
         let callers = Callers { processes, network: fstat(network)?.st_ino };
         let mount =
             Mount::new(Arc::clone(&self.server), self.server.lock().begin_incarnation(), self.settings.revalidates);
@@ -121,7 +121,7 @@ impl ServedDisk {
     }
 
     /// Writes what has changed back to the folder. With `is_damaged`, any file may have changed.
-    pub fn give_back(&self, lent: &mut LentFolder, is_damaged: bool) -> io::Result<()> {
+    pub fn copy_back(&self, lent: &mut SuiteFolder, is_damaged: bool) -> io::Result<()> {
         let volume = &self.server.lock().volume;
         let root = lent.path();
         let current = volume.walk();

@@ -42,7 +42,7 @@ pub(crate) type ServerId = u32;
 
 /// The settings of a suite's tracer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SuiteJob {
+pub(crate) struct SuiteSpec {
     /// Each pattern of `started-as`, with the `data-folder` of its process.
     pub patterns: Vec<(String, Option<String>)>,
     /// The controller's abstract socket. Without one, this is a survey, in which all servers stay where they are.
@@ -131,7 +131,7 @@ pub(crate) enum Message {
 pub(crate) enum Reply {
     Done,
     Refused,
-    Placed(Place),
+    Placed(ServerSetup),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -144,7 +144,7 @@ pub(crate) enum Order {
 
 /// How a server runs on its node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct ServerSetup {
     pub log: PathBuf,
     pub program: String,
     pub arguments: Vec<String>,
@@ -154,7 +154,7 @@ pub(crate) struct Place {
     pub has_disk: bool,
 }
 
-impl SuiteJob {
+impl SuiteSpec {
     /// The command that runs a suite under the tracer.
     pub fn command(&self, suite: Vec<String>) -> io::Result<Vec<String>> {
         Ok([command_of(tracer::VERB, self)?, suite].concat())

@@ -21,7 +21,7 @@ use super::stand_in::ExecSpec;
 use super::status::{Status, descriptors_of, inode_of};
 use super::stops::Continuation;
 use super::tracer::{Thread, Tracer};
-use super::{Place, Reply, Report, ServerId, raw};
+use super::{Reply, Report, ServerId, ServerSetup, raw};
 use crate::host::containment::status_text;
 use crate::testbed::launcher::tracee::{Tracee, replace, resume};
 use crate::testbed::launcher::tracer::report;
@@ -200,7 +200,8 @@ impl Tracer {
             reserved: BTreeMap::new(),
             signals: BTreeMap::new(),
         };
-        if let Reply::Placed(Place { log, program, arguments, restart_arguments, environment, has_disk }) = reply {
+        if let Reply::Placed(ServerSetup { log, program, arguments, restart_arguments, environment, has_disk }) = reply
+        {
             let file = File::options().append(true).create(true).open(&log);
             server.log = Some(file.with_context(|| format!("failed to write {}", log.display()))?);
             server.folder = folder.filter(|_| has_disk);

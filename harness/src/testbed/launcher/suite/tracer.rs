@@ -22,7 +22,7 @@ use super::output::Output;
 use super::servers::{PendingServer, Server};
 use super::status::{Status, network_of};
 use super::stops::Continuation;
-use super::{PrivateCopy, Reply, Report, ServerId, SuiteJob, calls, raw};
+use super::{PrivateCopy, Reply, Report, ServerId, SuiteSpec, calls, raw};
 use crate::host::containment::{Wait, end_as, reap};
 use crate::testbed::launcher::activity::other_processes;
 use crate::testbed::launcher::tracee::{resume, start_traced};
@@ -56,7 +56,7 @@ pub(super) struct Thread {
     pub server: Option<ServerId>,
 }
 
-pub(super) fn main(spec: &SuiteJob, command: &[String]) -> Result<()> {
+pub(super) fn main(spec: &SuiteSpec, command: &[String]) -> Result<()> {
     ensure!(other_processes().is_some(), "a suite needs a /proc of its own, which this container forbids");
     let folder = std::env::current_dir()?;
     become_user(user_inside(), CloneFlags::CLONE_NEWNS).map_err(|refusal| anyhow!("{refusal}"))?;

@@ -17,7 +17,7 @@ const COMMANDS: [(&str, Policy, Tolerance); 4] = [
 ];
 
 fn undecided(doubt: Doubt) -> Attempt {
-    Attempt::new(RunOutcome::Undecided(doubt))
+    Attempt::new(RunOutcome::NoVerdict(doubt))
 }
 
 /// What follows each attempt at a plan that always ends like this, with all its attempts.
@@ -54,7 +54,7 @@ fn exits_in_words(tolerance: Tolerance, outcome: &RunOutcome) -> String {
     let exits = [1, 20, 100].map(|count| {
         let mut tally = Tally::new(tolerance);
         for run in 0..100 {
-            tally.add(if run % (100 / count) == 0 { outcome } else { &RunOutcome::Held });
+            tally.add(if run % (100 / count) == 0 { outcome } else { &RunOutcome::Ok });
         }
         tally.exit().code()
     });
@@ -78,8 +78,8 @@ fn the_manual_has_the_table_of_policies_and_tolerances() {
         let cells = COMMANDS.map(|(command, policy, tolerance)| {
             // `Check` ends at an error, and doesn't look into why a run has no verdict.
             let attempt = match (command, &attempt.outcome) {
-                ("`Check`", RunOutcome::Undecided(Doubt::Harness)) => return "5 / 5 / 5".to_owned(),
-                ("`Check`", RunOutcome::Undecided(Doubt::Host)) => undecided(Doubt::Unchecked),
+                ("`Check`", RunOutcome::NoVerdict(Doubt::Harness)) => return "5 / 5 / 5".to_owned(),
+                ("`Check`", RunOutcome::NoVerdict(Doubt::Host)) => undecided(Doubt::Unchecked),
                 _ => attempt.clone(),
             };
             let attempt = Attempt::new(tolerance.apply(attempt.outcome.clone()));
@@ -117,7 +117,7 @@ fn a_late_host_stays_an_excuse_only_while_repetitions_are_left() {
     };
     assert_eq!(next(&Policy::CAMPAIGN, from_ref(&late), Duration::ZERO), Next::Keep);
     assert_eq!(outcome(&[late.clone(), late.clone()]), late.outcome);
-    assert_eq!(outcome(&[late.clone(), late.clone(), late.clone()]), RunOutcome::Undecided(Doubt::Unchecked));
+    assert_eq!(outcome(&[late.clone(), late.clone(), late.clone()]), RunOutcome::NoVerdict(Doubt::Unchecked));
 }
 
 #[test]

@@ -9,13 +9,13 @@ use super::{Cursor, Reading};
 use crate::host::exit::usage;
 use crate::store::event_logs::files::excerpts::{LINES_MAX, is_elision};
 use crate::store::event_logs::files::lines::LineEnd;
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 
 impl Reading<'_> {
     /// Handles a line whose end may be missing: `term 1` may be the beginning of `term 12`.
     pub(super) fn drop_open_ends(
         &mut self,
-        line_matches: &mut Vec<Fact>,
+        line_matches: &mut Vec<LineMatch>,
         end: LineEnd,
         node: Option<usize>,
         cursor: &Cursor,
@@ -86,7 +86,9 @@ impl Reading<'_> {
 
     /// Refuses a file that has been read in the wrong order, if that matters.
     pub(super) fn check_order(&self, cursor: &Cursor) -> Result<()> {
-        let is_ordered = |(key, _): &(Key, &str)| matches!(key, Key::Deliver | Key::Term | Key::Start | Key::Run);
+        let is_ordered = |(key, _): &(PatternKey, &str)| {
+            matches!(key, PatternKey::Deliver | PatternKey::Term | PatternKey::Start | PatternKey::Run)
+        };
         if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.patterns.iter().any(is_ordered)) {
             return Err(usage(format!("{} has its newest lines first; reverse it, for example with tac", cursor.file)));
         }
@@ -95,7 +97,7 @@ impl Reading<'_> {
 }
 
 /// Refuses an event whose last placeholder may have too little or too much.
-pub(super) fn check_end(matched: &mut Fact, cursor: &Cursor) {
+pub(super) fn check_end(matched: &mut LineMatch, cursor: &Cursor) {
     if matched.is_open_ended && cursor.is_wrapped {
         matched.flaw = Some("its number seems to go on in the next line; join them".to_owned());
     } else if matched.is_open_ended && matched.entry.as_ref().is_some_and(|entry| entry.contains(" <--")) {

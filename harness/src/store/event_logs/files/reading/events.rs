@@ -1,6 +1,6 @@
 //! Turns one log line into events, and gives each to its node and its [`TestRun`].
 //!
-//! A [`Fact`] is what one of the user's patterns has matched in a line. One with a `flaw` can't be trusted. It is
+//! A [`LineMatch`] is what one of the user's patterns has matched in a line. One with a `flaw` can't be trusted. It is
 //! recorded as unused, so that the properties which depend on its kind of event end up unknown instead of violated.
 //!
 //! Each log is one node with the same index, unless several nodes share the files.
@@ -11,7 +11,7 @@ use super::{Cursor, Reading, TestRun, damage};
 use crate::host::text::clipped;
 use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::files::parse_course_line;
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 use crate::store::event_logs::{Arrival, Ending};
 
 impl Reading<'_> {
@@ -76,7 +76,7 @@ impl Reading<'_> {
                 Some(_) if end != LineEnd::Complete && matched.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
                 // The `node` pattern has matched without a name.
-                None if matched.key == Key::Node => {}
+                None if matched.key == PatternKey::Node => {}
                 // Only the `run` pattern is left.
                 None => self.begin_run(text, cursor),
             }
@@ -98,7 +98,7 @@ impl Reading<'_> {
 
     /// The matches in a line of this node, or of an unknown one. Without patterns, lines have the format of university
     /// courses: `b 7` broadcasts message 7, and `d 2 7` delivers message 7 of node 2.
-    pub(super) fn matches_in(&mut self, text: &str, node: Option<usize>) -> Vec<Fact> {
+    pub(super) fn matches_in(&mut self, text: &str, node: Option<usize>) -> Vec<LineMatch> {
         match node {
             _ if self.settings.texts.is_empty() => parse_course_line(text).into_iter().collect(),
             Some(node) => self.nodes[node].reader.read(text),
@@ -107,7 +107,7 @@ impl Reading<'_> {
     }
 
     /// Adds an event to the current test run, and keeps its line for reports to quote.
-    fn push(&mut self, node: usize, matched: Fact, text: &str, cursor: &Cursor) -> Result<()> {
+    fn push(&mut self, node: usize, matched: LineMatch, text: &str, cursor: &Cursor) -> Result<()> {
         // For a repetition that syslog has only reported, quote its `notice`, which is what the file has here.
         let quote = self
             .quotes
@@ -122,7 +122,7 @@ impl Reading<'_> {
         let TestRun { events, active, .. } = self.current_run(cursor);
         let has_earlier_events = !active.insert(node);
         // A `start` line after other events is a restart, so the lines just before it may be lost.
-        if matched.key == Key::Start && has_earlier_events {
+        if matched.key == PatternKey::Start && has_earlier_events {
             events.end(node, Arrival::default(), Ending::Killed);
             events.begin(node, Arrival::default());
         }

@@ -15,7 +15,7 @@ use super::{Cursor, Reading};
 use crate::store::event_logs::files::cuts::Place;
 use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::files::notices::{Notice, has_word};
-use crate::store::event_logs::texts::Fact;
+use crate::store::event_logs::texts::LineMatch;
 
 /// The most copies of a repeated line that are restored. More would show nothing new.
 const COPIES_MAX: u64 = 2;
@@ -128,7 +128,7 @@ impl Reading<'_> {
 
     /// Rejects an event that takes its election term from an earlier line, if its node may lack lines anywhere. A line
     /// with a newer term could be among them.
-    pub(super) fn check_earlier_term(&self, matched: &mut Fact, node: usize, cursor: &Cursor) {
+    pub(super) fn check_earlier_term(&self, matched: &mut LineMatch, node: usize, cursor: &Cursor) {
         let is_meant = |name: &str| self.nodes[node].is_called(name, Path::new(&cursor.file));
         let mut sparse = self.settings.cuts.iter().filter(|cut| cut.place == Place::Anywhere);
         if matched.has_earlier_term && sparse.any(|cut| cut.node().is_none_or(is_meant)) {

@@ -14,7 +14,7 @@ use crate::host::text::clipped;
 use crate::store::event_logs::files::NODES_MAX;
 use crate::store::event_logs::files::inputs::{is_valid_name, number_in};
 use crate::store::event_logs::reader::LineReader;
-use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::texts::{LineMatch, PatternKey};
 
 /// A writer of log lines.
 pub(crate) struct LogNode {
@@ -80,7 +80,7 @@ impl Reading<'_> {
 impl LogNode {
     /// Marks a match as unusable (a `flaw`) if its `<self>` (the `owner`) differs from that of this node's previous
     /// line with the same pattern. The `node` pattern then covers several nodes.
-    pub(super) fn check_owner(&mut self, matched: &mut Fact) {
+    pub(super) fn check_owner(&mut self, matched: &mut LineMatch) {
         if let Some(name) = &matched.owner
             && let Some(other) = self.own_names.insert(matched.pattern, name.clone())
             && other != *name
@@ -108,9 +108,9 @@ impl LogNode {
 }
 
 /// The reader of a node's events, with `{name}` and `{number}` in the patterns filled in. `<*>` matches any text.
-pub(super) fn reader_for(patterns: &[(Key, &str)], name: &str, number: Option<u64>) -> LineReader {
+pub(super) fn reader_for(patterns: &[(PatternKey, &str)], name: &str, number: Option<u64>) -> LineReader {
     let number = number.map_or("<*>".to_owned(), |number| number.to_string());
     LineReader::new(patterns, |text| text.replace("{name}", name).replace("{number}", &number))
         // `ALL` has the keys of events, without `node` and `run`.
-        .only(|key| Key::ALL.contains(&key))
+        .only(|key| PatternKey::ALL.contains(&key))
 }
