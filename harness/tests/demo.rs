@@ -12,6 +12,8 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms fifo --executor sim").expect(0);
     expect![[r#"
+        OK: 25 of 25 runs: 24 OK, 1 found the planted bug. Seed 1.
+
                               none  kill  pause  partition  connection  link  disk  bugs
         fifo                  ok    ok    ok     ok         ok          ok          ok
           over retransmit     ok    ok    ok     ok         ok          ok
@@ -24,8 +26,6 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
           fifo under pause: 0 restarts; 1 planned fault skipped
           fifo over durable-eager under kill: 13 restarts
           fifo over durable-eager under disk: 8 restarts
-
-        OK: 25 of 25 runs: 24 OK, 1 found the planted bug. Seed 1.
     "#]]
     .assert_eq(&ended.out);
     assert!(ended.out.lines().chain(ended.err.lines()).all(|line| line.chars().count() <= 80 || !line.contains(' ')));

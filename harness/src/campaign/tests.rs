@@ -59,12 +59,12 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
     let idle = summary("idle", true);
     let folder = Path::new("c");
     expect![[r#"
+        INCONCLUSIVE: 2 of 2 runs: 1 OK, 1 hardly tested; hardly tested: shop: fifo
+        under kill (nodes answered 1 of 99 requests). Seed 7.
+
                     none           kill
         shop: fifo  no run         hardly tested
         ../fifo     held
-
-        INCONCLUSIVE: 2 of 2 runs: 1 hardly tested, 1 held; hardly tested: shop: fifo
-        under kill (nodes answered 1 of 99 requests). Seed 7.
     "#]]
     .assert_eq(&report::text(&idle, folder));
     assert_eq!(idle.exit, 3);
@@ -92,6 +92,8 @@ fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
     let summary =
         Summary::new(&Outline { runs: Some(4), ..Outline::of(&definition) }, 7, &lines, &[Shard { number: 1, of: 1 }]);
     expect![[r#"
+        OK: 4 of 4 runs: 4 OK. Seed 7.
+
                     none    kill
         shop: fifo  ok 2/2  ok 2/2
 
@@ -101,8 +103,6 @@ fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
           shop: fifo under kill: 4 elections, 2 restarts; actions: <compact> 0;
             events: snapshot 4; 4 planned faults skipped
         never reached by fifo: action <compact>
-
-        OK: 4 of 4 runs: 4 held. Seed 7.
     "#]]
     .assert_eq(&report::text(&summary, Path::new("c")));
     assert!(page(&summary, Path::new("c")).contains("Never reached by fifo: action &lt;compact&gt;."));
@@ -114,7 +114,7 @@ fn github_is_told_in_its_commands() {
         ::error title=fifo violated fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo violated fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001
     "#]].assert_eq(&annotations(&summary("violation", true), Path::new("c")));
     expect![[r#"
-        ::warning title=temblor::INCONCLUSIVE: 2 of 2 runs: 2 held; temblor missed the planted bug skips-gap in sim. Seed 7.
+        ::warning title=temblor::INCONCLUSIVE: 2 of 2 runs: 2 OK; temblor missed the planted bug skips-gap in sim. Seed 7.
     "#]].assert_eq(&annotations(&summary("held", false), Path::new("c")));
     expect![[r#"
         ## temblor: trial
@@ -136,6 +136,8 @@ fn gitlab_is_told_in_a_section() {
     let summary = summary("violation", true);
     expect![[r#"
         temblor: VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
+        VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
+
                     none           kill
         shop: fifo  no run         1 of 1 failed
         ../fifo     ok
@@ -144,8 +146,6 @@ fn gitlab_is_told_in_a_section() {
           fifo violated fifo-order (gap), in 1 run of shop
           temblor explain results/c/runs/000001
           temblor shrink results/c/runs/000001
-
-        VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
     "#]]
     .assert_eq(&section(&summary, &report::text(&summary, Path::new("results/c"))));
 }

@@ -84,6 +84,8 @@ mod tests {
     #[test]
     fn the_summary_names_one_level_that_held_and_draws_each_cycle_once() {
         expect![[r#"
+            VIOLATION of strong-snapshot-isolation, strict-serializable.
+
             3 requests (3 acknowledged, 0 refused, 0 unknown); the history is cut short
             faults that took effect: none recorded
             strongest isolation: strong-session-serializable; not strong-snapshot-isolation,
@@ -102,8 +104,6 @@ mod tests {
               |   |  T2 returned before T1 was sent (realtime)
               +---+
                   T3: w "<x>" 1 (client 1); it wrote 1 to key "<x>"
-
-            VIOLATION of strong-snapshot-isolation, strict-serializable.
         "#]]
         .assert_eq(&summary::verdict(&stale_read()));
     }
